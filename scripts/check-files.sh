@@ -1,6 +1,6 @@
 #!/bin/bash
-# Fails if git tracks a file above 500 KB, or an executable binary. Both are build output as a
-# rule, and stay in the history for good.
+# Fails if git tracks a file above 500 KB, or an executable binary. Both are usually build output,
+# and would stay in the history forever.
 set -euo pipefail
 
 limit=500000

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Runs fuzz targets of the module, each for a while, and prints a line for each:
+# Runs the repository's fuzz targets one after another, and prints a line for each:
 #
 #	fuzz.sh [DURATION [PATTERN]]
 #
-# DURATION is what go test -fuzztime takes, 30s by default. PATTERN, as grep -E has it,
-# chooses among lines such as "./fsm FuzzMachines", all by default. Prints what a
-# target that fails has found, goes on with the others, and fails at the end.
+# DURATION is passed to go test -fuzztime (default 30s). PATTERN is an extended regular expression
+# that selects among lines such as "./fsm FuzzMachines" (default: all). If a target fails, the script
+# prints its output, continues with the others, and fails at the end.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -13,8 +13,7 @@ export GOWORK="$PWD/scripts/go.work"
 duration=${1:-30s}
 pattern=${2:-.}
 
-# Everything that the targets start works in here: a redis-server that is still there
-# in the end, which should not be, is known by its directory.
+# Processes that the targets start run in this directory, which identifies any leaked redis-server.
 work=$(mktemp -d)
 export TMPDIR="$work"
 finish() {
@@ -37,8 +36,8 @@ failed=
 while read -r package target; do
 	start=$(date +%s)
 	verdict=ok
-	# Little time for making an input that reaches new code smaller: it takes all
-	# workers. An input that fails is made smaller, too, and kept in testdata.
+	# Limit the minimization of interesting inputs, which occupies all workers. A failing input is
+	# minimized too, and saved in testdata.
 	go test -run '^$' -fuzz "^$target\$" -fuzztime "$duration" -fuzzminimizetime 200x "$package" \
 		>"$work/log" 2>&1 </dev/null || verdict=FAILED
 	figures=$(sed -nE 's/.*(execs: [0-9]+).*(new interesting: [0-9]+).*/\1, \2/p' "$work/log" | tail -1)

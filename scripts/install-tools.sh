@@ -1,9 +1,8 @@
 #!/bin/sh
-# Installs what the tests and "make torture" need besides Go: redis-server, whose
-# replies are compared with, and the tools that come with it; on Linux also what
-# makes networks and file systems, and breaks them. With the argument "clients" also
-# what "make clients" needs. With "alerts", "deploy", "packages" or "try-packages" it installs
-# what the target of that name needs. Does nothing where the tools are in PATH.
+# Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
+# its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
+# deploy, packages, python or try-packages) adds the packages for the make target of that name.
+# It does nothing if all tools are already installed.
 set -eu
 
 packages=
@@ -91,19 +90,19 @@ if [ -z "$packages" ]; then
 	exit 0
 fi
 if ! command -v apt-get >/dev/null; then
-	echo "install-tools: there is no apt-get here: install by hand what is in Debian's packages$packages (Redis 7.0)" >&2
+	echo "install-tools: apt-get not found: install the equivalents of these Debian packages (Redis must be 7.0):$packages" >&2
 	exit 1
 fi
 root=
 if [ "$(id -u)" != 0 ]; then
 	if ! command -v sudo >/dev/null; then
-		echo "install-tools: there is no sudo here: as root, apt-get install$packages" >&2
+		echo "install-tools: sudo not found: as root, run apt-get install$packages" >&2
 		exit 1
 	fi
 	root="sudo"
 fi
 
-# The service that comes with redis-server must not take port 6379.
+# Keep the redis-server package from starting its service, which would take port 6379.
 policy=/usr/sbin/policy-rc.d
 if [ ! -e $policy ]; then
 	printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null

@@ -1,7 +1,8 @@
 //go:build unix
 
-// Command lab tests and measures clusters of real processes. Each of its programs is a package
-// beside it, with a target of the Makefile that installs what it needs and runs it.
+// Command lab runs the long scenarios and benchmarks on clusters of real processes. Each subcommand is
+// a package in chaos, e2e, compat or bench; lab.mk has the make targets that install their requirements
+// and run them. The lab is a module of its own, and the product never imports it.
 package main
 
 import (
@@ -28,43 +29,43 @@ import (
 	"phonond/scripts/lab/e2e/upgrade"
 )
 
-// programs are the subcommands.
-var programs = []struct {
+// subcommands lists the scenarios and benchmarks.
+var subcommands = []struct {
 	name, what string
 	run        func(ctx context.Context, args []string) error
 }{
-	{"torture", "causes 29 kinds of faults in a cluster, and checks what its clients saw", chaos.Run},
-	{"mirror", "causes faults in clusters and in the Redis of each region, and compares them", mirror.Run},
+	{"torture", "injects faults into a cluster, and checks the clients' histories", chaos.Run},
+	{"mirror", "injects faults into clusters and their Redis mirrors, and compares the two", mirror.Run},
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
-	{"moves", "moves a million keys to another region while clients work on them", migration.Run},
+	{"moves", "migrates a million keys to another region while clients use them", migration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", exactlyonce.Run},
-	{"deploy", "follows docs/deploy.md to bring up a cluster with TLS in network namespaces", deploy.Run},
-	{"pods", "fills nodes with the memory of the manifest for Kubernetes, and measures what they need", kubernetes.Run},
-	{"rollout", "creates and updates nodes as Kubernetes does by the manifest, under load", kubernetes.Rollout},
-	{"hostile", "attacks a node with idle connections, clients that never read, and garbage", stress.Hostile},
-	{"waiters", "has 10,000 clients wait for one lock", stress.Waiters},
-	{"sessions", "keeps 100,000 sessions in one group, which then end at the same time", stress.Sessions},
-	{"neighbours", "measures how long clients wait while another one does large work", noisyneighbor.Run},
+	{"deploy", "runs the commands of the deployment guide in network namespaces", deploy.Run},
+	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
+	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},
+	{"hostile", "stresses a node with idle connections, clients that never read, and garbage", stress.Hostile},
+	{"waiters", "queues 10,000 clients for one lock", stress.Waiters},
+	{"sessions", "keeps 100,000 sessions in one group, then lets them all expire together", stress.Sessions},
+	{"neighbours", "measures latency while another client runs expensive commands", noisyneighbor.Run},
 	{"compat", "compares replies with those of a real redis-server", commands.Run},
-	{"clients", "runs typical programs with real clients and job queues", clients.Run},
-	{"console", "opens every page of the console in a browser, and does what operators do there", console.Run},
-	{"alerts", "breaks a cluster as the alerts for Prometheus describe, and checks that these fire", alerts.Run},
-	{"backups", "measures what a backup costs, beside BGSAVE of a redis-server", backup.Run},
-	{"snapshots", "measures what snapshots, keys and restarts cost", snapshot.Run},
+	{"clients", "runs real client libraries and job queues against a cluster", clients.Run},
+	{"console", "opens every page of the web console in a browser, and tries its actions", console.Run},
+	{"alerts", "injects faults, and checks that a real Prometheus fires the expected alerts", alerts.Run},
+	{"backups", "measures the cost of a backup, against that of BGSAVE in redis-server", backup.Run},
+	{"snapshots", "measures the cost of a snapshot, the memory per key, and the restart time", snapshot.Run},
 }
 
 func main() {
 	if len(os.Args) > 1 {
-		for _, p := range programs {
+		for _, p := range subcommands {
 			if p.name == os.Args[1] {
 				proctest.Main(p.name, os.Args[2:], p.run)
 				return
 			}
 		}
 	}
-	fmt.Fprintln(os.Stderr, "usage: lab PROGRAM [flags]; lab PROGRAM -help lists the flags")
-	for _, p := range programs {
+	fmt.Fprintln(os.Stderr, "usage: lab COMMAND [flags]; lab COMMAND -help lists the flags")
+	for _, p := range subcommands {
 		fmt.Fprintf(os.Stderr, "  %-10s %s\n", p.name, p.what)
 	}
 	os.Exit(2)

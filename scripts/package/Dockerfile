@@ -1,9 +1,9 @@
-# An image with nothing but the static programs. Build it in the directory of the project, after "make packages":
+# An image with only the static binaries. Build it from the repository's root, after "make packages":
 #
 #   docker build -f scripts/package/Dockerfile --build-arg ARCHIVE=bin/phonond-VERSION-linux-amd64.tar.gz -t phonond .
 #   docker run -v phonond:/data -v ./phonond.yaml:/etc/phonond/phonond.yaml phonond
 #
-# compose.yaml and kubernetes beside this file run clusters of it.
+# compose.yaml and kubernetes/ in this directory run clusters of the image.
 FROM scratch AS files
 ARG ARCHIVE
 ADD $ARCHIVE /

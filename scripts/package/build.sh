@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes bin/phonond_VERSION_ARCH.deb, and bin/phonond-VERSION-linux-ARCH.tar.gz with the same programs for other systems. Both are
-# static. Run it in the directory of the project: [VERSION=1.2.3] scripts/package/build.sh
+# Builds bin/phonond_VERSION_ARCH.deb, and bin/phonond-VERSION-linux-ARCH.tar.gz with the same binaries for other systems. Both are
+# static. Run it from the repository's root: [VERSION=1.2.3] scripts/package/build.sh
 set -eu
 
 versions=$(GOOS='' GOARCH='' go run ./scripts/version -packages)
@@ -35,7 +35,7 @@ complete bash bash-completion/completions/phononctl
 complete zsh zsh/vendor-completions/_phononctl
 complete fish fish/vendor_completions.d/phononctl.fish
 
-# The host's programs describe themselves.
+# The man pages come from the help of binaries built for the host.
 tools=$(mktemp -d)
 trap 'rm -rf "$root" "$tools"' EXIT
 GOOS='' GOARCH='' go build -o "$tools/" ./cmd/phonond ./cmd/phononctl
@@ -44,10 +44,10 @@ man() {
 	help2man --no-info --version-string="$1 $version" --name="$2" --help-option="$tools/$1" $here/manual.sh | gzip -9n >"$share/man/man1/$1.1.gz"
 }
 man phonond "a node of a cluster for locks, reference counts and sessions"
-man phononctl "look at a phonond cluster, and change it"
+man phononctl "inspect and administer a phonond cluster"
 
 archive=phonond-$version-linux-$arch
-mkdir -p bin "$tools/data" # the image gives the empty directory to its user
+mkdir -p bin "$tools/data" # becomes the image's data volume
 tar --owner=0 --group=0 --transform "s|^usr/share/doc/phonond|$archive|;s|^usr/share/man/man1|$archive/man|;s|^usr/bin|$archive/bin|;s|^lib/systemd/system|$archive/systemd|;s|^data|$archive/data|" \
 	-czf "bin/$archive.tar.gz" -C "$root" usr/bin usr/share/doc/phonond usr/share/man/man1 lib/systemd/system -C "$tools" data
 

@@ -1,4 +1,4 @@
-# Two regions of two nodes on one machine, with certificates between them and a password. First make the image: see Dockerfile. Then:
+# Two regions of two nodes on one machine, with mutual TLS and a password. First build the image: see Dockerfile. Then:
 #
 #   export PHONOND_PASSWORD=...
 #   docker compose -f scripts/package/compose.yaml up -d

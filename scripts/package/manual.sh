@@ -1,10 +1,10 @@
 #!/bin/sh
-# Prints the help of a program and of its commands, of which help2man makes a page: manual.sh PROGRAM
+# Prints the help of a binary and of its subcommands, as input for help2man: manual.sh PROGRAM
 set -eu
 
 program=$1
 
-# about COMMAND prints a section about a command, unless the list of commands says all of it. help2man needs a description in the
+# about COMMAND prints a section about a command, unless its help is no longer than its summary. help2man needs a description on the
 # line of its flag, and a $ before an example.
 about() {
 	text=$("$program" "$@" --help 2>&1 | sed -e '/^Flags of all commands:/,$d' -e '/^Usage of /d' -e 's/^Usage: //' \
@@ -14,7 +14,7 @@ about() {
 	fi
 }
 
-# below [COMMAND] prints sections about the commands that phononctl lists below a command.
+# below [COMMAND] prints sections about all subcommands of a phononctl command, recursively.
 below() {
 	"$program" "$@" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\).*/\1/p' | while read -r name; do
 		case $name in help | completion) continue ;; esac

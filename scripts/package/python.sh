@@ -1,11 +1,11 @@
 #!/bin/sh
-# Makes the packages of client/python in bin: a wheel, a source archive, and python3-phonond_VERSION_all.deb. It needs only Debian's
-# Python with setuptools and wheel, and downloads nothing. Run it in the directory of the project: [VERSION=1.2.3] scripts/package/python.sh
+# Builds the packages of client/python in bin: a wheel, a source archive, and python3-phonond_VERSION_all.deb. It needs only Debian's
+# Python with setuptools and wheel, and downloads nothing. Run it from the repository's root: [VERSION=1.2.3] scripts/package/python.sh
 set -eu
 
 versions=$(GOOS='' GOARCH='' go run ./scripts/version -packages)
 debian=${versions#* }
-# Python wants 0.2.1.dev935+1ff3b98 instead of 0.2.1-dev.20261222.935+1ff3b98.
+# PEP 440 requires 0.2.1.dev935+1ff3b98 instead of 0.2.1-dev.20261222.935+1ff3b98.
 version=$(echo "${versions% *}" | sed -E 's/^v//; s/-dev(\.[0-9]+)?\.([0-9]+)/.dev\2/; s/^([^0-9])/0+\1/')
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
@@ -30,7 +30,7 @@ done
 cp LICENSE "$root/usr/share/doc/python3-phonond/copyright"
 cp docs/python.md "$root/usr/share/doc/python3-phonond"
 sed -e "s/@VERSION@/$debian/" -e "s/@SIZE@/$(du -sk "$root/usr" | cut -f1)/" scripts/package/python-control >"$root/DEBIAN/control"
-# Python writes compiled files beside the modules, which dpkg does not know.
+# Python writes bytecode next to the modules, which dpkg does not track.
 printf '#!/bin/sh\nset -e\npy3compile -p python3-phonond\n' >"$root/DEBIAN/postinst"
 printf '#!/bin/sh\nset -e\npy3clean -p python3-phonond\n' >"$root/DEBIAN/prerm"
 chmod 755 "$root/DEBIAN/postinst" "$root/DEBIAN/prerm"

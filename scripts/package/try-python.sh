@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the packages of client/python in clean environments, and runs the first example of docs/python.md in each: the wheel, the
-# last commit from a bare repository, and as root the Debian package. Run it in the directory of the project after
+# last commit from a bare repository, and as root the Debian package. Run it from the repository's root after
 # scripts/package/python.sh: scripts/package/try-python.sh [ROOT], where ROOT is a directory with a clean Debian, which is copied.
 set -eu
 

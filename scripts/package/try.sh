@@ -1,7 +1,8 @@
 #!/bin/sh
-# Tries what "make packages" has made: installs the Debian package on a clean system, runs a node there and removes the package
-# again; upgrades from release 0.2.0 to the packages of the next commits; runs the archive; and runs the image, whose files it puts together as the Dockerfile says. As root, on Debian. Each
-# system has a network of its own. Run it in the directory of the project: [VERSION=1.2.3] scripts/package/try.sh [ROOT], where
+# Tests the output of "make packages": installs the Debian package on a clean system, runs a node, and purges the package;
+# upgrades from release 0.2.0 through the packages of later commits; runs the archive; and runs the image, assembled as in
+# the Dockerfile. It needs root and Debian. Each system has its own network namespace.
+# Run it from the repository's root: [VERSION=1.2.3] scripts/package/try.sh [ROOT], where
 # ROOT is a directory with a clean Debian, which is copied.
 set -eu
 
@@ -15,8 +16,8 @@ trap 'rm -rf "$work"' EXIT
 chmod 755 "$work"
 node="server --node=a --region=here --regions=here=127.0.0.1:7379 --data-dir=/var/lib/phonond --http-listen=off --disk-reserve=0"
 
-# inside ROOT USER COMMAND runs a shell command with a network and processes of its own. "serve COMMAND" in it runs a node until
-# the node has answered phononctl. All processes end with the command.
+# inside ROOT USER COMMAND runs a shell command in new network and PID namespaces. There, "serve COMMAND" runs a node until
+# the node has answered phononctl. All processes die with the command.
 inside() {
 	cat >"$work/run" <<'END'
 set -eu
@@ -57,17 +58,17 @@ user=$(awk -F: '$1 == "phonond" { print $3 ":" $4 }' "$work/debian/etc/passwd")
 inside "$work/debian" "$user" "serve phonond $node"
 inside "$work/debian" 0:0 "dpkg -P phonond"
 files "$work/debian" >"$work/after"
-# The node's data stays, and what Debian keeps when a user is made.
+# The node's data may remain, and so may the files that adduser leaves.
 if diff "$work/before" "$work/after" | grep '^[<>]' | grep -v -e ' ./var/lib/phonond' -e ' ./etc/g\?shadow-$' -e ' ./run/adduser$'; then
 	echo "these files were left behind, or are missing"
 	exit 1
 fi
 
 echo "== upgrades"
-# packages makes 1.deb to 4.deb: of release 0.2.0, a later commit, the next release, and a commit after that.
+# packages builds 1.deb to 4.deb from release 0.2.0, a later commit, the next release, and a commit after that.
 packages() (
 	unset VERSION
-	export GOFLAGS="${GOFLAGS-} -trimpath" # the commits share what is compiled
+	export GOFLAGS="${GOFLAGS-} -trimpath" # lets the commits share the build cache
 	pack() {
 		scripts/package/build.sh "$@" >/dev/null
 		mv bin/phonond_*.deb "$work/debian/tmp/$deb.deb"
@@ -99,7 +100,7 @@ if git cat-file -e 1ff3b98 2>/dev/null; then
 		dpkg-query --show phonond
 	done'
 else
-	echo "not tried: this is no clone with the commit 1ff3b98"
+	echo "skipped: this checkout lacks the commit 1ff3b98"
 fi
 
 echo "== archive"
@@ -112,7 +113,7 @@ image=$work/image
 mkdir -p "$image/data" "$image/tmp"
 tar -C "$image" --strip-components=2 -xzf "$archive" --wildcards 'phonond-*/bin'
 chown 10001:10001 "$image/data"
-# Nothing but the two programs is there, so the shell that starts them stays outside.
+# The image has only the two binaries, so the shell that starts them runs outside the chroot.
 image=$image unshare --net --pid --fork --kill-child sh -c '
 	ip link set lo up
 	run() { chroot --userspec=10001:10001 "$image" "$@"; }

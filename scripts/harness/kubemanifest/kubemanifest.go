@@ -1,4 +1,5 @@
-// Package kubemanifest reads the files for Kubernetes: what they say about the pods, and which secrets the pods get.
+// Package kubemanifest parses the Kubernetes manifest in scripts/package/kubernetes and creates the Secret that
+// it lists, for tests that run its pods as local processes. It never contacts Kubernetes.
 package kubemanifest
 
 import (
@@ -12,10 +13,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Dir is the directory of the files, seen from the root of the repository.
+// Dir is the manifest's directory, relative to the repository's root.
 const Dir = "scripts/package/kubernetes"
 
-// Set is the StatefulSet. It has what concerns the program, and the order in which pods start and end.
+// Set is the part of the StatefulSet that affects the process, and the order in which pods start and stop.
 type Set struct {
 	Metadata struct{ Name string }
 	Spec     struct {
@@ -28,7 +29,7 @@ type Set struct {
 	MaxUnavailable int `yaml:"-"` // of the PodDisruptionBudget, which precedes the set in the file
 }
 
-// Pod is what all pods have in common.
+// Pod is the pod template's spec.
 type Pod struct {
 	Grace      int `yaml:"terminationGracePeriodSeconds"`
 	Containers []Container
@@ -50,7 +51,7 @@ type Container struct {
 	Resources struct{ Limits struct{ Memory string } }
 }
 
-// Probe is a question that the kubelet asks again and again.
+// Probe is a liveness or readiness probe.
 type Probe struct {
 	HTTPGet   struct{ Path, Port, Scheme string } `yaml:"httpGet"`
 	Delay     int                                 `yaml:"initialDelaySeconds"`
@@ -60,14 +61,14 @@ type Probe struct {
 	Failures  int                                 `yaml:"failureThreshold"`
 }
 
-// UnmarshalYAML sets the defaults of Kubernetes first.
+// UnmarshalYAML applies Kubernetes' defaults before decoding.
 func (p *Probe) UnmarshalYAML(node *yaml.Node) error {
 	type plain Probe
 	*p = Probe{Period: 10, Timeout: 1, Successes: 1, Failures: 3}
 	return node.Decode((*plain)(p))
 }
 
-// Read reads the StatefulSet from the directory of the files.
+// Read reads the StatefulSet from the manifest in dir.
 func Read(dir string) (*Set, error) {
 	file, err := os.Open(filepath.Join(dir, "phonond.yaml"))
 	if err != nil {
@@ -99,7 +100,7 @@ func Read(dir string) (*Set, error) {
 			return nil, err
 		}
 		if len(s.Spec.Template.Spec.Containers) != 1 {
-			return nil, errors.New("a pod has to have one container")
+			return nil, errors.New("the pod must have exactly one container")
 		}
 		return s, nil
 	}
@@ -133,8 +134,9 @@ func (c *Container) MemoryLimit() (mib int, err error) {
 	return mib * unit, nil
 }
 
-// Secrets makes certificates in the directory certs by the command in the files, and puts into dir what the pods get. cert runs
-// "phonond cert" with further arguments. More nodes are named as on its command line: REGION/NODE=HOST.
+// Secrets creates certificates in certs, with the command quoted in the kustomization in the directory files,
+// and copies the Secret's files into dir. cert runs "phonond cert" with the given arguments. more lists
+// additional nodes as REGION/NODE=HOST.
 func Secrets(files, certs, dir string, cert func(args ...string) error, more ...string) error {
 	text, err := os.ReadFile(filepath.Join(files, "kustomization.yaml"))
 	if err != nil {
@@ -171,7 +173,7 @@ func Secrets(files, certs, dir string, cert func(args ...string) error, more ...
 	return nil
 }
 
-// filesOf returns the lines that the list of secrets needs for a further node.
+// filesOf returns the secretGenerator entries for an additional node.
 func filesOf(node string) (lines []string) {
 	_, name, _ := strings.Cut(node, "/")
 	name, _, _ = strings.Cut(name, "=")

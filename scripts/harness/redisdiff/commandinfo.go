@@ -14,8 +14,8 @@ const (
 	infoParts                           = 10
 )
 
-// needsLeader has the commands that Redis answers while it loads data or has lost its master, but
-// phonond only with a leader.
+// needsLeader lists the commands that Redis serves while loading or without its master, but phonond only with a
+// leader.
 var needsLeader = []string{"time", "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro", "script|load"}
 
 // sameInfo reports whether two replies to COMMAND INFO are equal except for the listed differences.

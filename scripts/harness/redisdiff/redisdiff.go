@@ -1,6 +1,6 @@
-// Package redisdiff lists all replies of phonond that differ from Redis 7.0, with the reasons.
-// scripts/lab/compat/commands allows these differences and no others, and docs/commands.md shows the list.
-// The package imports only redisproto/resp.
+// Package redisdiff lists every known difference between phonond and Redis 7.0, with its reason. The comparison
+// in scripts/lab/compat/commands accepts these differences and no others, and docs/commands.md is generated
+// from the list. The package imports only redisproto/resp.
 package redisdiff
 
 import (
@@ -19,10 +19,11 @@ type Case struct {
 
 // Difference is one kind of difference.
 type Difference struct {
-	Commands []string // their names as in the tables of commands, such as "client|list"
+	Commands []string // command names as in the command specs, such as "client|list"
 	What     string   // the difference, as a sentence for the docs
 	Why      string   // the reason, as a sentence for the docs
-	// Is reports whether a reply of one of the commands shows this difference and no other one.
+	// Is reports whether a reply shows this difference and no other. It is nil for differences that the
+	// comparison never provokes.
 	Is func(c Case) bool
 }
 

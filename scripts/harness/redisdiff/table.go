@@ -13,8 +13,8 @@ import (
 var Table = []Difference{
 	{
 		Commands: []string{"object|encoding"},
-		What:     "A hash or a set has the encoding that Redis would choose if one command had stored all of it. A string that `SETBIT` or `BITFIELD` leaves as it was keeps its own. In a transaction, and behind a write of the same pipeline, the encoding is that of a value stored by one command, by Redis's default settings.",
-		Why:      "What a value was before is not part of the replicated state.",
+		What:     "A hash or a set has the encoding that Redis would choose if one command had stored all of it. A string that `SETBIT` or `BITFIELD` leaves unchanged keeps its encoding. In a transaction, and after a write in the same pipeline, the encoding is that of a value stored by one command, by Redis's default settings.",
+		Why:      "A value's history is not part of the replicated state.",
 		Is:       func(c Case) bool { return c.Want.Kind == resp.Bulk && c.Got.Kind == resp.Bulk },
 	},
 	{
@@ -33,7 +33,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"sscan", "hscan", "zscan"},
-		What:     "A cursor that no reply has given may find nothing in a small set, hash or sorted set.",
+		What:     "A cursor that did not come from a reply may find nothing in a small set, hash or sorted set.",
 		Why:      "Redis returns all elements of a small value, whatever the cursor is.",
 		Is: func(c Case) bool {
 			return len(c.Args) > 2 && strings.Trim(c.Args[2], "+0") != "" && len(c.Want.Elems) == 2 && len(c.Got.Elems) == 2 &&
@@ -43,23 +43,23 @@ var Table = []Difference{
 	{
 		Commands: []string{"command|getkeys", "command|getkeysandflags"},
 		What:     "If the argument for the number of keys is not a number, it counts as 0.",
-		Why:      "Redis uses the digits at its beginning. Both refuse the command itself.",
+		Why:      "Redis parses its leading digits. Both reject the command itself.",
 		Is: func(c Case) bool {
 			return len(c.Args) > 4 && takesNumKeys.MatchString(c.Args[2]) && !wholeNumber.MatchString(c.Args[4])
 		},
 	},
 	{
 		Commands: []string{"command", "command|info"},
-		What: "There are no tips and no notes, CLIENT has two subcommands of Redis 7.2, CLUSTER has only its views, and TIME, EVAL, FCALL and their like and SCRIPT LOAD " +
-			"are not among the commands for nodes that are loading or without a leader. No command has the flag no_async_loading.",
+		What: "There are no tips and no notes, CLIENT has two subcommands of Redis 7.2, CLUSTER has only its read-only subcommands, and TIME, SCRIPT LOAD and the variants of EVAL and FCALL " +
+			"lack the flags loading and stale. No command has the flag no_async_loading.",
 		Why: "Clients do not use the texts. The other entries describe what phonond does.",
 		Is:  sameInfo,
 	},
 	{
 		Commands: []string{"exec"},
 		What:     "`EXEC` may reply nil although a watched key did not exist at `WATCH` and does not exist now.",
-		Why: "Of deleted keys only 1024 versions are kept. Several keys share one, and the deletion of one of them counts for all. FLUSHDB, FLUSHALL and SWAPDB " +
-			"leave one for all keys of a database from which any may have gone. The client tries again.",
+		Why: "Deleted keys share 1024 version counters, so deleting one key counts as a change of all that share its counter. FLUSHDB, FLUSHALL and SWAPDB " +
+			"count as a change of every missing key of an affected database. The client retries.",
 		Is: func(c Case) bool {
 			return c.Absent && c.Want.Kind == resp.Array && (c.Got.Kind == resp.Nil || c.Got.Kind == resp.NilArray)
 		},
@@ -71,13 +71,13 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"publish", "spublish", "exec"},
-		What:     "If a client of RESP3 publishes a message to itself in a transaction, the message arrives after the reply to EXEC.",
-		Why:      "Redis 7.0 sends it in the middle of that reply, which no client can read; since 7.2 it does as phonond.",
+		What:     "If a RESP3 client publishes a message to itself in a transaction, the message arrives after the reply to EXEC.",
+		Why:      "Redis 7.0 sends it in the middle of that reply, which no client can parse; Redis 7.2 behaves like phonond.",
 	},
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
-		What:     "Every script begins with the default settings of cjson, such as cjson.encode_sparse_array.",
-		Why:      "In Redis, a change stays until the server ends. Here, another leader may run the next script, and would not know of it.",
+		What:     "Every script starts with the default settings of cjson, such as cjson.encode_sparse_array.",
+		Why:      "In Redis, a change lasts until the server exits. In phonond, another leader may run the next script, and would not have the change.",
 	},
 	{
 		Commands: []string{"monitor"},
@@ -91,36 +91,36 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"delex", "set"},
-		What:     "Of the conditions of Redis 8.4, there is IFEQ, and IFNE for DELEX, but none that compares digests. There is no DIGEST.",
+		What:     "Of the conditions in Redis 8.4, IFEQ is supported, and IFNE for DELEX. The conditions on digests, and DIGEST itself, are not.",
 		Why:      "The value of a lock is short, so its owner can compare all of it.",
 	},
 	{
 		Commands: []string{"script|debug"},
-		What:     "YES and SYNC are refused.",
-		Why:      "The leader of the keys' group runs a script without a pause, so it cannot stop for a debugger.",
+		What:     "YES and SYNC are rejected.",
+		Why:      "The leader of the keys' group runs a script to completion, and cannot stop for a debugger.",
 		Is: func(c Case) bool {
 			return c.Want.Kind == resp.Simple && strings.HasPrefix(c.Got.Str, "ERR scripts cannot be debugged")
 		},
 	},
 	{
 		Commands: []string{"del", "unlink", "exists", "touch", "mget", "mset", "dbsize", "keys", "scan", "randomkey", "flushdb", "flushall", "swapdb"},
-		What:     "Where keys live in several regions, a transaction that has such a command and needs more than one of them is refused with CROSSSLOT at EXEC.",
+		What:     "If keys live in several regions, a transaction in which such a command needs more than one region is rejected with CROSSSLOT at EXEC.",
 		Why:      "A transaction is one entry of one group's log.",
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
 		What:     "If one transaction, script, SWAPDB or push fills several keys, clients are served in the order of their arrival, each from the first of its keys.",
-		Why:      "Redis goes by the order in which the keys were filled, or, at SWAPDB, by that of a hash table.",
+		Why:      "Redis uses the order in which the keys were filled or, for SWAPDB, hash table order.",
 	},
 	{
 		Commands: []string{"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"},
-		What:     "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE puts a list or a sorted set in the place of another value.",
+		What:     "A client that waits for a key is also served when SORT or GEORADIUS with STORE, ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE, ZRANGESTORE or GEOSEARCHSTORE overwrites another value with a list or a sorted set.",
 		Why:      "Redis wakes waiting clients only if the key did not exist before. Otherwise they keep waiting, although the list has elements.",
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "fcall", "fcall_ro"},
 		What:     "There are no coroutines in scripts, no string.dump, and INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE and ASKING are unknown there.",
-		Why:      "A script is run by the leader of its keys' group, which knows no connection, and every script has to end.",
+		Why:      "A script is run by the leader of its keys' group, which has no access to the client's connection or node, and every script must terminate.",
 		Is: func(c Case) bool {
 			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" && strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
 				strings.HasPrefix(c.Got.Str, "ERR Unknown Redis command called from script") && nodeCommand.MatchString(c.Args[1])
@@ -129,24 +129,24 @@ var Table = []Difference{
 	{
 		Commands: []string{"config|set"},
 		What:     "The class m of notify-keyspace-events, for keys that were not found, is accepted, but there are no such events.",
-		Why:      "Events are found by changes of the state, and a read changes nothing.",
+		Why:      "Events are derived from state changes, and a read changes nothing.",
 	},
 	{
 		Commands: []string{"wait"},
-		What:     "The reply is how many replicas a majority needs besides the leader, or how many the client asks for if that is less. Every acknowledged write is on at least that many.",
-		Why:      "Raft answers a write when a majority has it.",
+		What:     "The reply is the number of followers in a quorum, or the requested number if that is lower. Every acknowledged write is on at least that many.",
+		Why:      "Raft acknowledges a write once a quorum has it.",
 		Is:       func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
 	},
 	{
 		Commands: []string{"latency|doctor"},
-		What:     "The advice is in other words.",
-		Why:      "It is a text for people.",
+		What:     "The advice is worded differently.",
+		Why:      "The text is meant for humans.",
 		Is:       func(c Case) bool { return c.Want.Kind == c.Got.Kind && !c.Got.IsError() },
 	},
 	{
 		Commands: []string{"sort", "sort_ro", "eval", "eval_ro"},
-		What:     "A valid number is never refused because of an earlier command.",
-		Why:      "Redis reads numbers by strtod, and may find an error in errno that an earlier command has left there.",
+		What:     "A valid number is never rejected because of an earlier command.",
+		Why:      "Redis parses numbers with strtod, and may see a stale errno from an earlier command.",
 		Is: func(c Case) bool {
 			return strings.HasPrefix(c.Want.Str, "ERR One or more scores can't be converted into double") && !c.Got.IsError()
 		},
@@ -154,7 +154,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"sort", "sort_ro"},
 		What:     "With ALPHA, BY and LIMIT, elements of equal weight keep the order that they have in the key, as they do without LIMIT.",
-		Why:      "Redis sorts with another algorithm when there is a LIMIT, and that one exchanges equal elements.",
+		Why:      "Redis uses an unstable sort when there is a LIMIT.",
 		Is: func(c Case) bool {
 			return has(c.Args, "ALPHA") && has(c.Args, "BY") && has(c.Args, "LIMIT") &&
 				c.Want.Kind == resp.Array && c.Got.Kind == resp.Array && len(c.Want.Elems) == len(c.Got.Elems)
@@ -162,8 +162,8 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"geosearch", "geosearchstore", "georadius", "georadius_ro", "georadiusbymember", "georadiusbymember_ro"},
-		What:     "Of points that are equally near, COUNT prefers those that a search without COUNT lists first.",
-		Why:      "Redis sorts with another algorithm when there is a COUNT, and that one exchanges equal elements.",
+		What:     "Among equidistant points, COUNT prefers those that a search without COUNT lists first.",
+		Why:      "Redis uses an unstable sort when there is a COUNT.",
 		Is: func(c Case) bool {
 			return has(c.Args, "COUNT") && c.Want.Kind == resp.Array && c.Got.Kind == resp.Array && len(c.Want.Elems) == len(c.Got.Elems)
 		},
@@ -171,11 +171,11 @@ var Table = []Difference{
 	{
 		Commands: []string{"geosearchstore", "georadius", "georadiusbymember"},
 		What:     "A distance that STOREDIST stores may differ in its last digits.",
-		Why:      "All replicas have to store the same number, so phonond does not use the sines of the machine's C library, as Redis does.",
+		Why:      "All replicas have to store the same number, so phonond does not use the C library's trigonometric functions, as Redis does.",
 	},
 	{
 		Commands: []string{"module|load", "module|loadex", "module|unload"},
-		What:     "They are refused with another error text, and no setting allows them.",
+		What:     "They are rejected with another error text, and no setting allows them.",
 		Why:      "All replicas have to execute a command in the same way. A module cannot guarantee that.",
 		Is: func(c Case) bool {
 			const refused = "ERR MODULE command not allowed"
@@ -190,14 +190,14 @@ var Table = []Difference{
 	{
 		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
 			"cluster|help", "module|help", "function|help", "xgroup|help", "xinfo|help"},
-		What: "HELP lists what phonond has, in its own words.",
-		Why:  "It is a text for people.",
+		What: "HELP lists phonond's subcommands, with different wording.",
+		Why:  "The text is meant for humans.",
 		Is:   func(c Case) bool { return c.Want.Kind == c.Got.Kind && c.Got.Kind == resp.Array },
 	},
 	{
 		Commands: []string{"zscan"},
 		What:     "In a small sorted set, whole scores of 1e17 and more are shown with all digits.",
-		Why:      "Redis does so while a set is packed; what it was before is not part of the replicated state.",
+		Why:      "Redis does so while the set is a listpack, and a value's encoding history is not part of the replicated state.",
 		Is:       func(c Case) bool { return equal(normalizeNumbers(c.Want), normalizeNumbers(c.Got)) },
 	},
 	{
@@ -210,7 +210,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"dump", "restore"},
 		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads it, and what Redis 7.0 dumps.",
-		Why:      "A dump may be older than the program, and Redis's format changes with its versions.",
+		Why:      "A dump may be older than the server, and Redis's format changes with its versions.",
 	},
 	{
 		Commands: []string{"xinfo|stream"},
@@ -233,49 +233,49 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"client|tracking"},
-		What:     "Clients are told that any key may have changed also after SWAPDB, after CLIENT TRACKING in a transaction, when a group gets another leader, and when their node hears nothing of a group for three seconds.",
-		Why:      "In these cases a key may have changed without the node's knowledge. Redis does not tell clients of SWAPDB, although it changes the values of keys.",
+		What:     "Clients also get an invalidation of all keys after SWAPDB, after CLIENT TRACKING in a transaction, when a group's leader changes, and when their node has had no contact with a group for three seconds.",
+		Why:      "In these cases a key may have changed without the node's knowledge. Redis sends no invalidation for SWAPDB, although it changes the values of keys.",
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What: "An invalidation may have several keys, each once. The keys that a script names count as read by its client, and no others. " +
-			"With NOLOOP, a client goes on hearing of a key that it has changed itself, and hears of its own changes when they are those of a session that ends.",
-		Why: "The news comes from other nodes, for many keys at once, and while the client may be reading a key again. The leader runs a script, and does not report what that reads.",
+			"With NOLOOP, a client keeps tracking a key that it has changed itself, and is notified of its own changes if the end of a session causes them.",
+		Why: "Invalidations arrive from other nodes in batches, possibly while the client is reading a key again. Scripts run on the leader, which does not report the keys that they read.",
 	},
 	{
 		Commands: []string{"client|tracking"},
-		What:     "With BCAST, a client hears only of keys that its user may read, and has 1024 prefixes at most. With REDIRECT, a user without full rights chooses among its own connections.",
+		What:     "With BCAST, a client is notified only of keys that its user may read, and can have at most 1024 prefixes. With REDIRECT, a user without full permissions can redirect only to its own connections.",
 		Why:      "A user should not see the keys of others, nor disturb their clients. Each prefix is compared with all others of the client.",
 	},
 	{
 		Commands: []string{"debug"},
-		What:     "There are SLEEP and HELP only.",
-		Why:      "The other subcommands look into a Redis server, or break it.",
+		What:     "Only SLEEP and HELP are supported.",
+		Why:      "The other subcommands inspect Redis's internals, or crash it.",
 	},
 	{
 		Commands: []string{"shutdown", "replicaof", "slaveof"},
-		What:     "SHUTDOWN is refused, and REPLICAOF accepts NO ONE only.",
-		Why:      "A node ends by a signal. The nodes of a cluster have the same data by Raft, and follow no Redis.",
+		What:     "SHUTDOWN is rejected, and REPLICAOF accepts NO ONE only.",
+		Why:      "A node is stopped by a signal. Nodes replicate with Raft, and never from a Redis.",
 	},
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
-		What:     "They do nothing, and LASTSAVE returns the present time.",
-		Why:      "Every acknowledged write is on the disks of a majority. Nodes write snapshots and shorten their logs by themselves.",
+		What:     "They do nothing, and LASTSAVE returns the current time.",
+		Why:      "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs automatically.",
 	},
 	{
 		Commands: []string{"config|get", "config|set"},
-		What:     "There are only the settings that have a meaning here, and some of them cannot be changed. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
+		What:     "Only the settings that apply to phonond exist, and some are read-only. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
 		Why:      "The others are about files, replicas and data structures of Redis. A node is [configured](configuration.md) by its file.",
 	},
 	{
 		Commands: []string{"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats", "command|docs", "command|info"},
-		What:     "They tell of phonond: its memory and its commands, and a node has no replicas.",
+		What:     "They describe phonond's memory and commands, and report no Redis replicas.",
 		Why:      "Tools can read the replies, because their form is that of Redis.",
 	},
 	{
 		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
 		What:     "SLOTS, SHARDS, KEYSLOT and MYID answer, though INFO says cluster_enabled:0, and show the groups of the regions as shards. INFO answers cluster_enabled:0 instead of an error. NODES and INFO describe the cluster with resp.cluster_enabled. Without it, rueidis and valkey-go get Redis's error from all.",
-		Why:      "Programs that are set up for Redis Cluster find their nodes, and all others see one Redis. Those two libraries would take any server with slots for a Redis Cluster.",
+		Why:      "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. Those two libraries would take any server with slots for a Redis Cluster.",
 	},
 	{
 		Commands: []string{"readonly", "readwrite"},
@@ -286,11 +286,11 @@ var Table = []Difference{
 	{
 		Commands: []string{"append", "setrange", "setbit", "getbit", "bitfield", "bitfield_ro", "restore"},
 		What:     "A string has at most 16 MiB. Beyond that, clients get the errors that Redis gives at 512 MiB.",
-		Why:      "Every replica holds all strings in memory, and an entry of the log holds what a command brings. The other [limits](operate.md#limits) are settings, with narrower defaults than Redis's.",
+		Why:      "Every replica holds all strings in memory, and a command's arguments must fit into one log entry. The other [limits](operate.md#limits) are settings, with narrower defaults than Redis's.",
 	},
 	{
 		Commands: []string{"lcs"},
-		What:     "Strings whose lengths make a product of more than 2^24 are refused, in the words that Redis has for too little memory.",
+		What:     "If the product of the strings' lengths exceeds 2^24, the command fails with Redis's error for insufficient memory.",
 		Why:      "The time and memory grow with that product, and the group waits meanwhile. The limit of Redis is eight times as high.",
 		Is: func(c Case) bool {
 			return strings.HasPrefix(c.Got.Str, "ERR Insufficient memory, transient memory for LCS")
@@ -298,7 +298,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"srandmember", "hrandfield", "zrandmember"},
-		What:     "More than 1048576 draws, or than 64 MiB of them, are refused.",
+		What:     "A reply of more than 1048576 random elements, or more than 64 MiB, is rejected.",
 		Why:      "With a negative count, even a small set can have a reply of any length.",
 	},
 	{
@@ -308,36 +308,36 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro"},
-		What:     "A script that meets a [limit](#scripts) ends with an error, and changes nothing. One that `SCRIPT KILL` ends has changed nothing either.",
-		Why:      "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets a script run for ever, and does not end one that has written.",
+		What:     "A script that exceeds a [limit](#scripts), or is stopped by `SCRIPT KILL`, fails and changes nothing.",
+		Why:      "Its changes and its reply are one entry of the log, which every replica holds in memory. Redis lets a script run forever, and cannot kill one that has written.",
 	},
 	{
 		Commands: []string{"acl|getuser", "acl|list", "acl|load", "acl|save", "acl|setuser"},
-		What:     "The rules for commands are shown as they were given, not in their shortest form. `LOAD` is refused and `SAVE` does nothing. A single first argument, as in `+select|0`, cannot be allowed. After any change some user must still have the right to `ACL SETUSER`.",
+		What:     "The rules for commands are shown as they were given, not in their shortest form. `LOAD` is rejected and `SAVE` does nothing. A single first argument, as in `+select|0`, cannot be allowed. After any change some user must still be allowed `ACL SETUSER`.",
 		Why:      "The cluster stores the users. There is no file in which an operator could repair them.",
 		Is:       func(c Case) bool { return c.Got.Kind == c.Want.Kind || c.Got.IsError() },
 	},
 	{
 		Commands: []string{"keys", "scan", "randomkey", "flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete", "function|flush",
 			"function|list", "function|dump", "function|stats"},
-		What: "For users without the rule `~*`: `KEYS` and `SCAN` leave out the keys that the user may not read, the others are refused.",
+		What: "For users without the rule `~*`: `KEYS` and `SCAN` omit the keys that the user may not read, and the other commands are rejected.",
 		Why:  "A user should neither see nor delete the keys of others, nor change the functions that others call.",
 		Is:   func(c Case) bool { return strings.HasPrefix(c.Got.Str, "NOPERM ") },
 	},
 	{
 		Commands: []string{"fcall", "fcall_ro"},
 		What:     "Each call finds the variables of its library as they were when the library was loaded.",
-		Why:      "The calls of a function run side by side, and on different nodes.",
+		Why:      "Calls of a function run concurrently, and on different nodes.",
 	},
 	{
 		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
 		What:     "In a transaction, they are executed after the commands on data, among them `FCALL`. All libraries together may take 1 MiB, and each 100,000 steps of Lua to register its functions. Names of functions that differ only in case are the same.",
-		Why:      "The cluster keeps the libraries apart from the keys, the same on all nodes. Redis takes such names within a library, and calls one of the functions.",
+		Why:      "The cluster keeps the libraries apart from the keys, the same on all nodes. Redis accepts such names within a library, and calls one of the functions.",
 	},
 	{
 		Commands: []string{"function|kill", "script|kill"},
-		What:     "Both end scripts and functions, on all nodes.",
-		Why:      "Several of them may run at once.",
+		What:     "Both kill scripts and functions, on all nodes.",
+		Why:      "Several of them may run concurrently.",
 	},
 	{
 		Commands: []string{"pfcount"}, // the comparison runs PFCOUNT on copies of keys
@@ -354,18 +354,18 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"pfadd"},
-		What:     "If the registers of the value are damaged, no element is added.",
-		Why:      "A command that fails changes nothing. Redis keeps the elements before the one that met the damage.",
+		What:     "If the value's registers are corrupt, no element is added.",
+		Why:      "A command that fails changes nothing. Redis keeps the elements before the one that hit the corruption.",
 	},
 	{
 		Commands: []string{"xread", "xreadgroup"},
-		What:     "A client that waits goes on waiting when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
-		Why:      "The client gets what the stream has for it after each change. Redis replies an empty list, and looks only after new entries.",
+		What:     "A blocked client stays blocked when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
+		Why:      "The client gets what the stream has for it after each change. Redis replies with an empty list, and checks only after new entries.",
 	},
 	{
 		Commands: []string{"exec"},
 		What:     "A transaction also fails if only the consumer groups or the last id of a watched stream have changed.",
-		Why:      "A key has one version, by which mirrors find all that has changed. Redis does not count XREADGROUP, XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
+		Why:      "A key has one version, which mirrors use to detect every change. Redis does not count XREADGROUP, XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
 	},
 }
 

@@ -1,4 +1,4 @@
-# A region of three nodes. In a copy of this directory, make the certificates, and start the nodes:
+# A region of three nodes. In a copy of this directory, create the certificates, and start the nodes:
 #
 #   phonond cert --cluster prod main/phonond-0=phonond main/phonond-1=phonond main/phonond-2=phonond
 #   kubectl apply -k .
@@ -34,4 +34,4 @@ secretGenerator:
       - phonond-2.resp.crt=phonond-certs/nodes/phonond-2/resp.crt
       - phonond-2.resp.key=phonond-certs/nodes/phonond-2/resp.key
 generatorOptions:
-  disableNameSuffixHash: true # with another name, new certificates would restart the nodes
+  disableNameSuffixHash: true # a hashed name would restart the nodes when the certificates change

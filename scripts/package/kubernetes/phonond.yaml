@@ -1,4 +1,4 @@
-# Clients connect to the service "phonond", which leads to the nodes that are ready.
+# Clients connect to the service "phonond", which routes to the nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,7 @@ spec:
   ports:
     - {name: redis, port: 6379}
 ---
-# The names of the nodes for each other. They need them before they are ready.
+# DNS names for peer traffic. The nodes need them before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,7 +25,7 @@ spec:
     - {name: gossip-udp, port: 7946, protocol: UDP}
     - {name: http, port: 8379}
 ---
-# A group stops when more than half of its voters are down: one node at a time may be evicted.
+# A group needs a quorum of its voters, so only one node at a time may be evicted.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -43,18 +43,18 @@ metadata:
 spec:
   serviceName: phonond-nodes
   replicas: 3
-  podManagementPolicy: Parallel # the cluster is made when all nodes are up, and a pod that is down must not keep others from starting
+  podManagementPolicy: Parallel # the cluster bootstraps only when all nodes are up, and a pod that is down must not keep others from starting
   # A rolling update of parallel pods would delete one while another is down, and ignore the budget. update.sh replaces them.
   updateStrategy:
     type: OnDelete
-    rollingUpdate: null # removes the default from a set that exists
+    rollingUpdate: null # clears the default on an existing StatefulSet
   selector:
     matchLabels: {app: phonond}
   template:
     metadata:
       labels: {app: phonond}
     spec:
-      terminationGracePeriodSeconds: 20 # preStop, and the 9 s in which a node stops
+      terminationGracePeriodSeconds: 20 # preStop, plus up to 9 s for the node to stop
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -96,7 +96,7 @@ spec:
             - {name: nodes, containerPort: 7379}
             - {name: gossip, containerPort: 7946}
             - {name: http, containerPort: 8379}
-          # The service sends clients to a pod for some seconds after its end was decided. Until they go elsewhere, the node serves them.
+          # The service keeps routing to a terminating pod for a few seconds, so the node must keep serving.
           lifecycle:
             preStop:
               sleep: {seconds: 5} # since Kubernetes 1.30

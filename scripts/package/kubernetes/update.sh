@@ -3,7 +3,7 @@
 # context and namespace of kubectl. It may be interrupted, and run again.
 set -eu
 
-# say prints a message, unless it is the previous one.
+# say prints a message, unless it repeats the previous one.
 said=
 say() {
 	[ "$1" = "$said" ] || echo "$1"
@@ -31,7 +31,7 @@ while :; do
 	IFS=: read -r namespace generation observed revision replicas updated ready <<-END
 		$status
 	END
-	if [ "$observed" = "$generation" ]; then # else the revision is not yet that of the last apply
+	if [ "$observed" = "$generation" ]; then # otherwise the revision predates the last apply
 		if [ "$updated" = "$replicas" ] && [ "$ready" = "$replicas" ]; then
 			echo "all $replicas pods are up to date and ready"
 			exit
@@ -43,7 +43,7 @@ while :; do
 				news="replacing $pod"
 				break
 			fi
-			news="waiting with $pod: $why"
+			news="cannot replace $pod yet: $why"
 		done
 		say "$news"
 	fi

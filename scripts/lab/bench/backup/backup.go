@@ -1,8 +1,8 @@
 //go:build unix
 
-// Package backup measures what a backup costs: its time beside that of BGSAVE of a redis-server with
-// the same keys, the memory that it takes, and how much slower and later other clients are served
-// meanwhile. Then it restores the backup and compares the number of keys. "make backups" runs it.
+// Package backup measures the cost of a backup: its duration compared with BGSAVE on a redis-server with the
+// same keys, its memory, and its effect on other clients' throughput and latency. It also measures a node
+// joining and a restore, and checks the restored key count. "make backups" runs it.
 package backup
 
 import (
@@ -19,26 +19,26 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	keys, value, clients, rounds int
 	each                         time.Duration
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "backups" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	var o options
 	fs := flag.NewFlagSet("backups", flag.ContinueOnError)
-	fs.IntVar(&o.keys, "keys", 1_000_000, "how many `keys`")
+	fs.IntVar(&o.keys, "keys", 1_000_000, "number of `keys`")
 	fs.IntVar(&o.value, "value", 16, "`bytes` of a value")
-	fs.IntVar(&o.clients, "clients", 16, "`clients` that write meanwhile")
-	fs.IntVar(&o.rounds, "rounds", 3, "how many `times` each is measured; the median counts")
+	fs.IntVar(&o.clients, "clients", 16, "number of concurrently writing `clients`")
+	fs.IntVar(&o.rounds, "rounds", 3, "number of `rounds`, of which the median is reported")
 	fs.DurationVar(&o.each, "time", 10*time.Second, "how long the clients write without a backup")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	one := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Host: func(node, _ string) (h proctest.Host, err error) {
-		if node == newcomer { // which has processors of its own where it matters
+		if node == newcomer { // in production it would have its own CPUs
 			h.Enter = []string{"nice", "-n", "19"}
 		}
 		return h, nil
@@ -50,11 +50,11 @@ func Run(ctx context.Context, args []string) error {
 	})
 }
 
-// run has what the measurements share.
+// run is the state that the measurements share.
 type run struct {
 	options
 	from      *proctest.Cluster
-	first     []string // to which the clients connect
+	first     []string // addresses of the original nodes, to which the clients connect
 	redis     *proctest.Redis
 	phononctl string
 	file      string
@@ -88,7 +88,7 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 			return err
 		}
 		backups = append(backups, u.took)
-		fmt.Printf("BGSAVE %v; backup %v, phononctl took %d MiB, the nodes at most %d MiB more than before\n",
+		fmt.Printf("BGSAVE %v; backup %v, phononctl peaked at %d MiB, the nodes grew by at most %d MiB\n",
 			took.Round(time.Millisecond), u.took.Round(time.Millisecond), u.phononctl>>20, u.nodes>>20)
 	}
 	save, backup := proctest.Quantile(saves, 0.5), proctest.Quantile(backups, 0.5)
@@ -132,7 +132,7 @@ func (r *run) bgsave(ctx context.Context) (time.Duration, error) {
 // usage is what a backup costs.
 type usage struct {
 	took             time.Duration
-	phononctl, nodes int64 // bytes; of the nodes the most that one of them has more than before
+	phononctl, nodes int64 // bytes: phononctl's peak, and the largest growth of any node
 }
 
 func (r *run) backup(ctx context.Context) (u usage, err error) {
@@ -171,7 +171,7 @@ func (r *run) backup(ctx context.Context) (u usage, err error) {
 	return u, nil
 }
 
-// measureInterference has clients write without and with backups, in turns.
+// measureInterference compares write throughput with and without concurrent backups, in alternating rounds.
 func (r *run) measureInterference(ctx context.Context) error {
 	var alone, busy []float64
 	var pause time.Duration
@@ -194,14 +194,13 @@ func (r *run) measureInterference(ctx context.Context) error {
 			return err
 		}
 		busy, pause = append(busy, rate), max(pause, longest)
-		fmt.Printf("beside backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
+		fmt.Printf("during backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
 	fmt.Printf("median: %.2f of the writes, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
 	return nil
 }
 
-// write has the clients write until f returns. It returns the writes per second, and the longest time
-// that a client waited for a reply.
+// write runs the writing clients until f returns. It returns the writes per second and the highest latency.
 func (r *run) write(f func() error) (rate float64, longest time.Duration, err error) {
 	began, value := time.Now(), strings.Repeat("w", r.value)
 	took, err := proctest.MeasureDuring(r.first, r.clients, func(client, i int) []string {
@@ -213,7 +212,7 @@ func (r *run) write(f func() error) (rate float64, longest time.Duration, err er
 // newcomer is the node that joins.
 const newcomer = "a-4"
 
-// measureJoin has clients write while a further node joins and copies all keys.
+// measureJoin measures write throughput while an additional node joins and copies all keys.
 func (r *run) measureJoin(ctx context.Context) error {
 	alone, _, err := r.write(func() error { time.Sleep(r.each); return nil })
 	if err != nil {

@@ -13,21 +13,21 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// locker is one client of a contender, with one lock.
+// locker is one client of a server under test, with one lock.
 type locker interface {
 	lock(ctx context.Context) error
 	unlock(ctx context.Context) error
 	close()
 }
 
-// opener returns the locker of client i for a lock with a name.
+// opener returns client i's locker for the named lock.
 type opener func(ctx context.Context, i int, name string) (locker, error)
 
 // result has the measurements.
 type result struct {
 	perSecond float64
 	p50, p99  time.Duration
-	cpu       time.Duration // the processor time of all servers for one operation
+	cpu       time.Duration // CPU time of all servers per operation
 	fairness  float64       // the largest number of acquisitions of a client, divided by the smallest
 }
 
@@ -50,8 +50,8 @@ func openAll(ctx context.Context, open opener, n int, name func(i int) string) (
 	return all, closeAll, nil
 }
 
-// contend has clients take one lock in turns. A hand-off lasts from just before the call of a
-// release until another client has the lock.
+// contend makes clients contend for one lock. A handoff lasts from just before the release call until another
+// client holds the lock.
 func contend(ctx context.Context, open opener, pids []int, clients int, d time.Duration) (result, error) {
 	name := fmt.Sprint("bench:", time.Now().UnixNano())
 	all, closeAll, err := openAll(ctx, open, clients, func(int) string { return name })
@@ -60,7 +60,7 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 	}
 	defer closeAll()
 	var (
-		handoffs []time.Duration // only the holder of the lock changes the variables below
+		handoffs []time.Duration // these variables are guarded by the lock under test
 		last     time.Time
 		by       int
 	)
@@ -96,7 +96,7 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 	return r, errors.Join(err, err2)
 }
 
-// uncontended has each client take and release its own lock.
+// uncontended makes each client acquire and release its own lock.
 func uncontended(ctx context.Context, open opener, pids []int, clients int, d time.Duration) (result, error) {
 	at := time.Now().UnixNano()
 	all, closeAll, err := openAll(ctx, open, clients, func(i int) string { return fmt.Sprint("bench:", at, ":", i) })
@@ -132,7 +132,7 @@ func uncontended(ctx context.Context, open opener, pids []int, clients int, d ti
 	return r, errors.Join(err, err2)
 }
 
-// summary has the percentiles of times.
+// summary returns a result with the percentiles of times.
 func summary(times []time.Duration) result {
 	return result{p50: proctest.Quantile(times, 0.5), p99: proctest.Quantile(times, 0.99)}
 }

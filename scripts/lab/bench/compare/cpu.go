@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuTime returns how long processes have used processors, with all their threads.
+// cpuTime returns the total CPU time of the processes.
 func cpuTime(pids []int) (sum time.Duration, err error) {
 	for _, pid := range pids {
 		var t unix.Timespec
@@ -21,11 +21,11 @@ func cpuTime(pids []int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// meter measures what the servers need while clients work.
+// meter measures the elapsed time and the servers' CPU time during a run.
 type meter struct {
 	pids  []int // of the servers
 	began time.Time
-	used  time.Duration // their processor time before
+	used  time.Duration // their CPU time at the start
 }
 
 func startMeter(pids []int) (meter, error) {

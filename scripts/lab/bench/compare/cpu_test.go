@@ -23,7 +23,7 @@ func TestCPUTimeGrowsWhileBusy(t *testing.T) {
 			return
 		}
 		if time.Since(began) > 10*time.Second {
-			t.Fatalf("%v of a busy process in %v", after-before, time.Since(began))
+			t.Fatalf("a busy process used only %v of CPU time in %v", after-before, time.Since(began))
 		}
 	}
 }

@@ -13,19 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connection is a client that works. One goroutine drives all of them: with a goroutine for each, the clients would need
-// more of the processors than the servers.
+// connection is one benchmark client. A single goroutine drives them all: with one each, the clients would use
+// more CPU than the servers.
 type connection struct {
 	fd       int
 	requests []request
-	each     int // requests of an operation
+	each     int // requests per operation
 	next     int
 	began    time.Time // of the operation
 	sent     []byte    // the last request
-	reply    []byte    // to it
+	reply    []byte    // its reply so far
 }
 
-// drive has clients do their work on a server for a while.
+// drive runs a workload against a server for d.
 func drive(ctx context.Context, addr string, pids []int, w work, clients int, d time.Duration) (result, error) {
 	c, err := newClientPool(addr, w, clients)
 	if err != nil {
@@ -45,18 +45,18 @@ func drive(ctx context.Context, addr string, pids []int, w work, clients int, d 
 	return r, errors.Join(err, err2)
 }
 
-// operation says when a client has done its work once: the times since all clients began.
+// operation is the start and end of one operation, relative to the start of the run.
 type operation struct{ from, to time.Duration }
 
-// clientPool is all clients together.
+// clientPool is the set of clients, multiplexed with epoll.
 type clientPool struct {
 	epoll int
 	all   []*connection
-	done  []operation // empty until they work
+	done  []operation // completed operations
 }
 
 func newClientPool(addr string, w work, clients int) (c *clientPool, err error) {
-	c = &clientPool{done: make([]operation, 0, 2<<20)} // a slice that grows would hold up the clients
+	c = &clientPool{done: make([]operation, 0, 2<<20)} // preallocated, because growing it would stall the clients
 	if c.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (c *clientPool) close() {
 	unix.Close(c.epoll)
 }
 
-// work returns all operations, in the order in which they ended.
+// work runs the clients for d, and returns all operations in order of completion.
 func (c *clientPool) work(ctx context.Context, began time.Time, d time.Duration) ([]operation, error) {
 	for _, one := range c.all {
 		if err := one.send(); err != nil {
@@ -90,7 +90,7 @@ func (c *clientPool) work(ctx context.Context, began time.Time, d time.Duration)
 		}
 	}
 	events := make([]unix.EpollEvent, len(c.all))
-	// Operations that have begun are finished, so that no lock is left.
+	// Finish the operations in progress, so that no lock stays held.
 	for working := len(c.all); working > 0 && ctx.Err() == nil; {
 		n, err := unix.EpollWait(c.epoll, events, 1000)
 		if err != nil && !errors.Is(err, unix.EINTR) {

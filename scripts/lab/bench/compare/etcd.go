@@ -29,8 +29,8 @@ type member struct {
 
 type members []member
 
-// memberCommand is the command line by which this program runs a member. Its arguments are the member's name, its directory,
-// its addresses for the others and for clients, and the addresses of all, as etcd has them.
+// memberCommand is the subcommand with which this binary runs an etcd member. Its arguments are the member's
+// name, data directory, peer address, client address, and etcd's initial-cluster value.
 const memberCommand = "etcd-member"
 
 func runMember(ctx context.Context, args []string) error {
@@ -98,7 +98,7 @@ func (m members) stop() {
 	}
 }
 
-// etcdWorkloads are the kinds of work as users of etcd do them.
+// etcdWorkloads are the workloads' idiomatic equivalents for etcd.
 var etcdWorkloads = map[string]func(cli *clientv3.Client, name string) (locker, error){
 	"pair": etcdMutex,
 	"incr": func(cli *clientv3.Client, _ string) (locker, error) {
@@ -124,7 +124,7 @@ func (m members) opener(does func(*clientv3.Client, string) (locker, error)) ope
 	}
 }
 
-// etcdCall is a call as an operation.
+// etcdCall adapts a single etcd call to the locker interface.
 type etcdCall struct {
 	cli  *clientv3.Client
 	call func(context.Context) error

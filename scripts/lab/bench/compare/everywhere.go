@@ -12,10 +12,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// everywhere measures reads and writes of keys that are read in every region, and what their writer costs other clients.
+// everywhere is the workload that measures reads and writes of everywhere keys, and the writes' effect on other
+// clients.
 const everywhere = "everywhere"
 
-// The prefixes of the keys. Both kinds live in the region "near".
+// The key prefixes. The home of both is the region "near".
 const (
 	everywhereKeys = "config:"
 	ordinaryKeys   = "plain:"
@@ -23,16 +24,17 @@ const (
 
 const (
 	writeSamples = 15
-	// isolatedWriteDelay separates lone writes, so that none shares a round trip with the previous one.
+	// isolatedWriteDelay separates isolated writes, so that none shares a round trip with the previous one.
 	isolatedWriteDelay = 150 * time.Millisecond
-	// writeInterval paces the writer beside unrelated clients. It exceeds roundTrip, so both kinds of keys reach this rate.
+	// writeInterval paces the background writer. It exceeds roundTrip, so both kinds of keys can sustain this
+	// rate.
 	writeInterval = 100 * time.Millisecond
 )
 
 // twoRegionNames has the regions of [startTwoRegions], in the order of their nodes.
 var twoRegionNames = []string{"near", "far"}
 
-// unrelatedWorkloads touch no key that is read everywhere.
+// unrelatedWorkloads touch no everywhere key.
 var unrelatedWorkloads = []struct {
 	name string
 	work work
@@ -43,7 +45,7 @@ var unrelatedWorkloads = []struct {
 	}},
 }
 
-// compareEverywhere prints three tables for each program.
+// compareEverywhere prints three tables for each binary.
 func (s *servers) compareEverywhere(ctx context.Context, o options) error {
 	for _, program := range append([]string{o.program}, o.beside...) {
 		fmt.Printf("%s, with %v between two regions:\n\n", program, roundTrip)
@@ -128,7 +130,7 @@ func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Durat
 		for _, mode := range []struct {
 			name string
 			lone bool
-		}{{"lone", true}, {"back to back", false}} {
+		}{{"isolated", true}, {"back to back", false}} {
 			var p50 [2]time.Duration
 			for j, prefix := range []string{everywhereKeys, ordinaryKeys} {
 				var err error
@@ -143,7 +145,8 @@ func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Durat
 	return nil
 }
 
-// medianWrite returns the median latency of SET. Lone writes go to a new key each, after a pause; others to one key, without a pause.
+// medianWrite returns the median latency of SET. If lone is set, each write goes to a new key after a pause;
+// otherwise all go to one key back to back.
 func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Duration, error) {
 	conn, err := proctest.Dial(addr)
 	if err != nil {
@@ -166,10 +169,11 @@ func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Dura
 	return summary(times).p50, ctx.Err()
 }
 
-// printUnrelated prints the throughput of unrelated work beside a writer of each kind of key. The ratio is the median over
-// pairs of short rounds, whose order alternates, so that a change in the load of the machine affects both kinds alike.
+// printUnrelated prints the throughput of unrelated workloads while another client writes an everywhere key or
+// an ordinary key. The ratio is the median over pairs of short rounds in alternating order, so that background
+// load affects both alike.
 func printUnrelated(ctx context.Context, o options, addr string) error {
-	fmt.Println("| unrelated work | beside a writer of an `everywhere` key, ops/s | its writes/s | of an ordinary key, ops/s | its writes/s | ratio | quartiles |\n|---|--:|--:|--:|--:|--:|--:|")
+	fmt.Println("| unrelated work | with a writer of an `everywhere` key, ops/s | its writes/s | of an ordinary key, ops/s | its writes/s | ratio | quartiles |\n|---|--:|--:|--:|--:|--:|--:|")
 	prefixes := [2]string{everywhereKeys, ordinaryKeys}
 	for _, w := range unrelatedWorkloads {
 		for _, clients := range []int{1, contenders} {

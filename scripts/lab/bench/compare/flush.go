@@ -11,12 +11,12 @@ import (
 	"phonond/scripts/lab/e2e/exactlyonce"
 )
 
-// flushing is the work of a cache of the Go client or the Python package that expires all its updates.
+// flushing is the workload in which a cache of the Go client or the Python package expires all its updates.
 const flushing = "flush"
 
 const flushedEntries = 10_000
 
-// compareFlushes prints what a flush costs, beside the client and server of a release.
+// compareFlushes prints the cost of a flush, compared with the client and server of a release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
@@ -51,7 +51,8 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
 			near := exactlyonce.Flush{Version: present, Client: client, Entries: flushedEntries, Payloads: payloads}
-			// The release is not measured at a distance: its tens of thousands of round trips would take up to an hour.
+			// The release is not measured with added latency: its tens of thousands of round trips would take
+			// up to an hour.
 			far, before := near, near
 			far.Latency, before.Version = roundTrip, released
 			var costs [3]exactlyonce.Cost
@@ -76,7 +77,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	return nil
 }
 
-// currentLeader returns the leader of the keys' group, which other work may have changed.
+// currentLeader returns the leader of the data group, which an earlier workload may have changed.
 func (t *testCluster) currentLeader(ctx context.Context) (*proctest.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// contended is the work in which clients want one lock, which each keeps for [hold].
+// contended is the workload in which clients contend for one lock, and each keeps it for [hold].
 const (
 	contended  = "lock"
 	contenders = 16
@@ -20,7 +20,7 @@ const (
 	pollEvery  = 10 * time.Millisecond
 )
 
-// compareLocks prints a table of hand-offs: the time from the call of the release until the next holder knows.
+// compareLocks prints a table of handoff latencies: from the release call until the next holder has its grant.
 func (s *servers) compareLocks(ctx context.Context, o options) error {
 	by := func(name string, open opener, pids ...int) worker {
 		return worker{name, func(ctx context.Context, clients int, d time.Duration) (result, error) {
@@ -36,7 +36,7 @@ func (s *servers) compareLocks(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | processor µs |\n|---|--:|--:|--:|--:|--:|--:|\n", contenders)
+	fmt.Printf("| one lock, %d clients | locks/s | ratio to redis-server | to etcd | hand-off p50/p99 ms | most/fewest per client | CPU µs |\n|---|--:|--:|--:|--:|--:|--:|\n", contenders)
 	for i, r := range results {
 		fmt.Printf("| %s | %.0f | %.2f | %.2f | %s/%s | %.2f | %d |\n", all[i].name, r.perSecond, r.perSecond/results[0].perSecond, r.perSecond/results[len(all)-1].perSecond,
 			millis(r.p50), millis(r.p99), r.fairness, r.cpu.Microseconds())

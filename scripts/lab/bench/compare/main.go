@@ -1,13 +1,13 @@
 //go:build linux
 
-// Command bench has clients do the same work on a phonond cluster of three nodes, on a redis-server that syncs before it
-// answers, and on three etcd members, all on this machine. They are measured in turns, several times. The result is a
-// table in Markdown with the medians, and with the ratios to the redis-server. "make bench" runs it.
+// Command compare runs the same workloads on a three-node phonond cluster, a redis-server with appendfsync
+// always, and a three-member etcd cluster, all on this machine. It measures them in interleaved rounds, and
+// prints Markdown tables with the medians and the ratios to redis-server. "make bench" runs it.
 //
-// Streams and HyperLogLogs are only measured if -work names them, best beside the work with which the last table compares
-// them: -work incr,xadd,xreadgroup,pfadd.
+// Streams and HyperLogLogs are measured only if -work names them, preferably with their baseline: -work
+// incr,xadd,xreadgroup,pfadd.
 //
-// It is a module of its own, so that phonond does not depend on etcd.
+// It is a module of its own, outside the workspace, so that nothing else depends on etcd.
 package main
 
 import (
@@ -32,7 +32,7 @@ func main() {
 	proctest.Main("bench", os.Args[1:], run)
 }
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	program, config, profile string
 	release                  string
@@ -45,22 +45,22 @@ type options struct {
 
 func parse(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	fs.StringVar(&o.program, "program", "bin/phonond", "the `phonond` to measure, as \"make build\" makes it")
+	fs.StringVar(&o.program, "program", "bin/phonond", "the `phonond` binary to measure")
 	fs.Func("beside", "another `phonond` to compare it with, such as that of a release; may be repeated", func(program string) error {
 		o.beside = append(o.beside, program)
 		return nil
 	})
-	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` whose clients and server the work flush is compared with")
+	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` with whose clients and server the workload flush is compared")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
-	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover all work, so choose some with -work")
-	fs.IntVar(&o.rounds, "rounds", 5, "how often each line is measured")
+	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
+	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256", "how many clients work at the same time")
-	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `what they do: take and release locks of their own (pair),
-INCR (incr), GET (get), take and release references (cycle), want the same lock (lock), SET with 500 clients (crowd),
-lose the leader (kill), use keys of a far region (regions), use keys that are read in every region (everywhere),
-flush a cache of updates (flush), store a million things (memory),
-SET beside snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
+	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `comma-separated workloads: acquire and release private locks (pair),
+INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
+kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
+flush a cache of updates (flush), store a million objects (memory),
+SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -118,14 +118,14 @@ func run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// compareWork prints a table of one kind of work, with a line for each number of clients.
+// compareWork prints the table for one workload, with a row for each number of clients.
 func (s *servers) compareWork(ctx context.Context, o options, name string) error {
 	all := s.workers(name)
 	lines := make([]line, len(all))
 	fmt.Printf("| %s, clients |", name)
 	for i, w := range all {
 		lines[i] = line{contender: w.name, work: name}
-		if fmt.Printf(" %s | p50/p99 ms | processor µs |", w.name); i > 0 {
+		if fmt.Printf(" %s | p50/p99 ms | CPU µs |", w.name); i > 0 {
 			fmt.Print(" ratio |")
 		}
 	}
@@ -150,7 +150,7 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 	return nil
 }
 
-// interleave measures all workers in turns, and returns the medians.
+// interleave measures all servers in interleaved rounds, and returns the medians.
 func interleave(ctx context.Context, o options, all []worker, clients int) ([]result, error) {
 	results := make([][]result, len(all))
 	for range o.rounds {
@@ -174,7 +174,7 @@ func interleave(ctx context.Context, o options, all []worker, clients int) ([]re
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.2f", float64(d)/float64(time.Millisecond)) }
 
-// load returns the load of the machine.
+// load returns the machine's load averages.
 func load() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {

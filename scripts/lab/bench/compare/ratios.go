@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// baseline is the work with which the others are compared: one small write.
+// baseline is the workload with which the others are compared: one small write.
 const baseline = "incr"
 
-// line has the ratios of a contender's throughput to that of the redis-server, one for each number of clients.
+// line has one server's throughput relative to redis-server for one workload, by number of clients.
 type line struct {
 	contender, work string
 	ratios          []float64
 }
 
-// ratioTable returns a table with the ratios of each contender that has done the baseline. Those for its other work are
-// followed by their relation to the baseline's: below 1, the contender is worse at this work than at the baseline.
+// ratioTable returns a table of the throughput ratios of each server that ran the baseline. Each other
+// workload's ratio is followed by its quotient with the baseline's: below 1, the server does relatively worse
+// on that workload.
 func ratioTable(clients []int, lines []line) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "| ratio to redis-server (and to that of %s), clients |", baseline)

@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// regions is the work of clients that are far from the home of their keys.
+// regions is the workload whose clients are in another region than their keys' home.
 const regions = "regions"
 
 const (
@@ -20,7 +20,8 @@ const (
 	nodesOfRegion = 3
 )
 
-// farWorkloads are what a client in the region "far" sends together. Keys have their home in "near", unless their names begin with "far:".
+// farWorkloads are the pipelines that a client in the region "far" sends. A key's home is "near" unless its
+// name starts with "far:".
 var farWorkloads = []struct {
 	name     string
 	commands func(client string) [][]string
@@ -53,14 +54,14 @@ func startTwoRegions(ctx context.Context, program, dir, placementRules string) (
 	}, err
 }
 
-// compareRegions prints how many round trips between two regions the commands of far clients take.
+// compareRegions prints the latency of commands whose keys are one cross-region round trip away.
 func (s *servers) compareRegions(ctx context.Context, o options) error {
 	cluster, stop, err := startTwoRegions(ctx, o.program, s.dir, "far:=far")
 	if err != nil {
 		return err
 	}
 	defer stop()
-	fmt.Printf("| sent together by a client that is %s from the keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
+	fmt.Printf("| pipeline from a client with a round trip of %s to its keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
 	for _, w := range farWorkloads {
 		fmt.Printf("| %s |", w.name)
 		for _, clients := range []int{1, manyFar} {
@@ -76,7 +77,7 @@ func (s *servers) compareRegions(ctx context.Context, o options) error {
 	return nil
 }
 
-// farClient sends its commands together, and waits for all replies.
+// farClient pipelines its commands as one operation.
 type farClient struct {
 	*proctest.Conn
 	commands [][]string

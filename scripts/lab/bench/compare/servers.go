@@ -20,14 +20,14 @@ type servers struct {
 	redis    *proctest.Redis
 	clusters []*testCluster
 	etcd     members
-	lines    []line // what [servers.compareWork] has found
+	lines    []line // the results of [servers.compareWork]
 }
 
 // testCluster is a phonond cluster of three nodes in one region.
 type testCluster struct {
 	name    string
 	cluster *proctest.Cluster
-	leader  *proctest.Node // of the keys' group
+	leader  *proctest.Node // of the data group
 }
 
 const (
@@ -112,7 +112,7 @@ func (s *servers) addrs() []string {
 	return list
 }
 
-// The release script as manuals have it, in the form in which libraries send it.
+// release is the standard Redis lock release script, as libraries send it.
 const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 
 var releaseSHA = fmt.Sprintf("%x", sha1.Sum([]byte(release)))
@@ -131,7 +131,7 @@ func (s *servers) stop() {
 		s.redis.Kill()
 	}
 	for _, t := range s.clusters {
-		for _, n := range t.cluster.Nodes() { // a process that is killed writes no profile
+		for _, n := range t.cluster.Nodes() { // stop gracefully, so that CPU profiles are written
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			_, _, _ = n.Terminate(ctx)
 			cancel()
@@ -148,7 +148,7 @@ func (t *testCluster) pids() (list []int) {
 	return list
 }
 
-// clustersFor returns the clusters that are measured with a kind of work.
+// clustersFor returns the clusters on which a workload is measured.
 func (s *servers) clustersFor(work string) (list []*testCluster) {
 	for _, t := range s.clusters {
 		if t.name != byLease || work == "get" {
@@ -158,16 +158,16 @@ func (s *servers) clustersFor(work string) (list []*testCluster) {
 	return list
 }
 
-// measurement has clients work for a duration.
+// measurement runs a workload with a number of clients for a duration.
 type measurement func(ctx context.Context, clients int, d time.Duration) (result, error)
 
-// worker is a contender for a kind of work.
+// worker is a workload bound to one server under test.
 type worker struct {
 	name string
 	work measurement
 }
 
-// workers returns the contenders, the redis-server first.
+// workers binds a workload to every server under test, redis-server first.
 func (s *servers) workers(name string) []worker {
 	on := func(title, addr string, pids ...int) worker {
 		return worker{title, func(ctx context.Context, clients int, d time.Duration) (result, error) {

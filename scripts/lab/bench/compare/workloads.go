@@ -11,11 +11,11 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// request is a command with the beginning of the reply that it has to get.
+// request is an encoded command and the expected prefix of its reply.
 type request struct {
 	bytes []byte
 	reply string
-	// build returns the bytes if they cannot be prepared. before is the reply to the client's last request.
+	// build, if set, encodes the command at run time. before is the reply to the client's previous request.
 	build func(before []byte) []byte
 }
 
@@ -26,12 +26,12 @@ func newRequest(reply string, args ...string) request {
 // keys is how many keys INCR and GET use.
 const keys = 100_000
 
-// work is what a client does again and again, one command after the other. It counts as one operation.
+// work returns the sequence of requests that makes up one operation of a client.
 type work func(client int) []request
 
-// workloads are the kinds of work that use the Redis protocol.
+// workloads are the workloads that use the Redis protocol.
 var workloads = map[string]work{
-	// A lock of the client's own is taken and released, as libraries for Redis do it.
+	// Each client acquires and releases its own lock, as Redis lock libraries do.
 	"pair": func(client int) []request {
 		key, token := fmt.Sprint("lock:", client), fmt.Sprint("token-", client)
 		return []request{newRequest("+OK", "SET", key, token, "NX", "PX", "30000"), newRequest(":1", "EVALSHA", releaseSHA, "1", key, token)}
@@ -46,8 +46,8 @@ var workloads = map[string]work{
 	},
 	// Each client has a stream of its own.
 	streamAdd: func(client int) []request { return []request{addEntry(fmt.Sprint("events:", client))} },
-	// All clients are consumers of one group, and add an entry before they take one. So there is always an entry to take,
-	// and each server does the same for each that is taken.
+	// All clients consume from one group, and add an entry before they read one. So a read always finds an
+	// entry, and both servers do the same work per entry.
 	streamGroup: func(client int) []request {
 		return []request{
 			addEntry(jobs),
@@ -66,7 +66,7 @@ var workloads = map[string]work{
 	},
 }
 
-// The kinds of work with types that are not in the default run. Run them together with "incr".
+// The workloads that are not in the default run. Run them together with "incr".
 const (
 	streamAdd   = "xadd"
 	streamGroup = "xreadgroup"
@@ -97,7 +97,7 @@ func entryID(reply []byte) string {
 
 func someKey(prefix string) string { return fmt.Sprint(prefix, rand.IntN(keys)) }
 
-// variants is how many sets of requests each client prepares, so that it need not make them while it works.
+// variants is how many operations each client encodes in advance, to keep that work out of the measurement.
 const variants = 200
 
 func (w work) prepare(client int) (all []request, each int) {

@@ -15,15 +15,15 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The kinds of work that show how long clients have to wait at worst, and what keys cost.
+// The workloads that measure worst-case latency and memory.
 const (
-	highConcurrency = "crowd"     // as compareWork with many clients, and the ratio of the 99th percentile to the median
+	highConcurrency = "crowd"     // SET from many clients, with the ratio of p99 to p50
 	killing         = "kill"      // the longest wait after kill -9 of the leader
 	memory          = "memory"    // of many small keys, locks and sessions
 	snapshots       = "snapshots" // the longest SET while snapshots of five million keys are written
 )
 
-// customWorkloads are the kinds of work with tables of their own.
+// customWorkloads are the workloads that print their own kind of table.
 var customWorkloads = map[string]func(s *servers, ctx context.Context, o options) error{
 	contended:       (*servers).compareLocks,
 	highConcurrency: (*servers).compareHighConcurrency, killing: (*servers).compareKills, memory: (*servers).compareMemory, snapshots: (*servers).compareSnapshots,
@@ -37,7 +37,7 @@ const (
 	snapshotKeys = 5_000_000
 	// snapshotTime is long enough for a snapshot of each node.
 	snapshotTime = 2 * time.Minute
-	// snapshotTook is the longest time that a snapshot may take to be counted.
+	// snapshotTook is how long to wait for the last snapshot to complete, so that it is counted.
 	snapshotTook = 15 * time.Second
 )
 
@@ -47,7 +47,7 @@ func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("| `SET`, %d clients | a second | p50 ms | p99 ms | p99 to p50 | processor µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
+	fmt.Printf("| `SET`, %d clients | ops/s | p50 ms | p99 ms | p99 to p50 | CPU µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
 	for i, r := range results {
 		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n", all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
 	}
@@ -55,11 +55,11 @@ func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 	return nil
 }
 
-// memoryItem is something of which a server may hold many.
+// memoryItem is a kind of object whose memory cost is measured.
 type memoryItem struct {
 	name           string
 	number         int
-	redis, phonond func(i int) []string // the command that makes number i; redis is nil if a redis-server has nothing like it
+	redis, phonond func(i int) []string // the command that creates object i; redis is nil if Redis has no equivalent
 }
 
 var memoryItems = []memoryItem{
@@ -75,9 +75,9 @@ func smallKey(i int) []string { return []string{"SET", fmt.Sprintf(small, i), "0
 func lockName(i int) string   { return fmt.Sprintf("lock:%011d", i) }
 func ownerName(i int) string  { return fmt.Sprintf("worker:%09d", i) }
 
-// compareMemory has the leaders and the redis-server hold the same things.
+// compareMemory prints the memory per object on the leaders and on the redis-server.
 func (s *servers) compareMemory(ctx context.Context, _ options) error {
-	fmt.Printf("| bytes for each of many | redis-server |")
+	fmt.Printf("| bytes per object | redis-server |")
 	clusters := s.clustersFor(memory)
 	for _, t := range clusters {
 		fmt.Printf(" %s | ratio |", t.name)
@@ -107,7 +107,7 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 	return nil
 }
 
-// bytesPerItem has a server execute many commands, and returns by how many bytes each has increased the memory in use.
+// bytesPerItem executes number commands, and returns the growth of used_memory per command.
 func bytesPerItem(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
 	before, err := proctest.LiveMemory(addr)
 	if err != nil {
@@ -123,7 +123,8 @@ func bytesPerItem(ctx context.Context, addr string, number int, command func(i i
 	return (after - before) / float64(number), err
 }
 
-// pipeline sends commands to a server, a hundred at a time: a busy cluster answers those of all connections before they time out.
+// pipeline sends commands in pipelines of a hundred, small enough that a busy cluster answers all connections
+// before they time out.
 func pipeline(ctx context.Context, addr string, command func(i int) []string, from, to int) error {
 	c, err := proctest.Dial(addr)
 	if err != nil {
@@ -142,7 +143,7 @@ func pipeline(ctx context.Context, addr string, command func(i int) []string, fr
 	return nil
 }
 
-// pipe sends commands together. None of them may fail, or reply with nil.
+// pipe pipelines commands, and fails on an error or nil reply.
 func pipe(c *proctest.Conn, commands [][]string) error {
 	replies, err := c.Pipe(commands)
 	if err != nil {
@@ -156,7 +157,7 @@ func pipe(c *proctest.Conn, commands [][]string) error {
 	return nil
 }
 
-// number returns the number behind the first place of a text, 0 if there is none.
+// number returns the number that follows the first occurrence of place in text, or 0.
 func number(text, place string) float64 {
 	_, text, _ = strings.Cut(text, place)
 	end := strings.IndexFunc(text+"\n", func(r rune) bool { return r < '0' || r > '9' })
@@ -164,7 +165,7 @@ func number(text, place string) float64 {
 	return n
 }
 
-// fill stores keys. Their names have the format, with their numbers.
+// fill stores keys named by applying format to their numbers.
 func fill(ctx context.Context, addr string, keys int, format, value string) error {
 	c, err := proctest.Dial(addr)
 	if err != nil {
@@ -231,7 +232,7 @@ func (t *testCluster) kill(ctx context.Context, round int) (time.Duration, error
 	return load.Pause(killed, back), err
 }
 
-// compareSnapshots has clients write while the nodes write snapshots as always.
+// compareSnapshots measures SET latency during and between the nodes' regular snapshots.
 func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 	fmt.Printf("| `SET` with %d keys, %d clients | p50 ms | p99 ms | longest ms |\n|---|--:|--:|--:|\n", snapshotKeys, contenders)
 	for _, t := range s.clustersFor(snapshots) {
@@ -249,7 +250,7 @@ func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 	return nil
 }
 
-// interval is a time in which any node wrote a snapshot.
+// interval is a period in which a node was writing a snapshot.
 type interval struct{ from, to time.Time }
 
 func (t *testCluster) snapshots(ctx context.Context) error {
@@ -281,14 +282,14 @@ func (t *testCluster) snapshots(ctx context.Context) error {
 	for _, row := range []struct {
 		name  string
 		times []time.Duration
-	}{{"without a snapshot", quiet}, {fmt.Sprintf("beside one of %d snapshots", len(intervals)), busy}} {
+	}{{"without a snapshot", quiet}, {fmt.Sprintf("during one of %d snapshots", len(intervals)), busy}} {
 		r := summary(row.times)
 		fmt.Printf("| %s, %s | %s | %s | %s |\n", t.name, row.name, millis(r.p50), millis(r.p99), millis(proctest.Quantile(row.times, 1)))
 	}
 	return nil
 }
 
-// watchSnapshots returns when the nodes wrote snapshots, until ctx ends.
+// watchSnapshots polls the nodes until ctx is done, and returns the periods in which they wrote snapshots.
 func (t *testCluster) watchSnapshots(ctx context.Context) (found []interval) {
 	const look = 100 * time.Millisecond
 	group := "\ngroup_" + region + ":"

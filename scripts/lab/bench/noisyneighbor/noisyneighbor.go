@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package noisyneighbor measures how long clients wait for a reply while another client does large work on the same server, on phonond
-// and on a redis-server that syncs each write.
+// Package noisyneighbor measures the latency of small commands while another client runs an expensive one, on
+// phonond and on a redis-server with appendfsync always. "make neighbours" runs it.
 package noisyneighbor
 
 import (
@@ -19,22 +19,22 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	keys, members, clients int
 	least                  time.Duration
 	only, program          string
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "neighbours" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	var o options
 	fs := flag.NewFlagSet("neighbours", flag.ContinueOnError)
 	fs.IntVar(&o.keys, "keys", 2_000_000, "how many `keys` the servers have")
 	fs.IntVar(&o.members, "members", 1_000_000, "how many `elements` a large set, hash or list has")
-	fs.IntVar(&o.clients, "clients", 32, "`clients` that wait meanwhile")
-	fs.DurationVar(&o.least, "time", time.Second, "how long each line is measured at least")
-	fs.StringVar(&o.only, "only", "", "measure only lines with this `text`")
+	fs.IntVar(&o.clients, "clients", 32, "number of `clients` whose latency is measured")
+	fs.DurationVar(&o.least, "time", time.Second, "minimum duration of each measurement")
+	fs.StringVar(&o.only, "only", "", "run only the workloads whose name contains `text`")
 	fs.StringVar(&o.program, "program", "", "the `phonond` to measure, instead of that of this checkout")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -58,14 +58,15 @@ func Run(ctx context.Context, args []string) error {
 	})
 }
 
-// compare prints a table with the waits on both servers. A star marks a line in which phonond's clients wait longer.
+// compare prints a table of latencies on both servers. A star marks the rows in which phonond's maximum is
+// higher.
 func (o options) compare(ctx context.Context, redis, phonond string) error {
 	for _, addr := range []string{redis, phonond} {
 		if err := o.load(ctx, addr); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("%d clients beside one that does the work, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
+	fmt.Printf("latency of %d clients while another runs the workload, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
 		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest", "work")
 	for _, w := range workloads {
 		if !strings.Contains(w.name, o.only) {
@@ -97,7 +98,7 @@ func text(d time.Duration) string {
 	return d.Round(10 * time.Microsecond).String()
 }
 
-// load stores what the works need.
+// load stores the keys that the workloads use.
 func (o options) load(ctx context.Context, addr string) error {
 	w, err := newWorker(ctx, addr, o)
 	if err != nil {
@@ -115,10 +116,10 @@ func (o options) load(ctx context.Context, addr string) error {
 	return nil
 }
 
-// waits are how long the clients have waited for replies, and how long the work has taken.
+// waits has the small commands' latencies, and the duration of the expensive work.
 type waits struct{ p99, longest, work time.Duration }
 
-// measure does a work while the clients ask and write.
+// measure runs a workload while the other clients alternate SET and GET.
 func (o options) measure(ctx context.Context, addr string, w work) (found waits, err error) {
 	worker, err := newWorker(ctx, addr, o)
 	if err != nil {
@@ -144,7 +145,7 @@ func (o options) measure(ctx context.Context, addr string, w work) (found waits,
 	return waits{proctest.Quantile(took, 0.99), proctest.Quantile(took, 1), worked}, err
 }
 
-// worker is the client that does the large work.
+// worker is the client that runs the expensive workload.
 type worker struct {
 	*proctest.Conn
 	ctx  context.Context
@@ -157,7 +158,7 @@ func newWorker(ctx context.Context, addr string, o options) (*worker, error) {
 	return &worker{c, ctx, addr, o}, err
 }
 
-// run sends a command and waits for its reply, however long that takes.
+// run sends a command, and waits for its reply without a timeout.
 func (w *worker) run(args ...string) error {
 	if err := w.Send(args...); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// endKind is a way in which a session ends.
+// endKind is the way in which a session ends.
 type endKind string
 
 const (
@@ -19,8 +19,8 @@ const (
 	byExpiry     endKind = "expiry"
 )
 
-// sessionEnd returns the work of ending some sessions that have n references each, all to different
-// resources. It lasts until all are released.
+// sessionEnd returns a workload that ends sessions with n references each, all to distinct resources. It lasts
+// until all references are released.
 func sessionEnd(how endKind, sessions, n int) work {
 	name := fmt.Sprintf("%s, %d x %d references", how, sessions, n)
 	resource := func(session, i int) string { return fmt.Sprintf("%s/%d/%07d", name, session, i) }
@@ -57,7 +57,7 @@ func sessionEnd(how endKind, sessions, n int) work {
 			if how != byClose {
 				break
 			}
-			// On a slow machine the release outlasts the request's timeout, and goes on.
+			// On a slow machine the request times out, while the release continues.
 			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session has ended") {
 				return err
 			}

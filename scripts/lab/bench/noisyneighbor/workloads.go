@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// work is what one client does while the others wait.
+// work is an expensive operation of one client.
 type work struct {
 	name        string
-	phonondOnly bool // Redis does not have it
+	phonondOnly bool // Redis has no equivalent
 	prepare     func(w *worker) error
 	do          func(w *worker) error
 }
 
-// command returns the work of one command.
+// command returns a workload of one command.
 func command(args ...string) work {
 	return work{name: strings.Join(args, " "), do: func(w *worker) error { return w.run(args...) }}
 }
 
-// named gives a work a name, and something to do before it.
+// named returns w with a name and a setup function.
 func (w work) named(name string, prepare func(w *worker) error) work {
 	w.name, w.prepare = name, prepare
 	return w
 }
 
-// onlyPhonond marks a work that only phonond can do.
+// onlyPhonond marks a workload that Redis cannot run.
 func (w work) onlyPhonond() work {
 	w.phonondOnly = true
 	return w

@@ -1,6 +1,6 @@
-// Package snapshot measures the cost of a snapshot while a group executes writes, the memory for a
-// key, and the time of a restart. It runs one group with a single replica on a bbolt file, without
-// a network. It fills the group with keys and prints a table.
+// Package snapshot measures the cost of a snapshot under write load, the memory per key, and the restart time.
+// It runs one single-replica group in this process, on a bbolt file and without a network, and prints a table.
+// "bin/lab snapshots" runs it.
 package snapshot
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	keys, keySize, valueSize int
 	rate                     int
@@ -32,17 +32,17 @@ type options struct {
 	dir, profile             string
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "snapshots" with the given command-line arguments.
 func Run(_ context.Context, args []string) error {
 	var o options
 	fs := flag.NewFlagSet("snapshots", flag.ContinueOnError)
 	fs.IntVar(&o.keys, "keys", 1_000_000, "how many keys")
-	fs.IntVar(&o.keySize, "key", 16, "bytes of a key, 12 at least")
+	fs.IntVar(&o.keySize, "key", 16, "key size in bytes, at least 12")
 	fs.IntVar(&o.valueSize, "value", 16, "bytes of a value")
 	fs.IntVar(&o.rate, "rate", 2000, "writes a second before and during the snapshot")
 	fs.DurationVar(&o.before, "before", 5*time.Second, "how long to write before the snapshot")
 	fs.StringVar(&o.dir, "dir", "", "where to put the data; default: a temporary directory, removed at the end")
-	fs.StringVar(&o.profile, "cpuprofile", "", "profile the snapshot, the writes beside it, and the restart to this file")
+	fs.StringVar(&o.profile, "cpuprofile", "", "profile the snapshot, the concurrent writes, and the restart to this file")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func Run(_ context.Context, args []string) error {
 
 func measure(o options) error {
 	if o.keySize < 12 {
-		return fmt.Errorf("keys of %d bytes cannot all differ", o.keySize)
+		return fmt.Errorf("key size %d is too small for distinct keys", o.keySize)
 	}
 	if o.dir == "" {
 		dir, err := os.MkdirTemp("", "snapshotbench")
@@ -89,7 +89,7 @@ func measure(o options) error {
 	if err != nil {
 		return err
 	}
-	full := measureMemory() // when the newest log entries, which are kept in memory, are small again
+	full := measureMemory() // by now the cached log entries are small writes, not the large ones of the load
 	over := make(chan time.Time)
 	var snapshotErr error
 	began = time.Now()
@@ -141,7 +141,7 @@ func open(dir string) (*group.Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	limits := group.DefaultLimits() // except for snapshots, which this program requests
+	limits := group.DefaultLimits() // but only explicit snapshots
 	limits.SnapshotInterval, limits.SnapshotEntries, limits.SnapshotBytes = 24*time.Hour, 1<<40, 1<<50
 	return group.Open(group.Config{
 		Name: "bench", Node: "n1", Storage: storage, Stream: noPeers{ln},
@@ -160,7 +160,7 @@ type noPeers struct{ net.Listener }
 
 func (noPeers) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { return nil, net.ErrClosed }
 
-// leadTimeout is how long the election of the only voter may take.
+// leadTimeout bounds the election of the only voter.
 const leadTimeout = 5 * time.Minute
 
 func waitLeading(g *group.Group) error {
@@ -170,13 +170,13 @@ func waitLeading(g *group.Group) error {
 		case <-g.LeaderChanged():
 		case <-time.After(time.Millisecond):
 		case <-timeout:
-			return fmt.Errorf("no lead after %v", leadTimeout)
+			return fmt.Errorf("no leader after %v", leadTimeout)
 		}
 	}
 	return nil
 }
 
-// restart has the times of the parts of a restart.
+// restart has the durations of a restart's phases.
 type restart struct {
 	open, restore, leading, total time.Duration
 	keys                          int64

@@ -13,6 +13,6 @@ func TestSnapshotBenchmarkKeepsAllKeys(t *testing.T) {
 	}
 	o.keySize = 3
 	if err := measure(o); err == nil {
-		t.Error("keys that cannot all differ were accepted")
+		t.Error("measure accepted a key size of 3, want an error")
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The keys are written in waves of requests, each with several commands.
+// The initial load is written in waves of concurrent requests, each with several commands.
 const (
 	waveRequests = 64
 	waveCalls    = 100
 )
 
-// writer sends requests as a node of a cluster does.
+// writer proposes requests to the group, as a node does.
 type writer struct {
 	g      *group.Group
 	origin uint64
@@ -47,8 +47,7 @@ func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
 	})
 }
 
-// next returns the number of the next request. acked is the lowest number whose reply is still
-// needed.
+// next returns the next request. acked is the lowest sequence number whose reply is still needed.
 func (w *writer) next(acked uint64, calls ...command.Call) fsm.Request {
 	w.seq++
 	return fsm.Request{Kind: fsm.Run, ProposerID: w.origin, Seq: w.seq, Acked: acked, Calls: calls}
@@ -129,7 +128,7 @@ func (w *writer) write(o options, over <-chan time.Time) (proctest.Latencies, er
 		default:
 			due := began.Add(time.Duration(sent) * gap)
 			time.Sleep(time.Until(due))
-			// The machine keeps the replies long enough, so none can be missing.
+			// Acknowledge only old requests, so that the state machine retains all outstanding replies.
 			w.send(w.next(max(w.seq, 1<<15)-1<<15+1, o.set(rand.N(o.keys))), due, out)
 			sent++
 		}

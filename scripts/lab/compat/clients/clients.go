@@ -1,9 +1,10 @@
-// Package clients runs real clients against a cluster of two regions with two nodes each. They use
-// a node of the second region that leads no group. The clients are go-redis, redsync, rueidis and
-// valkey-go in this process, redis-py and phonond's package in Python, hiredis in C, Predis in PHP, node-redis, ioredis, bee-queue, node-redlock and redis-semaphore in
-// Node.js, job queues in four languages, and Redis's own tools. The program prints a line for each
-// check, and fails if one fails. With -redis the clients use a redis-server instead: a check that
-// fails there, too, is wrong. "make clients" installs the requirements and runs it.
+// Package clients runs real Redis clients against a cluster of two regions with two nodes each, through a
+// follower in the second region: go-redis, redsync, rueidis and valkey-go in this process; redis-py and
+// phonond's Python package; hiredis; Predis; node-redis, ioredis, bee-queue, node-redlock and redis-semaphore;
+// job queues in four languages; and Redis's own tools.
+//
+// It prints a line for each check, and fails if any check fails. With -redis it runs against a redis-server
+// instead, which validates the checks themselves. "make clients" installs the requirements and runs it.
 package clients
 
 import (
@@ -20,7 +21,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The time limits of one client, and of each of its checks.
+// The timeouts of one suite, and of each of its checks.
 const (
 	suiteTimeout = 90 * time.Second
 	checkTimeout = 30 * time.Second
@@ -28,9 +29,9 @@ const (
 	pythonTimeout = 8 * time.Minute
 )
 
-// suites has the clients in the order in which they begin.
+// suites lists the suites in starting order.
 var suites = []suite{
-	{phononPySuite, usePhononPython}, // takes long to wait, so it runs beside the others, with a cluster of its own
+	{phononPySuite, usePhononPython}, // mostly waits, so it runs concurrently with the others, on its own cluster
 	{"go-redis", goRedis},
 	{replicasSuite, readFromReplicas},
 	{"redsync", redSync},
@@ -60,7 +61,7 @@ const (
 	phononPySuite = "phonond for Python"
 )
 
-// native has the suites that cannot run with a redis-server.
+// native lists the suites that cannot run against a redis-server.
 var native = []string{replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite}
 
 // suite has the checks of one client.
@@ -69,14 +70,14 @@ type suite struct {
 	run  func(context.Context, *report) error
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "clients" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("clients", flag.ContinueOnError)
 	redis := fs.Bool("redis", false, "talk to a redis-server instead of a cluster")
-	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` with those in other languages than Go")
-	lasts := fs.Duration("fleet", fleetTime, "how long the mixed fleet fights")
-	rounds := fs.Int("rounds", lastRounds, "how many generations of references end in the mixed fleet")
-	only := fs.String("only", "", "the clients that are run, as a regular expression")
+	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` of the suites in other languages")
+	lasts := fs.Duration("fleet", fleetTime, "how long the clients of the suite \"mixed fleet\" contend for their lock")
+	rounds := fs.Int("rounds", lastRounds, "generations of references in the suite \"last one out\"")
+	only := fs.String("only", "", "run only the suites that match this regular expression")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func Run(ctx context.Context, args []string) error {
 	return errors.Join(run(inTurn), <-beside)
 }
 
-// runAll runs suites one after the other, with servers of their own. The report has the options.
+// runAll starts servers, and runs suites on them in order. r carries the options.
 func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 	if len(list) == 0 {
 		return nil
@@ -142,7 +143,7 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 	return nil
 }
 
-// against runs the suite with an empty key space.
+// against flushes all keys, and runs the suite.
 func (s suite) against(ctx context.Context, r *report) error {
 	limit := suiteTimeout + time.Duration(max(r.rounds-lastRounds, 0))*checkTimeout
 	if s.name == phononPySuite {
@@ -161,13 +162,12 @@ func (s suite) against(ctx context.Context, r *report) error {
 	return nil
 }
 
-// report is the argument of a suite: it has the nodes to use, and prints the checks that have
-// passed.
+// report is a suite's environment: it has the options and node addresses, and prints passed checks.
 type report struct {
 	program  string // the path of phonond
 	client   string
 	fleet    time.Duration // how long the mixed fleet runs
-	rounds   int           // of references that end in the mixed fleet
+	rounds   int           // generations of references in the suite lastSuite
 	programs string        // the directory of programs in other languages
 	nodes    []string      // addresses; clients connect to the first one, and some checks use the last one, too
 }

@@ -14,18 +14,18 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// program returns a suite that is a program in another language.
+// program returns a suite that runs a script in another language.
 func program(interpreter, path string) func(context.Context, *report) error {
 	return func(ctx context.Context, r *report) error {
 		return r.execute(ctx, interpreter, filepath.Join(r.programs, path))
 	}
 }
 
-// execute runs a program with the nodes' addresses as its last arguments. The program prints "ok" and a name
-// for each check. At the first check that fails, it prints the reason and ends with a code above 0.
+// execute runs an external suite with the node addresses as its last arguments. The suite prints "ok" and a
+// name for each passed check. At the first failure it prints the reason, and exits with a non-zero status.
 func (r *report) execute(ctx context.Context, command ...string) error {
 	cmd := exec.CommandContext(ctx, command[0], append(command[1:], r.nodes...)...)
-	cmd.WaitDelay = time.Second // the longest wait for processes that it has left behind
+	cmd.WaitDelay = time.Second // bounds the wait for orphaned grandchildren
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -76,14 +76,14 @@ func usePhononPython(ctx context.Context, r *report) error {
 	return r.execute(ctx, "/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py"))
 }
 
-// phononProgram is one of the programs of the package's tests.
+// phononProgram returns the command for one of the Python package's test programs.
 func phononProgram(dir, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command("/usr/bin/python3", append([]string{filepath.Join(dir, "tests/programs", name)}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+dir)
 	return cmd
 }
 
-// phononLocker is a program that uses the package with its default settings.
+// phononLocker is a locker that uses the Python package with its default settings.
 type phononLocker struct {
 	plainPython
 	healthy, key string

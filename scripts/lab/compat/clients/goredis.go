@@ -15,7 +15,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// goRedis does what applications do with go-redis, in both versions of the protocol.
+// goRedis exercises go-redis as applications do, in RESP2 and RESP3.
 func goRedis(ctx context.Context, r *report) error {
 	for _, protocol := range []int{2, 3} {
 		resp := fmt.Sprintf("RESP%d ", protocol)
@@ -106,7 +106,7 @@ func (c *goClient) transactions(ctx context.Context) error {
 		return nil
 	})
 	if err == nil || sum.Val() != 43 {
-		return fmt.Errorf("beside a WRONGTYPE: %v, %v", err, sum)
+		return fmt.Errorf("transaction with a WRONGTYPE error: %v, %v", err, sum)
 	}
 	// An error while commands are queued aborts the transaction.
 	_, err = c.TxPipelined(ctx, func(p redis.Pipeliner) error {
@@ -115,7 +115,7 @@ func (c *goClient) transactions(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		return errors.New("an unknown command in a transaction is no error")
+		return errors.New("a transaction with an unknown command succeeded")
 	}
 	return c.checkValue(ctx, a, "43")
 }
@@ -143,13 +143,12 @@ func (c *goClient) watch(ctx context.Context) error {
 		return err
 	}
 	if err := change(func() { c.other.Set(ctx, key, 10, 0) }); err != redis.TxFailedErr {
-		return fmt.Errorf("after a change by another: %v", err)
+		return fmt.Errorf("EXEC after another client changed the watched key: %v, want TxFailedErr", err)
 	}
 	return c.checkValue(ctx, key, "10")
 }
 
-// contention counts with WATCH, as the documentation of go-redis shows it. No increment may be
-// lost.
+// contention increments a counter with WATCH, as in the go-redis documentation. No increment may be lost.
 func (c *goClient) contention(ctx context.Context) error {
 	const workers, rounds = 8, 25
 	key := c.key("counter")
@@ -202,7 +201,7 @@ func (c *goClient) scripts(ctx context.Context) error {
 	if err := add.EvalSha(ctx, c, []string{key}, 3).Err(); !redis.HasErrorPrefix(err, "NOSCRIPT") {
 		return fmt.Errorf("EVALSHA of an unknown script: %v", err)
 	}
-	for _, want := range []string{`[3 by 3 {"n":3}]`, `[6 by 3 {"n":6}]`} { // first EVAL, then EVALSHA
+	for _, want := range []string{`[3 by 3 {"n":3}]`, `[6 by 3 {"n":6}]`} { // first by EVAL, then by EVALSHA
 		if got, err := add.Run(ctx, c, []string{key}, 3).Slice(); err != nil || fmt.Sprint(got) != want {
 			return fmt.Errorf("%v, %w, want %s", got, err, want)
 		}
@@ -215,7 +214,7 @@ func (c *goClient) scripts(ctx context.Context) error {
 		return fmt.Errorf("SCRIPT EXISTS: %v, %w", known, err)
 	}
 	if err := c.Eval(ctx, `return redis.error_reply("MINE no")`, nil).Err(); err == nil || err.Error() != "MINE no" {
-		return fmt.Errorf("an error of the script's own: %v", err)
+		return fmt.Errorf("redis.error_reply from a script: %v", err)
 	}
 	return nil
 }
@@ -240,7 +239,7 @@ func (c *goClient) blockingPops(ctx context.Context) error {
 		return err
 	}
 	if err := c.BRPop(ctx, time.Second, first).Err(); err != redis.Nil {
-		return fmt.Errorf("BRPOP of nothing: %v", err)
+		return fmt.Errorf("BRPOP on an empty list: %v", err)
 	}
 	// Each of many waiting clients gets one element.
 	const clients = 10
@@ -278,7 +277,7 @@ func (c *goClient) blocked(ctx context.Context, n int) error {
 	return proctest.Until(ctx, func() error {
 		info, err := c.Info(ctx, "clients").Result()
 		if err == nil && !strings.Contains(info, fmt.Sprintf("blocked_clients:%d\r\n", n)) {
-			err = fmt.Errorf("%d clients are not blocked:\n%s", n, info)
+			err = fmt.Errorf("want blocked_clients:%d:\n%s", n, info)
 		}
 		return err
 	})
@@ -304,7 +303,7 @@ func (c *goClient) scans(ctx context.Context) error {
 		items int
 	}{
 		{"SCAN", c.Scan(ctx, 0, c.key("scan:*"), 20), n},
-		{"SCAN TYPE", c.ScanType(ctx, 0, c.prefix+"*", 20, "zset"), 2}, // and the one of the pipelines
+		{"SCAN TYPE", c.ScanType(ctx, 0, c.prefix+"*", 20, "zset"), 2}, // includes the sorted set of the pipeline check
 		{"HSCAN", c.HScan(ctx, c.key("fields"), 0, "*", 20), 2 * n},
 		{"ZSCAN", c.ZScan(ctx, c.key("members"), 0, "*", 20), 2 * n},
 	} {
@@ -321,7 +320,7 @@ func (c *goClient) scans(ctx context.Context) error {
 			items = slices.Compact(items)
 		}
 		if len(items) != scan.items {
-			return fmt.Errorf("%s: %d items, not %d", scan.name, len(items), scan.items)
+			return fmt.Errorf("%s: %d items, want %d", scan.name, len(items), scan.items)
 		}
 	}
 	return nil
@@ -342,7 +341,7 @@ func (c *goClient) server(ctx context.Context) error {
 		return err
 	}
 	if get := commands["get"]; get == nil || get.Arity != 2 || !get.ReadOnly {
-		return fmt.Errorf("COMMAND says of GET: %+v", get)
+		return fmt.Errorf("unexpected COMMAND entry for GET: %+v", get)
 	}
 	return nil
 }
@@ -350,13 +349,13 @@ func (c *goClient) server(ctx context.Context) error {
 // checkValue checks the value of a key through the other node.
 func (c *goClient) checkValue(ctx context.Context, key, want string) error {
 	if got, err := c.other.Get(ctx, key).Result(); err != nil || got != want {
-		return fmt.Errorf("%s is %q (%v), not %q", key, got, err, want)
+		return fmt.Errorf("GET %s = %q (%v), want %q", key, got, err, want)
 	}
 	return nil
 }
 
-// pubSub subscribes through one node. Messages from several publishers arrive through any node, and
-// those of each publisher in order.
+// pubSub subscribes on one node while two clients publish on different nodes. Each publisher's messages must
+// arrive in order.
 func (c *goClient) pubSub(ctx context.Context) error {
 	const n = 100
 	news := c.key("news")
@@ -413,8 +412,7 @@ func (c *goClient) pubSub(ctx context.Context) error {
 	return nil
 }
 
-// sharded does the same with a shard channel: it subscribes through one node and publishes through
-// another.
+// sharded subscribes to a shard channel on one node, and publishes on another.
 func (c *goClient) sharded(ctx context.Context) error {
 	name := c.key("shard")
 	sub := c.SSubscribe(ctx, name)

@@ -12,19 +12,19 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// hungSuite needs a cluster of its own, with a supervisor that kills a process that hangs.
-const hungSuite = "a node that hangs"
+// hungSuite runs on its own cluster, with a supervisor that kills a hung process.
+const hungSuite = "hung node"
 
 const (
-	// watchdogTimeout is how long a node may send no sign of life before the supervisor kills it.
+	// watchdogTimeout is how long a node may miss its watchdog notifications before the supervisor kills it.
 	watchdogTimeout = 3 * time.Second
-	// handoffLimit is how long the next holder of a lock may have to wait after the release.
+	// handoffLimit bounds the time from a release until the next holder has the lock.
 	handoffLimit = 5 * time.Second
 	// upTime is how long the start of a node may take.
 	upTime = 30 * time.Second
 )
 
-// hungNode is a cluster of three nodes. The first one is stopped.
+// hungNode is a three-node cluster whose first node is suspended with SIGSTOP.
 type hungNode struct {
 	cluster    *proctest.Cluster
 	supervisor *proctest.Supervisor
@@ -46,11 +46,11 @@ var lockers = []struct {
 // handoffResult has the measurements of a client.
 type handoffResult struct {
 	took           time.Duration // the time from the release until the next client has the lock
-	holder, waiter error         // why a program could not go on, nil if it could
+	holder, waiter error         // the error that stopped each client, if any
 }
 
-// hungNodeSuite runs two programs of each client that share a lock. One of them is connected to a
-// node that is stopped with SIGSTOP at the moment of the release.
+// hungNodeSuite runs a holder and a waiter for one lock with each client library. One of the two is connected
+// to a node that is suspended at the moment of the release.
 func hungNodeSuite(ctx context.Context, r *report) error {
 	dir, err := os.MkdirTemp("", "phonond-hung-")
 	if err != nil {
@@ -81,7 +81,7 @@ func hungNodeSuite(ctx context.Context, r *report) error {
 				err = fmt.Errorf("the next holder waited for %v", got.took)
 			}
 			if err != nil {
-				failed = append(failed, fmt.Errorf("%s, %s at the node that hangs: %w", name, hung, err))
+				failed = append(failed, fmt.Errorf("%s, %s on the hung node: %w", name, hung, err))
 			}
 		}
 	}
@@ -90,9 +90,9 @@ func hungNodeSuite(ctx context.Context, r *report) error {
 
 func outcome(err error) string {
 	if err != nil {
-		return "did not"
+		return "failed"
 	}
-	return "went on"
+	return "ok"
 }
 
 // start starts the cluster. The node that will be stopped leads no group.
@@ -118,7 +118,7 @@ func (h *hungNode) start(ctx context.Context, program, dir string) (err error) {
 	return h.moveLeadership(ctx)
 }
 
-// moveLeadership transfers the leads of the first node to others.
+// moveLeadership transfers leadership away from the first node.
 func (h *hungNode) moveLeadership(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		groups, err := h.cluster.Nodes()[1].Groups()
@@ -135,8 +135,8 @@ func (h *hungNode) moveLeadership(ctx context.Context) error {
 	})
 }
 
-// hang stops the first node while the holder or the waiter of each client is connected to it. All
-// locks are released at the same moment. It also does the work of the supervisor.
+// hang suspends the first node while the holders or the waiters, as who says, are connected to it, and releases
+// all locks concurrently. It also acts as the node's supervisor.
 func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult) error {
 	node := h.cluster.Nodes()[0]
 	atNode := []string{node.RESP, h.healthy, h.cluster.Nodes()[2].RESP}
@@ -185,7 +185,7 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult
 	return errors.Join(err, <-restarted)
 }
 
-// supervise kills the node when it has been silent for too long, and starts it again.
+// supervise kills and restarts the node when its watchdog expires.
 func (h *hungNode) supervise(ctx context.Context) error {
 	if err := h.supervisor.AwaitWatchdog(ctx); err != nil {
 		return err
@@ -199,8 +199,8 @@ func (h *hungNode) supervise(ctx context.Context) error {
 	return node.Ready(ctx)
 }
 
-// measureHandoff has the holder release the lock, and measures until the waiter has it. Then each of them
-// must get the lock once more.
+// measureHandoff makes the holder release the lock, and measures the time until the waiter has it. Each must
+// then be able to acquire it once more.
 func measureHandoff(ctx context.Context, holder, waiter locker, has <-chan error) (got handoffResult) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -18,8 +18,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// locker is a program that takes and releases a lock again and again. It is written as users of its
-// library would write it, with the default settings of the library.
+// locker is an application that acquires and releases a lock, written idiomatically for its library and with
+// default settings.
 type locker interface {
 	acquire(ctx context.Context) error // returns when it has the lock
 	release(ctx context.Context) error
@@ -39,7 +39,7 @@ func hasWaiters(addr, key string) bool {
 	return err == nil && len(info.Field("queue").Elems) > 0
 }
 
-// goProcess is a program with phonond/client.
+// goProcess is a locker that uses phonond's Go client.
 type goProcess struct {
 	client  *client.Client
 	process *client.Process
@@ -66,7 +66,7 @@ func (g *goProcess) release(ctx context.Context) error { return g.lock.Unlock(ct
 func (g *goProcess) waiting() bool                     { return hasWaiters(g.healthy, g.key) }
 func (g *goProcess) end()                              { g.client.Close() }
 
-// plainGo is a program with go-redis.
+// plainGo is a locker that uses go-redis.
 type plainGo struct {
 	client  *redis.Client
 	key, me string
@@ -109,7 +109,7 @@ func (g *plainGo) release(ctx context.Context) error {
 func (g *plainGo) waiting() bool { return g.refused.Load() }
 func (g *plainGo) end()          { g.client.Close() }
 
-// plainPython is a program with redis-py.
+// plainPython is a locker that uses redis-py.
 type plainPython struct{ *subprocess }
 
 func newPlainPython(_ context.Context, h *hungNode, addrs []string, key string) (locker, error) {
@@ -133,7 +133,7 @@ func (p plainPython) waiting() bool {
 	return strings.Contains(p.out.String()[p.read:], "waits")
 }
 
-// lockCommand is a shell command under "phononctl lock".
+// lockCommand is a locker that runs a shell command under "phononctl lock".
 type lockCommand struct {
 	*subprocess
 	h     *hungNode

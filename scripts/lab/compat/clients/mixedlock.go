@@ -22,7 +22,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// fleetTime is the default of -fleet.
+// fleetTime is the default of the flag -fleet.
 const fleetTime = 5 * time.Second
 
 const (
@@ -32,8 +32,7 @@ const (
 	fleetOfKind = 2
 )
 
-// lockChecker checks that only one client has the lock. Each client reports when it gets the lock and
-// before it releases it.
+// lockChecker checks mutual exclusion, and counts the grants for each kind of client.
 type lockChecker struct {
 	proctest.MutexChecker
 	mu         sync.Mutex
@@ -80,7 +79,7 @@ func mixedFleet(ctx context.Context, r *report) error {
 	}
 	for _, k := range kinds {
 		if f.grants[k.name] == 0 {
-			return fmt.Errorf("%s has never got the lock", k.name)
+			return fmt.Errorf("%s never acquired the lock", k.name)
 		}
 	}
 	r.ok(fmt.Sprintf("one holder at a time, with growing tokens, for %v: %v", f.lasts, f.grants))
@@ -91,14 +90,13 @@ func (f *fleet) over(ctx context.Context) bool {
 	return ctx.Err() != nil || !time.Now().Before(f.until)
 }
 
-// hold is called by a client that has the lock. If the client does not know its token, hold asks
-// the node.
+// hold briefly holds the lock that a client has just acquired. A token of 0 is looked up with LOCK.INFO.
 func (f *fleet) hold(ctx context.Context, kind string, rdb *redis.Client, token int64) error {
 	if token == 0 {
 		v, err := rdb.Do(ctx, "LOCK.INFO", fleetKey).Result()
 		info, ok := v.(map[any]any)
 		if err != nil || !ok {
-			return fmt.Errorf("LOCK.INFO of a lock that is held: %v, %w", v, err)
+			return fmt.Errorf("LOCK.INFO of locking a held mutex: %v, want ErrTaken, %w", v, err)
 		}
 		holders, _ := info["holders"].([]any)
 		if len(holders) != 1 {
@@ -160,7 +158,7 @@ func (f *fleet) setNX(ctx context.Context, rdb *redis.Client, _ string) error {
 
 func (f *fleet) native(ctx context.Context, rdb *redis.Client, _ string) error {
 	owner := fmt.Sprint("native-", rand.Uint64())
-	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // during the pause other clients get the lock
+	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // lets the polling clients get the lock
 		v, err := rdb.Do(ctx, "LOCK.ACQUIRE", fleetKey, owner, fleetTTL.Milliseconds(), "WAIT", 1000).Int64Slice()
 		switch {
 		case errors.Is(err, redis.Nil):

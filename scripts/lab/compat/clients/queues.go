@@ -17,24 +17,23 @@ import (
 // queueJobs is how many jobs each program gets, in three queues.
 const queueJobs = 300
 
-// queueTimeout is how long one program may work. Celery looks for the jobs of dead workers every
-// ten seconds.
+// queueTimeout bounds the run of one job queue. Celery checks for the jobs of dead workers only every ten
+// seconds.
 const queueTimeout = 80 * time.Second
 
-// queue is a job queue, as a program that was written for one Redis uses it. The program is run
-// in two ways:
+// queue is a job queue library, used by a program written for a single Redis. The program has two modes:
 //
-//	PROGRAM enqueue HOST:PORT N   puts the jobs 0 to N-1 into the queues critical, default
-//	                              and low in turns, each tenth to be done a second later
-//	PROGRAM work HOST:PORT        works on the three queues until it is ended
+//	PROGRAM enqueue HOST:PORT N   enqueues jobs 0 to N-1 round-robin in the queues critical,
+//	                              default and low; every tenth is delayed by a second
+//	PROGRAM work HOST:PORT        processes the three queues until it is killed
 //
-// A job adds one to its field of the hash NAME:started, fails at its first start if its
-// number is a multiple of 7, and adds one to its field of NAME:done at its end.
+// A job increments its field in the hash NAME:started, fails on its first attempt if its number is a multiple
+// of 7, and finally increments its field in NAME:done.
 type queue struct {
 	name    string
 	command []string // interpreter, its flags, and the program
-	// lost is how many jobs may be lost when a worker is killed, also with a real Redis. Sidekiq
-	// and RQ remove a job before it runs; Celery removes it before it records that it has it.
+	// lost is how many jobs a killed worker may lose, even with a real Redis: Sidekiq and RQ dequeue a job
+	// before they run it, and Celery before it records it as reserved.
 	lost int
 }
 
@@ -92,10 +91,10 @@ func (q queue) run(ctx context.Context, r *report) error {
 	select {
 	case <-enqueue.Done():
 	case <-ctx.Done():
-		return errors.New("the program that enqueues does not end")
+		return errors.New("the enqueuing process did not exit")
 	}
 	if code := enqueue.Code(); code != 0 {
-		return fmt.Errorf("the program that enqueues ended with %d", code)
+		return fmt.Errorf("the enqueuing process exited with code %d", code)
 	}
 	if err := q.check(r); err != nil {
 		return err
@@ -118,7 +117,7 @@ func (q queue) awaitDone(ctx context.Context, r *report, jobs int) error {
 	return proctest.Until(ctx, func() error {
 		done, err := proctest.Call(r.other(), "HLEN", q.name+":done")
 		if err == nil && done.Int < int64(jobs) {
-			err = fmt.Errorf("%d jobs are done, not %d", done.Int, jobs)
+			err = fmt.Errorf("%d jobs are done, want %d", done.Int, jobs)
 		}
 		return err
 	})
@@ -141,7 +140,7 @@ func (q queue) check(r *report) error {
 		case done[job] == 0:
 			missing = append(missing, job)
 		case n%7 == 0 && started[job] < 2:
-			return fmt.Errorf("job %d failed at its first start, but is done without a second one", n)
+			return fmt.Errorf("job %d is done without the retry after its failed first attempt", n)
 		}
 	}
 	if len(missing) > q.lost {
@@ -150,7 +149,7 @@ func (q queue) check(r *report) error {
 	return nil
 }
 
-// counts returns one of the hashes in which jobs count.
+// counts returns one of the hashes that the jobs increment.
 func (q queue) counts(r *report, name string) (map[string]int, error) {
 	v, err := proctest.Call(r.other(), "HGETALL", q.name+":"+name)
 	if err != nil {

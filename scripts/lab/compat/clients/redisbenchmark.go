@@ -44,7 +44,7 @@ func (r *report) benchmark(ctx context.Context, args []string) error {
 		}
 	}
 	if !slices.Equal(done, benchmarks) {
-		return fmt.Errorf("tests that were done: %q, not %q", done, benchmarks)
+		return fmt.Errorf("completed tests: %q, want %q", done, benchmarks)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// redisCLI does what people and scripts do with redis-cli.
+// redisCLI exercises redis-cli interactively, from scripts, and in its special modes.
 func redisCLI(ctx context.Context, r *report) error {
 	return r.all(ctx, []check{
 		{"commands from a pipe", r.piped},
@@ -61,7 +61,7 @@ OK
 
 `
 	if out != want {
-		return fmt.Errorf("redis-cli prints %q, not %q", out, want)
+		return fmt.Errorf("redis-cli printed %q, want %q", out, want)
 	}
 	return nil
 }
@@ -177,8 +177,7 @@ func (r *report) stat(ctx context.Context) error {
 	return nil
 }
 
-// latency measures PING for a moment. It returns the lowest, highest and mean time in ms, and the
-// number of PINGs.
+// latency checks the output of redis-cli --latency: minimum, maximum and mean in ms, and the number of PINGs.
 func (r *report) latency(ctx context.Context) error {
 	out, err := r.cli(ctx, "", "--raw", "--latency", "-i", "0.3")
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 // inTerminal starts redis-cli in a pseudo-terminal and waits for its prompt.
 func (r *report) inTerminal(ctx context.Context) (s *subprocess, err error) {
 	host, port, _ := strings.Cut(r.node(), ":")
-	// The program script creates the terminal. It sets a size, because redis-cli would ask a
-	// terminal without one.
+	// script(1) creates the terminal. Set its size, which redis-cli would otherwise query.
 	cmd := exec.CommandContext(ctx, "script", "-qefc", fmt.Sprintf("stty cols 200 rows 50; exec redis-cli -h %s -p %s", host, port), "/dev/null")
 	cmd.Env = append(os.Environ(), "TERM=xterm", "REDISCLI_HISTFILE=/dev/null")
 	if s, err = startSubprocess(cmd); err != nil {
@@ -31,8 +30,8 @@ func (r *report) inTerminal(ctx context.Context) (s *subprocess, err error) {
 // prompt is a pattern for the beginning of redis-cli's prompt.
 func (r *report) prompt() string { return regexp.QuoteMeta(r.node()) }
 
-// terminal does what a person does with redis-cli: typed lines can be edited, and the prompt shows
-// the state of the connection.
+// terminal runs an interactive redis-cli session, and checks line editing and the connection state in the
+// prompt.
 func (r *report) terminal(ctx context.Context) error {
 	s, err := r.inTerminal(ctx)
 	if err != nil {

@@ -43,11 +43,11 @@ func (s *syncs) flow(ctx context.Context) error {
 	}
 	var taken *redsync.ErrTaken
 	if err := yours.LockContext(ctx); !errors.As(err, &taken) {
-		return fmt.Errorf("a lock that is held: %v", err)
+		return fmt.Errorf("locking a held mutex: %v, want ErrTaken", err)
 	}
-	for range 2 { // the second time the server has the script
+	for range 2 { // the second time, the script is cached
 		if ok, err := yours.UnlockContext(ctx); ok || err == nil {
-			return fmt.Errorf("unlocked by another: %v, %v", ok, err)
+			return fmt.Errorf("a non-holder unlocked the mutex: %v, %v", ok, err)
 		}
 		before := mine.Until()
 		if ok, err := mine.ExtendContext(ctx); !ok || err != nil || !mine.Until().After(before) {
@@ -61,7 +61,7 @@ func (s *syncs) flow(ctx context.Context) error {
 		return fmt.Errorf("unlock: %v, %w", ok, err)
 	}
 	if err := yours.LockContext(ctx); err != nil {
-		return fmt.Errorf("a lock that is free: %w", err)
+		return fmt.Errorf("locking a free mutex: %w", err)
 	}
 	if ok, err := yours.UnlockContext(ctx); !ok || err != nil {
 		return fmt.Errorf("unlock: %v, %w", ok, err)
@@ -69,7 +69,7 @@ func (s *syncs) flow(ctx context.Context) error {
 	return nil
 }
 
-// expired checks a holder that was too slow.
+// expired checks that a holder whose lock has expired can neither extend nor release it.
 func (s *syncs) expired(ctx context.Context) error {
 	slow := s.here.NewMutex("redsync:slow", redsync.WithExpiry(300*time.Millisecond))
 	next := s.there.NewMutex("redsync:slow", redsync.WithExpiry(time.Minute), redsync.WithRetryDelay(10*time.Millisecond), redsync.WithTries(500))
@@ -77,7 +77,7 @@ func (s *syncs) expired(ctx context.Context) error {
 		return err
 	}
 	if err := next.LockContext(ctx); err != nil {
-		return fmt.Errorf("after it has expired: %w", err)
+		return fmt.Errorf("locking an expired mutex: %w", err)
 	}
 	if ok, err := slow.ExtendContext(ctx); ok || err == nil {
 		return fmt.Errorf("extended, although another client has the lock: %v, %v", ok, err)
@@ -106,7 +106,7 @@ func (s *syncs) contention(ctx context.Context) error {
 				return err
 			}
 			if n := inside.Add(1); n != 1 {
-				return fmt.Errorf("%d hold the lock", n)
+				return fmt.Errorf("%d clients hold the lock", n)
 			}
 			n, err := s.other.Get(ctx, "redsync:count").Int()
 			if err != nil && err != redis.Nil {

@@ -19,13 +19,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// lastRounds is the default of -rounds.
+// lastRounds is the default of the flag -rounds.
 const lastRounds = 5
 
 const (
 	lastResource = "fleet.resource"
 	phononDB     = 1 // where phonon's clients keep their keys
-	// lastPrograms is the number of programs with phonond's package for Python.
+	// lastPrograms is the number of processes that use phonond's Python package.
 	lastPrograms = 3
 	// lastOld is the number of old clients of each generation of phonon.
 	lastOld = 2
@@ -34,16 +34,16 @@ const (
 // worker takes and drops references to one resource.
 type worker interface {
 	take(ctx context.Context) error
-	drop(ctx context.Context) error // calls the function last if it was the last
+	drop(ctx context.Context) error // calls lastReference.last if it dropped the last reference
 }
 
-// lastReference has clients of all kinds use one resource: phonon's old clients, the Go client, and the
-// package for Python. In each round all take a reference, some are killed, and the others drop
-// theirs. One process has to be told that it was the last, or that it works in place of the last.
+// lastReference shares one resource among phonon's old clients, the Go client and the Python package. In each
+// round all take a reference, some are killed, and the others drop theirs. Exactly one must run the completion,
+// as the last holder or on behalf of a killed one.
 type lastReference struct {
 	*report
 	mu    sync.Mutex
-	lasts []string // who was told, in this round
+	lasts []string // the clients that ran the completion in this round
 }
 
 func (l *lastReference) last(who string) {
@@ -93,7 +93,7 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 			}
 			all = append(all, programs[i])
 		}
-		kill := programs[:rand.N(lastPrograms)] // one at least survives
+		kill := programs[:rand.N(lastPrograms)] // at least one survives
 		if err := l.round(ctx, all, kill); err != nil {
 			return fmt.Errorf("round %d, with %d killed: %w", round, len(kill), err)
 		}
@@ -102,11 +102,11 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 			programs[i] = nil
 		}
 	}
-	r.ok(fmt.Sprintf("one last in each of %d rounds with %d clients, of which %d were killed", r.rounds, len(workers)+lastPrograms, killed))
+	r.ok(fmt.Sprintf("exactly one completion in each of %d rounds with %d clients, of which %d were killed", r.rounds, len(workers)+lastPrograms, killed))
 	return nil
 }
 
-// round plays one generation of references.
+// round runs one generation of references.
 func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonWorker) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -115,7 +115,7 @@ func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonW
 		return err
 	}
 	if n, err := countReferences(l.node()); n != len(all) || err != nil {
-		return fmt.Errorf("%d references of %d clients, %w", n, len(all), err)
+		return fmt.Errorf("REF.COUNT = %d, want %d (%w)", n, len(all), err)
 	}
 	dead := map[worker]bool{}
 	for _, p := range kill {
@@ -131,13 +131,13 @@ func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonW
 	if err != nil {
 		return err
 	}
-	// The cluster ends the sessions of those that were killed, and another one is told.
+	// The sessions of the killed clients expire, and the completion passes to a survivor.
 	return proctest.Until(ctx, func() error {
 		n, err := countReferences(l.node())
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if n != 0 || err != nil || len(l.lasts) != 1 {
-			return fmt.Errorf("%d references are left, and were the last: %v, %w", n, l.lasts, err)
+			return fmt.Errorf("%d references remain, and %v ran the completion; want none and one client (%w)", n, l.lasts, err)
 		}
 		return nil
 	})
@@ -167,7 +167,8 @@ func (g *goWorker) take(ctx context.Context) (err error) {
 	return err
 }
 
-// drop holds the lock of the resource, since phonon's clients drop their references in several steps.
+// drop holds the resource's lock while it releases, because phonon's clients drop their references
+// non-atomically.
 func (g *goWorker) drop(ctx context.Context) error {
 	lock, err := g.ref.Lock(ctx)
 	if err != nil {
@@ -177,8 +178,7 @@ func (g *goWorker) drop(ctx context.Context) error {
 	return errors.Join(err, lock.Unlock(ctx))
 }
 
-// oldWorker says what phonon's clients say, in the order of their recorded conversations: those of
-// 0.12, or with counts those of 2.0.
+// oldWorker sends the same commands as recorded phonon clients: version 0.12, or 2.0 if counts is set.
 type oldWorker struct {
 	l      *lastReference
 	rdb    *redis.Client
@@ -236,7 +236,7 @@ func (o *oldWorker) drop(ctx context.Context) error {
 	return o.rdb.Eval(ctx, releaseScript, []string{oldLock}, o.id).Err()
 }
 
-// pythonWorker is a program with phonond's package for Python.
+// pythonWorker is a process that uses phonond's Python package.
 type pythonWorker struct {
 	cmd   *exec.Cmd
 	in    io.WriteCloser
@@ -286,15 +286,15 @@ func (p *pythonWorker) expect(ctx context.Context, want string) error {
 	select {
 	case got := <-p.lines:
 		if got != want {
-			return fmt.Errorf("the program says %q, not %q", got, want)
+			return fmt.Errorf("the process printed %q, want %q", got, want)
 		}
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the program does not say %q: %w", want, ctx.Err())
+		return fmt.Errorf("the process did not print %q: %w", want, ctx.Err())
 	}
 }
 
-// end kills the program as kill -9 does.
+// end kills the process with SIGKILL.
 func (p *pythonWorker) end() {
 	p.cmd.Process.Kill()
 	for range p.lines {

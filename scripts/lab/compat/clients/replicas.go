@@ -12,10 +12,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// replicasSuite needs a cluster that presents itself as a Redis Cluster, which a redis-server does not.
+// replicasSuite needs a cluster in Redis Cluster mode, and so cannot run against a plain redis-server.
 const replicasSuite = "reading from replicas"
 
-// readFromReplicas lets clients read from replicas by their own settings, at a cluster of its own: the others do not expect a Redis Cluster.
+// readFromReplicas checks each client's own option for reading from replicas. It starts a separate cluster,
+// because the other suites do not expect Redis Cluster mode.
 func readFromReplicas(ctx context.Context, r *report) error {
 	dir, err := os.MkdirTemp("", "phonond-replicas-")
 	if err != nil {
@@ -67,8 +68,9 @@ func (r *report) goRedisReads(ctx context.Context, change func(o *redis.ClusterO
 	})
 }
 
-// programReads runs a program that sets a key and reads it until its value is "enough". It gets that value when replicas have
-// answered some of the reads: they cannot answer the first ones, because they hear of a write a moment after the leader.
+// programReads runs a script that sets a key and reads it until its value is "enough". That value is set once
+// replicas have served some reads; they cannot serve the first ones, because they apply a write slightly after
+// the leader.
 func (r *report) programReads(ctx context.Context, interpreter, path, key string) error {
 	before, err := r.localReads()
 	if err != nil {
@@ -91,7 +93,7 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 	return <-near
 }
 
-// checkLocalReads returns an error unless replicas have answered some reads since there were so many.
+// checkLocalReads returns an error unless the number of local reads has grown by at least ten since before.
 func (r *report) checkLocalReads(before int64) error {
 	now, err := r.localReads()
 	if err == nil && now < before+10 {

@@ -13,11 +13,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// caching is what the checks use of rueidis and valkey-go, which differ only in their types. Both find out by themselves whether they
-// talk to a cluster, and keep what they have read.
+// caching abstracts over rueidis and valkey-go, which differ only in their types. Both detect Redis Cluster
+// automatically, and use client-side caching.
 type caching struct {
 	mget      func(ctx context.Context, keys ...string) ([]string, error)
-	get       func(ctx context.Context, key string) (string, error) // from its memory, if it has the key
+	get       func(ctx context.Context, key string) (string, error) // uses the client-side cache
 	subscribe func(ctx context.Context, channel string, got func(text string)) error
 }
 
@@ -75,7 +75,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 			}
 			return err
 		}},
-		{"a key in its memory that another client changes", func(ctx context.Context) error {
+		{"client-side cache invalidation", func(ctx context.Context) error {
 			for _, value := range []string{"old", "new"} {
 				if err := set("cached", value); err != nil {
 					return err
@@ -83,7 +83,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 				if err := proctest.Until(ctx, func() error {
 					got, err := c.get(ctx, "cached")
 					if err == nil && got != value {
-						err = fmt.Errorf("GET: %q, not %q", got, value)
+						err = fmt.Errorf("GET = %q, want %q", got, value)
 					}
 					return err
 				}); err != nil {
@@ -98,7 +98,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 			go func() {
 				_ = proctest.Until(ctx, func() error { // until somebody has subscribed
 					_, err := proctest.Call(r.other(), "PUBLISH", "news", "text")
-					return errors.Join(err, errors.New("nobody has got it yet"))
+					return errors.Join(err, errors.New("message not received yet"))
 				})
 			}()
 			text := ""

@@ -59,8 +59,7 @@ func startCluster(ctx context.Context, dir string, flags ...string) (*servers, e
 // crashLength is how many bytes of the message of a crashed node are shown.
 const crashLength = 4 << 10
 
-// crashes returns the messages of crashed nodes. The end of their logs is of no use: it has the
-// stacks of all goroutines.
+// crashes returns the panic messages of crashed nodes. The tail of their logs would show only goroutine stacks.
 func crashes(c *proctest.Cluster) string {
 	var b strings.Builder
 	for _, n := range c.Nodes() {

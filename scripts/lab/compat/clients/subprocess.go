@@ -17,7 +17,7 @@ import (
 // outputTimeout is how long a tool may take to print something.
 const outputTimeout = 20 * time.Second
 
-// tool is one of Redis's own programs, connected to a node.
+// tool returns the command that runs a Redis tool against the node.
 func (r *report) tool(ctx context.Context, name string, args ...string) *exec.Cmd {
 	host, port, _ := strings.Cut(r.node(), ":")
 	return exec.CommandContext(ctx, name, append([]string{"-h", host, "-p", port}, args...)...)
@@ -36,7 +36,7 @@ func (r *report) cli(ctx context.Context, stdin string, args ...string) (string,
 	return string(out), err
 }
 
-// prints checks the output of redis-cli.
+// prints checks that the output of redis-cli contains want.
 func (r *report) prints(ctx context.Context, want, stdin string, args ...string) error {
 	out, err := r.cli(ctx, stdin, args...)
 	if err == nil && !strings.Contains(out, want) {
@@ -45,7 +45,7 @@ func (r *report) prints(ctx context.Context, want, stdin string, args ...string)
 	return err
 }
 
-// subprocess is a program that runs until it is stopped.
+// subprocess is a running process whose output is matched against patterns.
 type subprocess struct {
 	process *proctest.Process
 	stdin   io.WriteCloser
@@ -78,7 +78,7 @@ func (s *subprocess) typeLine(line string) error {
 	return err
 }
 
-// expect waits until the output since the last match fits a pattern.
+// expect waits until the output after the previous match matches pattern.
 func (s *subprocess) expect(ctx context.Context, pattern string) error {
 	re := regexp.MustCompile(pattern)
 	return proctest.Within(ctx, outputTimeout, func() error {
@@ -92,15 +92,15 @@ func (s *subprocess) expect(ctx context.Context, pattern string) error {
 	})
 }
 
-// awaitExit waits until the program has ended by itself.
+// awaitExit waits for the process to exit.
 func (s *subprocess) awaitExit() error {
 	select {
 	case <-s.process.Done():
 		return nil
 	case <-time.After(outputTimeout):
-		return errors.New("the program does not end")
+		return errors.New("the process did not exit")
 	}
 }
 
-// end kills the program if it still runs.
+// end kills the process if it is still running.
 func (s *subprocess) end() { s.process.Kill() }

@@ -45,7 +45,7 @@ func runCommandInfo(ctx context.Context, l *harness, _ options, r *report) error
 				r.fail(fmt.Sprintf("commands, %s: %q:\nwant %s\ngot  %s", srv.name, args, shown(want), shown(got)))
 			}
 		}
-		fmt.Printf("commands: %s: %d are like Redis's\n", srv.name, compared)
+		fmt.Printf("commands: %s: COMMAND INFO compared for %d commands\n", srv.name, compared)
 	}
 	return nil
 }

@@ -1,11 +1,11 @@
-// Package commands compares phonond with a real redis-server 7.0: the replies, their types and their
-// order, in RESP2 and in RESP3. It sends the same commands to one redis-server, to a phonond cluster
-// of one node, and to one of two regions with two nodes each, through a node of the second region.
-// The commands are recorded conversations, the transcripts of fsm, a table of cases, and random
-// commands that a seed decides. Where it matters, several connections are used at the same time.
+// Package commands is a differential test against a real redis-server 7.0: it compares replies, including their
+// types and order, in RESP2 and RESP3. It sends the same commands to the redis-server, to a one-node phonond,
+// and to two-region clusters through a node of the second region. The commands come from recordings of phonon
+// clients, fsm's transcripts, a third-party table of cases, and a seeded random generator, with several
+// connections where that matters.
 //
-// Package differ lists the allowed differences. The program ends with code 1 if there is any other
-// one, and prints the few commands that show it. "make compat" runs it.
+// Package redisdiff lists the accepted differences. Any other one fails the run, and is printed with a shrunk
+// sequence of commands that reproduces it. "make compat" runs it.
 package commands
 
 import (
@@ -22,7 +22,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	n       int    // the number of random commands
 	seed    uint64 // the seed of all sessions
@@ -41,17 +41,17 @@ var errDiffers = errors.New("replies differ")
 
 func parseFlags(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("compat", flag.ContinueOnError)
-	fs.IntVar(&o.n, "n", 500_000, "how many random commands are played")
-	fs.Uint64Var(&o.seed, "seed", 1, "decides all random commands")
-	fs.IntVar(&o.session, "session", -1, "play only this `session` of the seed, and nothing else")
-	fs.StringVar(&o.only, "only", "", "play only this `kind`: cts, recorded, transcripts, crossslot, commands, "+kindNames())
+	fs.IntVar(&o.n, "n", 500_000, "number of random commands")
+	fs.Uint64Var(&o.seed, "seed", 1, "seed of the random commands")
+	fs.IntVar(&o.session, "session", -1, "run only this `session` of the seed")
+	fs.StringVar(&o.only, "only", "", "run only this `kind`: cts, recorded, transcripts, crossslot, commands, "+kindNames())
 	fs.StringVar(&o.vectors, "vectors", os.Getenv("PHONOND_VECTORS"), "`directory` with phonon-*.jsonl and cts.json")
 	fs.StringVar(&o.cts, "cts", "", "`file` with the table of cases; default cts.json in -vectors")
 	fs.StringVar(&o.script, "transcripts", "fsm/testdata", "`directory` with transcripts")
-	fs.BoolVar(&o.self, "self", false, "compare redis-server with another one: to check this program")
+	fs.BoolVar(&o.self, "self", false, "compare two redis-servers, to validate the comparison itself")
 	fs.IntVar(&o.most, "most", 20, "how many kinds of differences are shown")
-	without := fs.String("without", "^$", "`pattern` of the names of commands that are left out of what is drawn")
-	addrs := fs.String("addr", "", "compare servers at these `addresses`, by commas, instead of starting phonond; all they hold is deleted")
+	without := fs.String("without", "^$", "omit generated commands whose name matches this `pattern`")
+	addrs := fs.String("addr", "", "compare the servers at these comma-separated `addresses` instead of starting phonond; deletes all their data")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -78,7 +78,7 @@ func kindNames() string {
 	return strings.Join(names, ", ")
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "compat" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	o, err := parseFlags(args)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// A server must be equal to itself, otherwise the program reports differences that do not exist.
+// Any difference between two redis-servers is a false positive of the comparison.
 func TestRedisComparedWithItselfHasNoDifferences(t *testing.T) {
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestReplyComparisonRules(t *testing.T) {
 		{"twice", &rule{unordered: 1}, resp.Strs("a", "b"), resp.Strs("b", "b"), false},
 		{"pairs", &rule{unordered: 2}, resp.Strs("a", "1", "b", "2"), resp.Strs("b", "2", "a", "1"), true},
 		{"mixed pairs", &rule{unordered: 2}, resp.Strs("a", "1", "b", "2"), resp.Strs("b", "1", "a", "2"), false},
-		{"a set is no array", &rule{unordered: 1}, resp.Strs("a"), set("a"), false},
+		{"set versus array", &rule{unordered: 1}, resp.Strs("a"), set("a"), false},
 		{"nil arrays", nil, resp.Null, resp.NullArray, false},
 		{"status", nil, resp.Status("OK"), resp.Str("OK"), false},
 		{"number", nil, resp.Int(1), resp.Str("1"), false},
@@ -53,7 +53,7 @@ func TestReplyComparisonRules(t *testing.T) {
 			resp.List(resp.Strs("message", "a", "2"), resp.Strs("message", "a", "1")), false},
 	} {
 		if equal(c.rule, c.want, c.got) != c.equal {
-			t.Errorf("%s: equal is not %v", c.name, c.equal)
+			t.Errorf("%s: want equal to return %v", c.name, c.equal)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestExecRepliesUseRulesOfQueuedCommands(t *testing.T) {
 		return true
 	})
 	if !slices.Equal(names, []string{"lrange"}) {
-		t.Errorf("differences in %v, not in lrange alone", names)
+		t.Errorf("differences in %v, want only lrange", names)
 	}
 }
 
@@ -93,15 +93,15 @@ func TestGeneratorExpandsTemplatesDeterministically(t *testing.T) {
 		}
 	}
 	if got := (session{}); generateSession(options{seed: 3}, 5).kind == got.kind {
-		t.Error("a session is of no kind")
+		t.Error("the generated session has no kind")
 	}
 	a, b := generateSession(options{seed: 3}, 5), generateSession(options{seed: 3}, 5)
 	if !slices.EqualFunc(a.steps, b.steps, func(a, b step) bool { return a.op == b.op && slices.Equal(a.args, b.args) }) {
-		t.Error("a seed does not decide a session")
+		t.Error("the same seed generated different sessions")
 	}
 }
 
-// A random command must not wait for ever if no other command serves it.
+// A generated blocking command must time out, since no other command may serve it.
 func TestGeneratedBlockingCommandsHaveShortTimeouts(t *testing.T) {
 	d := newGenerator(0)
 	for seed := range uint64(2000) {
@@ -127,11 +127,11 @@ func TestSplitLineFollowsRedisCLIQuoting(t *testing.T) {
 		}
 	}
 	if _, err := splitLine(`SET "a`); err == nil {
-		t.Error("quotes that do not end are taken")
+		t.Error("splitLine accepted an unterminated quote")
 	}
 }
 
-// A small part of what "make compat" sends to one node and to two regions.
+// A small sample of what "make compat" runs.
 func TestPhonondRepliesMatchRedis(t *testing.T) {
 	for _, only := range []string{"data", "untagged", "crossslot", "commands"} {
 		t.Run(only, func(t *testing.T) {

@@ -10,20 +10,20 @@ import (
 	"phonond/scripts/harness/redisdiff"
 )
 
-// rule says in which way replies must be equal. The zero rule means byte for byte.
+// rule specifies how two replies are compared. The zero rule means byte for byte.
 type rule struct {
 	unordered   int   // the elements are in any order, in groups of this size
 	within      int64 // integers may differ by this much
 	counted     bool  // only the type and the number of elements are compared
-	sampled     bool  // the elements were chosen at random from the reply of the next step
+	sampled     bool  // the elements must be a sample of the next step's reply
 	kind        bool  // only the type is compared
 	deep        bool  // all lists in the reply are in any order
 	scan        int   // a cursor, and elements in any order, in groups of this size
-	ignoreTimes bool  // the times in the description of a stream differ
-	messages    bool  // a message that matches several patterns arrives in any order of them
+	ignoreTimes bool  // times in stream metadata are ignored
+	messages    bool  // a message that matches several patterns may arrive in any pattern order
 }
 
-// The rules for commands whose step has none.
+// rules are the default rules, by command name.
 var rules = map[string]*rule{
 	"keys": {unordered: 1}, "function|list": {deep: true}, "smembers": {unordered: 1}, "sunion": {unordered: 1}, "sinter": {unordered: 1}, "sdiff": {unordered: 1},
 	"hkeys": {unordered: 1}, "hvals": {unordered: 1}, "hgetall": {unordered: 2}, "spop": {counted: true},
@@ -41,7 +41,7 @@ var containers = map[string]bool{
 	"latency": true, "cluster": true, "debug": true, "acl": true, "function": true, "xgroup": true, "xinfo": true,
 }
 
-// nameOf returns the name of a command as in the tables of commands.
+// nameOf returns a command's name as in the command specs, such as "client|list".
 func nameOf(args []string) string {
 	name := strings.ToLower(args[0])
 	if containers[name] && len(args) > 1 {
@@ -50,7 +50,7 @@ func nameOf(args []string) string {
 	return name
 }
 
-// difference is the first difference between two conversations.
+// difference is a step on which the replies of Redis and phonond differ.
 type difference struct {
 	at        int // the number of the step
 	name      string
@@ -72,8 +72,8 @@ func gist(v resp.Value) string {
 	return strconv.Itoa(int(v.Kind))
 }
 
-// compareOutcomes compares the outcomes of the steps. It calls report for each difference, and goes on while
-// report returns true.
+// compareOutcomes compares the outcomes of the steps. It calls report for each difference, and stops when
+// report returns false.
 func compareOutcomes(steps []step, want, got []outcome, report func(difference) bool) {
 	queued := map[int][]step{} // the commands since MULTI, by connection
 	absent := map[int]bool{}   // whether a key was missing at WATCH, by connection
@@ -147,7 +147,7 @@ func compareStep(steps []step, i int, want, got resp.Value, queued []step, next 
 	if s.rule != nil && s.rule.sampled && !want.IsError() && equal(&rule{counted: true}, want, got) {
 		for _, p := range []pair{{want, next.want}, {got, next.got}} {
 			if next.want.Kind != resp.None && !among(p.want, p.got) {
-				return report(difference{at: i, name: name, want: want, got: got, note: "not all of them are there"})
+				return report(difference{at: i, name: name, want: want, got: got, note: "the sample has elements that are not in the value"})
 			}
 		}
 	}
@@ -166,7 +166,7 @@ func compareReply(i int, s step, want, got resp.Value, report func(difference) b
 	return report(difference{at: i, name: name, want: want, got: got, allowed: redisdiff.Find(name, redisdiff.Case{Args: s.args, Want: r.normal(want), Got: r.normal(got)})})
 }
 
-// among reports whether all elements of one reply are in the other.
+// among reports whether every element of the first reply is in the second.
 func among(drawn, whole resp.Value) bool {
 	all := texts(whole)
 	for _, t := range texts(drawn) {
@@ -222,8 +222,8 @@ func (r *rule) normal(v resp.Value) resp.Value {
 	return v
 }
 
-// ignoreTimes returns the description of a stream without times: when consumers were seen, and when pending
-// entries were delivered. These are lists that end with the time and the number of deliveries.
+// ignoreTimes zeroes the times in stream metadata: when consumers were last seen, and when pending entries were
+// delivered. A pending entry is a list that ends with its delivery time and count.
 func ignoreTimes(v resp.Value) resp.Value {
 	v.Elems = slices.Clone(v.Elems)
 	last := len(v.Elems) - 1

@@ -11,11 +11,11 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// replyTimeout is how long the program waits for a reply or a condition.
+// replyTimeout bounds the wait for a reply or a condition.
 const replyTimeout = 10 * time.Second
 
-// conn is a connection whose replies are read when they arrive. So a command may be left waiting,
-// and messages may arrive at any time.
+// conn is a connection whose replies are read in the background, so that a command can stay blocked and
+// messages can arrive at any time.
 type conn struct {
 	net.Conn
 	in  chan resp.Value // closed when the connection has ended, with the reason in err
@@ -92,8 +92,8 @@ func (c *conn) receive() (resp.Value, error) {
 	}
 }
 
-// pipe sends several commands together and returns their replies; with an error those received
-// before it.
+// pipe pipelines commands and returns their replies. If the connection fails, it returns the replies received
+// so far.
 func (c *conn) pipe(commands [][]string) (replies []resp.Value, err error) {
 	if err := c.send(commands...); err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (c *conn) do(args ...string) (resp.Value, error) {
 	return c.receive()
 }
 
-// must does the same as do, but returns an error reply as an error.
+// must is like do, but returns an error reply as an error.
 func (c *conn) must(args ...string) (resp.Value, error) {
 	v, err := c.do(args...)
 	if err == nil && v.IsError() {
@@ -124,7 +124,7 @@ func (c *conn) must(args ...string) (resp.Value, error) {
 	return v, err
 }
 
-// stream returns the messages received until the server answers a PING, and at least n.
+// stream waits for n messages, then sends a PING, and returns all messages that precede its reply.
 func (c *conn) stream(n int, nonce int) (list []resp.Value, err error) {
 	for len(list) < n {
 		v, err := c.receive()

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// runCrossSlot checks that commands with keys of several groups are refused and change nothing,
-// except for those that may use several groups.
+// runCrossSlot checks that commands with keys in several groups are rejected and have no effect, except those
+// in crossGroupAllowed.
 func runCrossSlot(ctx context.Context, l *harness, o options, r *report) error {
 	for _, srv := range l.others {
 		if err := srv.clean(); err != nil {
@@ -53,24 +53,24 @@ func runCrossSlot(ctx context.Context, l *harness, o options, r *report) error {
 			if err != nil {
 				return err
 			}
-			if !v.IsError() { // or another error, if the command has one
+			if !v.IsError() { // any error will do, since the command may also be invalid
 				r.fail(fmt.Sprintf("crossslot, %s: %q: %s", srv.name, args, shown(v)))
 				return nil
 			}
 			refused++
 		}
 		if v, err := srv.ctl.must("DBSIZE"); err != nil || v.Int != 0 {
-			r.fail(fmt.Sprintf("crossslot, %s: %d keys are there after commands that were refused, %v", srv.name, v.Int, err))
+			r.fail(fmt.Sprintf("crossslot, %s: %d keys exist after rejected commands, %v", srv.name, v.Int, err))
 		}
 		if err := inTransactions(srv, apart, r); err != nil {
 			return err
 		}
-		fmt.Printf("crossslot: %s: %d commands with keys of two groups are refused\n", srv.name, refused)
+		fmt.Printf("crossslot: %s: %d commands with keys of two groups are rejected\n", srv.name, refused)
 	}
 	return nil
 }
 
-// inTransactions checks that transactions with keys of several groups are refused as a whole.
+// inTransactions checks that a transaction with keys in several groups is rejected as a whole.
 func inTransactions(srv *server, apart string, r *report) error {
 	for _, text := range []string{
 		"DEL {t} @", "UNLINK {t} @", "EXISTS {t} @", "TOUCH @ {t}", "MGET {t} @", "MSET {t} 1 @ 2", "DBSIZE", "KEYS *",
@@ -84,13 +84,13 @@ func inTransactions(srv *server, apart string, r *report) error {
 		}
 		for i, v := range replies {
 			if !strings.HasPrefix(v.Str, want[i]) {
-				r.fail(fmt.Sprintf("crossslot, %s: %q in a transaction: %s, not %s", srv.name, args, shown(v), want[i]))
+				r.fail(fmt.Sprintf("crossslot, %s: %q in a transaction: %s, want %s", srv.name, args, shown(v), want[i]))
 			}
 		}
 	}
 	v, err := srv.ctl.must("DBSIZE")
 	if err == nil && v.Int != 0 {
-		r.fail(fmt.Sprintf("crossslot, %s: %d keys are there after transactions that were refused", srv.name, v.Int))
+		r.fail(fmt.Sprintf("crossslot, %s: %d keys exist after rejected transactions", srv.name, v.Int))
 	}
 	return err
 }

@@ -28,8 +28,8 @@ type testCase struct {
 	Skipped    bool     `json:"skipped"`
 }
 
-// applies reports whether a case holds for Redis 7.0.0. Some cases are only for a single server.
-// Others are only for a Redis Cluster, and their keys must be in one group.
+// applies reports whether a case applies to Redis 7.0.0. If groups is set, it selects the cases for Redis
+// Cluster, whose keys share a slot; otherwise those for a standalone server.
 func (c testCase) applies(groups bool) bool {
 	var major, minor, patch int
 	fmt.Sscanf(c.Since, "%d.%d.%d", &major, &minor, &patch)
@@ -79,7 +79,7 @@ func runCases(ctx context.Context, l *harness, o options, r *report) error {
 	return nil
 }
 
-// runSteps empties a server and runs a case with it.
+// runSteps flushes a server, and runs the case on it.
 func (c testCase) runSteps(srv *server) error {
 	if _, err := srv.ctl.must("FLUSHALL"); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (c testCase) runSteps(srv *server) error {
 		a, _ := json.Marshal(want)
 		b, _ := json.Marshal(got)
 		if string(a) != string(b) {
-			return fmt.Errorf("%q: %s, not %s", args, b, a)
+			return fmt.Errorf("%q = %s, want %s", args, b, a)
 		}
 	}
 	return nil

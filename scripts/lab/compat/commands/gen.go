@@ -7,17 +7,16 @@ import (
 	"strings"
 )
 
-// The shape of a command is written as on the pages of Redis, with marks for the parts that are
-// chosen at random:
+// A command template is written as in the Redis documentation, with markers for random choices:
 //
-//	word       itself, or a random value if it is in words
+//	word       itself, or a random value if it is a key of words
 //	a|b        one of them
 //	x...       x one to three times
-//	#key       a number, and mostly as many keys
+//	#key       a count, usually followed by that many keys
 //	( x y )    x y, or nothing
-//	< a , b >  any of a, b, in any order
+//	< a , b >  any subset of a and b, in any order
 //
-// node is a part of a shape.
+// node is a part of a parsed template.
 type node struct {
 	kind  byte // 'w', '(' or '<', or 's' for a sequence
 	word  string
@@ -60,11 +59,11 @@ func parseSeq(tokens []string) (n node, rest []string) {
 	return n, nil
 }
 
-// generator creates random commands from shapes.
+// generator generates random commands from templates.
 type generator struct {
 	*rand.Rand
-	tag    string // the beginning of all keys
-	plain  bool   // create no commands with a wrong number of arguments or wrong values
+	tag    string // hash tag that prefixes all keys
+	plain  bool   // do not mutate commands into invalid ones
 	unique int64
 }
 
@@ -75,10 +74,10 @@ func newGenerator(seed uint64) *generator {
 // one returns a random element of a list.
 func (d *generator) one(list ...string) string { return list[d.IntN(len(list))] }
 
-// chance returns true once in n times.
+// chance returns true with probability 1/n.
 func (d *generator) chance(n int) bool { return d.IntN(n) == 0 }
 
-// command creates a random command from a shape, and now and then an invalid one.
+// command generates a command from a template, and occasionally makes it invalid.
 func (d *generator) command(template node) []string {
 	args := d.expand(nil, template)
 	if d.plain {
@@ -136,7 +135,7 @@ func (d *generator) expand(args []string, n node) []string {
 	return args
 }
 
-// word returns a random value for a word of a shape.
+// word returns a random value for a word of a template.
 func (d *generator) word(word string) string {
 	if choices := strings.Split(word, "|"); len(choices) > 1 {
 		word = d.one(choices...)
@@ -150,7 +149,7 @@ func (d *generator) word(word string) string {
 	if list, ok := words[word]; ok {
 		return d.one(list...)
 	}
-	if d.chance(6) && !d.plain { // in lower or upper case
+	if d.chance(6) && !d.plain { // randomize the case
 		b := []byte(word)
 		for i := range b {
 			if d.chance(2) {
@@ -162,12 +161,11 @@ func (d *generator) word(word string) string {
 	return word
 }
 
-// pools has the types that keys mostly have, by their names. HyperLogLogs have keys with a P, which are not among them:
-// PFCOUNT changes their strings in Redis, so other commands on strings would give other replies.
+// pools has one letter for each pool of keys; the keys of a pool usually have one type. The HyperLogLog pool P
+// is excluded: PFCOUNT rewrites their strings in Redis, so string commands on them would get different replies.
 const pools = "shlezbigx"
 
-// key returns a random key, mostly from the pool. If the name of the pool is in upper case, it is
-// always from the pool.
+// key returns a random key, usually from the given pool, and always if the pool's letter is upper case.
 func (d *generator) key(pool string) string {
 	if pool == "" || pool != strings.ToUpper(pool) && d.chance(8) {
 		pool = string(pools[d.IntN(len(pools))])
@@ -175,8 +173,8 @@ func (d *generator) key(pool string) string {
 	return d.tag + pool + strconv.Itoa(1+d.IntN(3))
 }
 
-// deadline returns a random time to live or absolute time. No two are equal, because then the order
-// of two deadlines could depend on a millisecond.
+// deadline returns a random TTL or absolute expiry time. All are distinct, so that their order never depends on
+// timing.
 func (d *generator) deadline(word string) string {
 	if !d.plain && d.chance(4) {
 		return d.one(words["bad"+word]...)

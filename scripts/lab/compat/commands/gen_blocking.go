@@ -5,11 +5,11 @@ import (
 	"strconv"
 )
 
-// blockSession has some clients wait for keys, and others serve them. Package differ lists a
-// difference: if several keys for which a client waits are filled together, another key may count,
-// and everything after that would differ. So a session has one of three forms. Either each client
-// waits for one key. Or clients wait for several keys, but no transaction fills more than one. Or
-// clients move elements to other keys, and each command adds one element at most.
+// blockSession generates blocking commands, and writes that serve them. If one command fills several keys on
+// which a client waits, phonond may serve it from another key than Redis does (see package redisdiff), and all
+// later replies would differ. So a session takes one of three forms: each client waits on one key; clients wait
+// on several keys, but no transaction fills more than one; or clients move elements, and each command adds at
+// most one.
 func blockSession(d *generator) (steps []step) {
 	const waiters = 4
 	d.plain = true
@@ -46,8 +46,8 @@ func blockSession(d *generator) (steps []step) {
 	return steps
 }
 
-// serve returns a random command that may serve waiters. If it stores a result, the old value of
-// that key is deleted first; package differ says why.
+// serve returns a random command that may serve blocked clients. If it stores a result, the destination is
+// deleted first, because Redis would not wake clients on an overwrite.
 func (d *generator) serve(serves []node) []step {
 	args := d.command(serves[d.IntN(len(serves))])
 	var to string
@@ -90,7 +90,7 @@ BLMOVE lkey lkey LEFT|RIGHT LEFT|RIGHT 0
 BRPOPLPUSH lkey lkey 0
 `))
 
-// servesOne returns a command that adds at most one element.
+// servesOne are templates of commands that add at most one element.
 var servesOne = templates(`
 LPUSH|RPUSH lkey value
 LPUSH|RPUSH lkey value

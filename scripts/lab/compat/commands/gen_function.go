@@ -16,7 +16,7 @@ FUNCTION LOAD ( REPLACE|x ) field|
 FCALL|FCALL_RO a|b|A|x 0|2|x|-1 value value
 `)
 
-// functionSession loads small libraries, and calls their functions. Their texts are those of random scripts.
+// functionSession loads small libraries whose function bodies are random scripts, and calls them.
 func functionSession(d *generator) (steps []step) {
 	for len(steps) < length/4 {
 		if d.chance(4) {
@@ -26,7 +26,7 @@ func functionSession(d *generator) (steps []step) {
 		w := &scriptGenerator{generator: d}
 		body := strings.NewReplacer("KEYS", "keys", "ARGV", "args").Replace(w.script())
 		if strings.Contains(body, "coroutine") {
-			continue // scripts show that difference
+			continue // script sessions cover this known difference
 		}
 		name := d.one("a", "b")
 		code := "#!lua name=" + d.one("one", "two") + "\nredis.register_function{function_name='" + name + "'" +

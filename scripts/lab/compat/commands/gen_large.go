@@ -2,8 +2,8 @@ package commands
 
 import "strconv"
 
-// largeSession has commands on lists, sets, hashes, sorted sets and HyperLogLogs that are too large for
-// the compact encodings of Redis, by the number of their elements or by their length.
+// largeSession generates commands on lists, sets, hashes, sorted sets and HyperLogLogs with too many or too
+// long elements for Redis's compact encodings.
 func largeSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		if len(steps)%100 == 0 {
@@ -23,8 +23,8 @@ func largeSession(d *generator) (steps []step) {
 	return steps
 }
 
-// grown returns commands that store many elements under a key. Few of them are also used by other
-// commands. They are not so many or so long that an iteration needs more than one step.
+// grown returns commands that store many elements under a key, few of which other commands use. The value stays
+// small enough for a scan to finish in one call.
 func (d *generator) grown(pool string) []step {
 	key := d.key(pool)
 	args := []string{map[string]string{"l": "RPUSH", "e": "SADD", "h": "HSET", "z": "ZADD", "P": "PFADD"}[pool], key}

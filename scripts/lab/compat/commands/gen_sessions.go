@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// kind is a kind of session.
+// kind is a kind of random session.
 type kind struct {
 	name     string
 	weight   int // how often it is used, relative to the others
@@ -40,11 +40,11 @@ func pick(d *generator, lists ...[]node) step {
 	}
 }
 
-// pops reports whether a step is an SPOP. The remaining elements of the set differ between servers,
-// unless all or none are left.
+// pops reports whether a step is an SPOP, after which the set differs between servers unless all or none of its
+// members were popped.
 func pops(s step) bool { return strings.EqualFold(s.args[0], "SPOP") }
 
-// capTimeout shortens the time-out of a command, because it is possible that nothing serves it.
+// capTimeout shortens a blocking command's timeout, since nothing may serve it.
 func capTimeout(args []string) []string {
 	short, most := "0.02", 1.0 // seconds
 	if strings.HasPrefix(nameOf(args), "xread") {
@@ -73,14 +73,14 @@ func timeoutAt(args []string) int {
 	return 0
 }
 
-// dataSession has commands on keys of one group.
+// dataSession generates commands on keys of one group.
 func dataSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		switch n := d.IntN(100); {
 		case n < 55:
 			s := pick(d, single)
 			if d.chance(150) && len(s.args) > 1 && strings.HasPrefix(s.args[1], d.tag) {
-				s.args[1] = d.one("", "\x00\xff", "{}", "{t", long) // in whatever group they are
+				s.args[1] = d.one("", "\x00\xff", "{}", "{t", long) // keys that may belong to any group
 			}
 			steps = append(steps, s)
 		case n < 86:
@@ -96,7 +96,7 @@ func dataSession(d *generator) (steps []step) {
 	return steps
 }
 
-// composite returns random commands that belong together.
+// composite returns a random multi-step operation.
 func (d *generator) composite() []step {
 	switch d.IntN(10) {
 	case 0:
@@ -194,7 +194,7 @@ FLUSHDB ( SYNC|ASYNC|x )
 SCAN cursor COUNT 1000 ( MATCH pattern )
 `)
 
-// untaggedSession has commands on keys of all groups.
+// untaggedSession generates commands on keys of all groups.
 func untaggedSession(d *generator) (steps []step) {
 	d.tag = ""
 	for len(steps) < length {
@@ -216,7 +216,7 @@ func untaggedSession(d *generator) (steps []step) {
 	return steps
 }
 
-// multiSession has transactions of several connections.
+// multiSession generates interleaved transactions on several connections.
 func multiSession(d *generator) (steps []step) {
 	control := func(conn int, args ...string) { steps = append(steps, step{conn: conn, args: args}) }
 	in := [3]bool{} // true after a valid MULTI
@@ -230,7 +230,7 @@ func multiSession(d *generator) (steps []step) {
 		case n < 25 && in[conn]:
 			control(conn, d.one("EXEC", "EXEC", "EXEC", "DISCARD"))
 			in[conn] = false
-		case n < 33: // judge has to know which keys are missing, see package differ
+		case n < 33: // compareOutcomes needs to know whether a watched key was missing: see package redisdiff
 			keys := d.expand(nil, watched)
 			control(conn, append([]string{"EXISTS"}, keys...)...)
 			control(conn, append([]string{"WATCH"}, keys...)...)
@@ -255,10 +255,10 @@ func multiSession(d *generator) (steps []step) {
 	return steps
 }
 
-// watched returns keys, some of which do not exist.
+// watched is the template for watched keys, some of which do not exist.
 var watched = parse("Wkey...")
 
-// serverSession has commands about the connection and the server.
+// serverSession generates connection and server commands.
 func serverSession(d *generator) (steps []step) {
 	for len(steps) < length {
 		d.plain = false
@@ -288,7 +288,7 @@ func serverSession(d *generator) (steps []step) {
 	return steps
 }
 
-// keyed has commands whose keys are harder to find.
+// keyed are commands whose key positions are not fixed.
 var keyed = templates(`
 EVAL|EVALSHA|EVAL_RO value #key value...
 OBJECT ENCODING|x key
@@ -303,7 +303,7 @@ MULTI
 GET
 `)
 
-// notifySession compares events.
+// notifySession generates writes, and collects their keyspace notifications.
 func notifySession(d *generator) []step {
 	const watcher = 1
 	classes := d.one("KEA", "KEA", "KA", "EA", "KEAn", "Kg$l", "Eshz", "KEg", "")
@@ -325,7 +325,7 @@ func notifySession(d *generator) []step {
 	return append(steps, hear, step{args: []string{"CONFIG", "SET", "notify-keyspace-events", ""}})
 }
 
-// pubsubSession compares the messages of subscribers.
+// pubsubSession generates subscriptions and publications, and collects the messages.
 func pubsubSession(d *generator) (steps []step) {
 	const subscribers = 3
 	messages := &rule{messages: true}

@@ -4,7 +4,7 @@ import (
 	"strings"
 )
 
-// templates parses a list of shapes, one on each line.
+// templates parses one command template per line.
 func templates(text string) (list []node) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		list = append(list, parse(strings.TrimSpace(line)))
@@ -204,7 +204,7 @@ SORT Lkey < LIMIT int int , ASC|DESC , ALPHA , BY sortby , GET sortget , GET sor
 SORT Lkey ALPHA < LIMIT int int , ASC|DESC , BY sortby , GET sortget , GET sortget , STORE lkey >
 `)
 
-// Commands that wait for a short time.
+// Blocking commands with short timeouts.
 var waiting = templates(`
 BLPOP|BRPOP lkey... 0.001|0.02|x|-1|nan|inf|
 BLMOVE lkey lkey direction direction 0.001|0.02|x|-1

@@ -5,7 +5,7 @@ import "strings"
 // long is a value that is too long for compact encodings.
 var long = strings.Repeat("long value ", 8)
 
-// words has the random values for the words of shapes. Keys and deadlines are not among them.
+// words has the candidate values for the words of templates, other than keys and expiry times.
 var words = map[string][]string{
 	"field":  {"f", "g", "h", "1", "2", "", "a long field of a hash"},
 	"member": {"m", "n", "o", "1", "2", "3", "-5", "", "010", "9223372036854775807", "x\x00y", long},

@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// harness has the servers that are compared.
+// harness holds the servers that are compared.
 type harness struct {
 	redis     *server
 	others    []*server
@@ -73,7 +73,7 @@ func (l *harness) startRedis(ctx context.Context, name, dir string) (*server, er
 	return newServer(name, r.Addr)
 }
 
-// startDev starts a cluster in one process, and connects to its node with the number at.
+// startDev starts a single-process cluster, and connects to the node with index at.
 func (l *harness) startDev(ctx context.Context, name, program, dir, topology string, at int, flags ...string) (*server, error) {
 	d, err := proctest.StartDev(ctx, program, dir, append([]string{"--topology", topology}, flags...)...)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// session is a random conversation, which a seed and a number decide.
+// session is a random sequence of steps, determined by a seed and its number.
 type session struct {
 	number int
 	kind   string
@@ -46,7 +46,7 @@ func generateSession(o options, i int) session {
 	panic("unreachable")
 }
 
-// runRandom runs sessions until they had as many commands as requested.
+// runRandom runs random sessions until the requested number of commands has been sent.
 func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 	if o.session >= 0 {
 		return l.runSession(generateSession(o, o.session), o, r)
@@ -73,8 +73,8 @@ func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 	return nil
 }
 
-// dropCrossGroup removes commands whose keys are not in one group. That happens with invalid commands, which
-// phonond refuses for this reason.
+// dropCrossGroup removes the steps whose keys span groups. Mutated commands can have such keys, and phonond
+// would reject them with CROSSSLOT.
 func (l *harness) dropCrossGroup(s *session) error {
 	var asked [][]string
 	for _, st := range s.steps {

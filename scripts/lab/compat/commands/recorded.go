@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// runRecorded replays the recorded conversations of phonon's clients with every server.
+// runRecorded replays the recordings of phonon clients against every server.
 func runRecorded(ctx context.Context, l *harness, o options, r *report) error {
 	if o.vectors == "" {
 		fmt.Println("recorded: no directory; see -vectors")
@@ -69,8 +69,8 @@ func runTranscripts(ctx context.Context, l *harness, o options, r *report) error
 	return nil
 }
 
-// transcript returns the commands of a transcript. The tests of fsm explain its marks. Commands
-// that a real server does not have, or answers with other words, are left out.
+// transcript returns the commands of a transcript, whose markers fsm's tests explain. It omits those that Redis
+// lacks or answers with another text.
 func (l *harness) transcript(path string) (steps []step, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -101,7 +101,7 @@ func (l *harness) transcript(path string) (steps []step, err error) {
 	return steps, nil
 }
 
-// addHashTag adds a tag to the keys among args.
+// addHashTag prefixes the keys in args with a hash tag.
 func (l *harness) addHashTag(args []string) ([]string, error) {
 	v, err := l.redis.ctl.do(append([]string{"COMMAND", "GETKEYS"}, args...)...)
 	if err != nil || v.Kind != resp.Array {

@@ -53,7 +53,7 @@ func (r *report) finish() error {
 	if r.total > 0 {
 		return fmt.Errorf("%w: %d times, of %d kinds", errDiffers, r.total, len(r.seen))
 	}
-	fmt.Println("no difference that is not listed")
+	fmt.Println("no differences beyond the listed ones")
 	return nil
 }
 

@@ -11,17 +11,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// op is what a step does.
+// op is the kind of a step.
 type op int
 
 const (
 	opDo             op = iota // send a command and wait for its reply
 	opSend                     // send a command that may block, and wait until it blocks or has a reply
-	opSubscriberSend           // send a command over a connection that receives messages
-	opReceive                  // collect the messages of such a connection
+	opSubscriberSend           // send a command on a subscriber connection
+	opReceive                  // collect the messages of a subscriber connection
 	opScan                     // iterate to the end with a SCAN command; args has "0" as its cursor
 	opCopy                     // DUMP args[1], then RESTORE args[2] with the payload and the other args
-	opPop                      // SPOP, after which all servers get the remaining set of Redis
+	opPop                      // SPOP, then adjust the set to match the one that Redis has left
 	opAwaitExpiry              // wait until a key has expired
 )
 
@@ -50,7 +50,7 @@ func (s step) String() string {
 // outcome is the result of a step.
 type outcome struct {
 	v resp.Value // kind None if the command is still waiting
-	// served has the replies to waiting connections that this step has caused.
+	// served has the replies that this step has caused on blocked connections.
 	served []served
 }
 
@@ -59,7 +59,7 @@ type served struct {
 	v    resp.Value
 }
 
-// runner sends steps to a server.
+// runner sends steps to one server.
 type runner struct {
 	srv       *server
 	proto     int
@@ -70,7 +70,8 @@ type runner struct {
 	nonce     int
 }
 
-// runSteps sends the steps to the server and returns their outcomes, with an error those before it.
+// runSteps sends the steps to a server, and returns their outcomes. After an error it returns the outcomes so
+// far.
 func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs []outcome, err error) {
 	if err := srv.clean(); err != nil {
 		return nil, fmt.Errorf("before the first step: %w", err)
@@ -96,9 +97,9 @@ func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs [
 	return outs, nil
 }
 
-// follows reports whether a step may be sent together with an earlier one.
+// follows reports whether a step may be pipelined with first.
 func (s step) follows(first step) bool {
-	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis refuses it in a pipeline
+	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis rejects it in a pipeline
 }
 
 // maxPipeline is how many commands are sent together at most.
@@ -124,7 +125,7 @@ func (p *runner) steps(at int, steps []step) ([]outcome, error) {
 		return nil, err
 	}
 	if slices.Contains(p.waiting, s.conn) {
-		return []outcome{{}}, nil // as with Redis
+		return []outcome{{}}, nil // a blocked connection skips the step, on every server
 	}
 	if s.op == opDo {
 		commands := make([][]string, len(steps))
@@ -190,7 +191,7 @@ func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 			err = follow(c, s.args[1], out.v, p.reference[at].v)
 		}
 	case opAwaitExpiry:
-		err = waitUntil("a key expires", func() (bool, error) {
+		err = waitUntil("wait for the key to expire", func() (bool, error) {
 			v, err := c.do("EXISTS", s.args[0])
 			return v.Int == 0, err
 		})
@@ -198,8 +199,8 @@ func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 	return out, err
 }
 
-// receive returns the messages that a connection has received since the last opReceive, and waits until
-// there are n.
+// receive collects the messages that a connection has received, and waits until there are n since the last
+// opReceive.
 func (p *runner) receive(c *conn, number, n int) error {
 	p.nonce++
 	list, err := c.stream(n-len(p.received[number]), p.nonce)
@@ -207,10 +208,9 @@ func (p *runner) receive(c *conn, number, n int) error {
 	return err
 }
 
-// collectServed waits until all clients that this step serves have their replies, and returns these. Redis
-// reports how many clients are blocked; the other servers must do the same as Redis. The number may
-// have been counted before the last command was executed. So it is valid only if no reply has
-// arrived since the previous request for it.
+// collectServed waits for the replies to all blocked clients that this step has served, and returns them. For
+// Redis it relies on blocked_clients; other servers must serve the same clients as Redis. The count may predate
+// the last command, so it is trusted only if no reply has arrived since it was requested.
 func (p *runner) collectServed(at int) (list []served, err error) {
 	if p.reference != nil {
 		for _, s := range p.reference[at].served {
@@ -222,7 +222,7 @@ func (p *runner) collectServed(at int) (list []served, err error) {
 			p.answered(s.conn)
 		}
 	}
-	err = waitUntil("those who are unanswered are blocked", func() (bool, error) {
+	err = waitUntil("wait for all unanswered clients to block", func() (bool, error) {
 		waiting := len(p.waiting)
 		settled, err := p.srv.blocked(waiting)
 		if err != nil {
@@ -249,7 +249,7 @@ func (p *runner) answered(conn int) {
 	p.waiting = slices.DeleteFunc(p.waiting, func(w int) bool { return w == conn })
 }
 
-// maxRounds is the limit for an iteration that does not end.
+// maxRounds bounds a scan that never terminates.
 const maxRounds = 10_000
 
 // scan returns all elements of an iteration, or the first error.
@@ -273,7 +273,7 @@ func scan(c *conn, args []string) (resp.Value, error) {
 			return sorted(resp.List(slices.Collect(maps.Values(seen))...), 1, false), nil
 		}
 	}
-	return resp.Value{}, errors.New("an iteration does not end")
+	return resp.Value{}, errors.New("the scan does not terminate")
 }
 
 // restore copies a value with DUMP and RESTORE, and returns the reply to RESTORE, or the nil of
@@ -292,7 +292,7 @@ func restore(c *conn, args []string) (resp.Value, error) {
 	return c.do(slices.Concat([]string{"RESTORE", args[2], args[3], payload}, args[4:])...)
 }
 
-// follow replaces the set by the one that Redis has, after each server has popped random members.
+// follow adjusts a set to match the one in Redis, after each server has popped different random members.
 func follow(c *conn, key string, mine, theirs resp.Value) error {
 	add, remove := []string{"SADD", key}, []string{"SREM", key}
 	a, b := texts(mine), texts(theirs)

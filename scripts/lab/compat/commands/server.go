@@ -39,7 +39,7 @@ func newServer(name, addr string) (*server, error) {
 	return s, nil
 }
 
-// awaitStreams waits until the nodes have found out that all of them have streams.
+// awaitStreams waits until the cluster's feature level enables streams.
 func (s *server) awaitStreams(ctx context.Context) error {
 	for {
 		if v, err := s.ctl.do("XLEN", "x"); err != nil || !v.IsError() {
@@ -56,9 +56,9 @@ var (
 	groupWaiting   = regexp.MustCompile(`(?m)^group_.*,waiting=(\d+),`)
 )
 
-// blocked reports whether n clients are blocked, according to the server. phonond counts a client
-// before the group's leader has received its call, and until then a command of another client may
-// overtake it. So the counts of the leaders must be the same.
+// blocked reports whether exactly n clients are blocked. phonond counts a client before its request has reached
+// the group's leader, and until then another client's command can overtake it, so the leaders' counts must add
+// up to n too.
 func (s *server) blocked(n int) (bool, error) {
 	clients, err := sum(s.ctl, "clients", blockedClients)
 	if err != nil || clients != n || len(s.nodes) == 0 {
@@ -75,7 +75,7 @@ func (s *server) blocked(n int) (bool, error) {
 	return known == n, nil
 }
 
-// sum returns the sum of a field of INFO over all nodes.
+// sum adds up all values of a field in one INFO section.
 func sum(c *conn, section string, field *regexp.Regexp) (total int, err error) {
 	v, err := c.must("INFO", section)
 	if err != nil {
@@ -97,7 +97,7 @@ func sum(c *conn, section string, field *regexp.Regexp) (total int, err error) {
 
 // clean restores the initial state of the server.
 func (s *server) clean() error {
-	if err := waitUntil("no client waits", func() (bool, error) { return s.blocked(0) }); err != nil {
+	if err := waitUntil("wait for all clients to unblock", func() (bool, error) { return s.blocked(0) }); err != nil {
 		return err
 	}
 	_, err := s.ctl.pipe([][]string{{"FLUSHALL"}, {"SCRIPT", "FLUSH"}, {"FUNCTION", "FLUSH"}, {"CONFIG", "SET", "notify-keyspace-events", ""}})

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// shrinkFor is how long the program looks for fewer steps with the same difference.
+// shrinkFor is the time budget for shrinking a failing session.
 const shrinkFor = 8 * time.Second
 
-// shrink looks for fewer steps that end with a difference of the same signature. It returns them
-// and that difference.
+// shrink searches for a shorter sequence of steps that ends in a difference with the same signature, and
+// returns both.
 func (l *harness) shrink(srv *server, s session, d difference) ([]step, difference) {
 	steps := slices.Clone(s.steps[:min(len(s.steps), d.at+2)]) // the next step may have the reply for the comparison
 	deadline := time.Now().Add(shrinkFor)

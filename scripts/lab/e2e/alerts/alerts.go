@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package alerts breaks a cluster of real processes in the ways that the alerts in docs/monitoring are for, and checks that a real
-// Prometheus fires them, and no others. "make alerts" runs it.
+// Package alerts injects the failures that the rules in docs/monitoring/alerts.yaml describe into a cluster of
+// real processes, and checks that a real Prometheus fires exactly the expected alerts. "make alerts" runs it.
 package alerts
 
 import (
@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	// fireTimeout is how long an alert may take to fire. Delays of more than 15 s are left out.
+	// fireTimeout is how long an alert may take to fire, with the rules' delays above 15 s removed.
 	fireTimeout = time.Minute
 	// diskSize is the size of each node's disk.
 	diskSize = 64 << 20
-	// maxClients is the limit of clients, which the program exceeds.
+	// maxClients is the nodes' client limit, which one step exceeds.
 	maxClients = 50
 )
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "alerts" with the given command-line arguments.
 func Run(ctx context.Context, args []string) (err error) {
 	fs := flag.NewFlagSet("alerts", flag.ContinueOnError)
 	if err := fs.Parse(args); err != nil {
@@ -47,7 +47,7 @@ func Run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	valid := pki.For(24 * time.Hour) // which is too short for the alert
+	valid := pki.For(24 * time.Hour) // short enough to trigger the expiry alert
 	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "alerts", valid)
 	if err != nil {
 		return err
@@ -75,10 +75,10 @@ func Run(ctx context.Context, args []string) (err error) {
 	return proctest.With(ctx, o, func(c *proctest.Cluster) error { return watch(ctx, c, dir, disks) })
 }
 
-// wallFile returns the file that says how far the clock of a node is ahead.
+// wallFile returns the file that holds the offset of a node's wall clock.
 func wallFile(dir, id string) string { return filepath.Join(dir, id+".wall") }
 
-// step breaks or mends something, and names the alerts that fire from then on, and those that stop.
+// step injects or heals a fault, and lists the alerts that must start and stop firing.
 type step struct {
 	what     string
 	do       func() error
@@ -109,14 +109,14 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	memoryAlerts := []string{"PhonondGroupNotWritable", "PhonondMemoryAlmostFull", "PhonondMemoryFull"}
 	var fire []string
 	for _, s := range []step{
-		{"certificates that end soon, and no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
+		{"certificates expire soon, and there is no backup", func() error { return nil }, []string{"PhonondBackupOld", "PhonondCertificateEnds"}, nil},
 		{"the memory of all nodes is full", limitMemory("1mb"), memoryAlerts, nil},
 		{"the limit is lifted", limitMemory("0"), nil, memoryAlerts},
 		{"the clock of a node is an hour ahead", setClock("1h"), []string{"PhonondClockWrong"}, nil},
-		{"it is right again", setClock("0s"), nil, []string{"PhonondClockWrong"}},
+		{"the clock is corrected", setClock("0s"), nil, []string{"PhonondClockWrong"}},
 		{"the disk of a node is full", disks[nodes[1].ID].Fill, []string{"PhonondDiskLow", "PhonondGroupWithoutSpare", "PhonondNodeNotReady"}, nil},
 		{"another node is killed", kill(nodes[2]), []string{"PhonondGroupNotWritable", "PhonondNodeDown"}, []string{"PhonondGroupWithoutSpare"}},
-		{"the disk has room again, and the node runs", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
+		{"disk space is freed, and the node restarts", func() error { return errors.Join(disks[nodes[1].ID].Free(), nodes[2].Start()) },
 			nil, []string{"PhonondDiskLow", "PhonondGroupNotWritable", "PhonondNodeDown", "PhonondNodeNotReady"}},
 		{"too many clients", func() error { return exceedClientLimit(nodes[0].RESP) }, []string{"PhonondClientsRefused"}, nil},
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
@@ -138,8 +138,8 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	return nil
 }
 
-// slowDisk delays every sync of a node until its end. Meanwhile, a client writes over another node, slowly enough for the node to
-// keep up.
+// slowDisk delays every fsync of n until it exits. Meanwhile a client writes through via, slowly enough for n
+// to keep up.
 func slowDisk(n, via *proctest.Node) error {
 	c, err := via.Dial()
 	if err != nil {
@@ -159,7 +159,7 @@ func slowDisk(n, via *proctest.Node) error {
 	return nil
 }
 
-// exceedClientLimit connects clients until a node refuses one.
+// exceedClientLimit opens connections until the node rejects one.
 func exceedClientLimit(addr string) error {
 	for range maxClients + 10 {
 		c, err := proctest.Dial(addr)
@@ -179,7 +179,7 @@ func await(ctx context.Context, p *proctest.Prometheus, want []string) error {
 	return proctest.Within(ctx, fireTimeout, func() error {
 		got, err := p.Firing(ctx)
 		if err == nil && !slices.Equal(got, want) {
-			err = fmt.Errorf("these alerts fire: %v, want %v", got, want)
+			err = fmt.Errorf("firing alerts: %v, want %v", got, want)
 		}
 		return err
 	})

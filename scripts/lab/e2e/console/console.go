@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package console opens every page of the console in a real browser, on a cluster with work, a stopped node, hostile names and a user with
-// few rights. What it looks at is in browser/check.mjs.
+// Package console opens every page of the web console in a real browser, on a cluster with load, a stopped
+// node, HTML in key names and a restricted user. The checks are in browser/check.mjs. "make console" runs it.
 package console
 
 import (
@@ -21,15 +21,15 @@ import (
 const (
 	password      = "open sesame"
 	guestPassword = "only looking"
-	// hostile is text of a client that wants to be more than text.
+	// hostile is a client-supplied name that runs a script if the console fails to escape it.
 	hostile = `<img src=x onerror="window.hostile=1"><script>window.hostile=1</script>`
 )
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "console" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("console", flag.ContinueOnError)
-	pictures := fs.String("pictures", "", "a `directory` for pictures of all pages")
-	short := fs.Bool("short", false, "look at each page at one width only")
+	pictures := fs.String("pictures", "", "`directory` for screenshots of all pages")
+	short := fs.Bool("short", false, "check each page at one window width only")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -59,13 +59,13 @@ func Run(ctx context.Context, args []string) error {
 		cmd.Env = append(os.Environ(), "CONSOLE=http://"+nodes[0].HTTP, "PASSWORD="+password, "GUEST="+guestPassword, "STOPPED="+nodes[len(nodes)-1].ID,
 			"PICTURES="+*pictures, fmt.Sprintf("SHORT=%t", *short))
 		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("the pages are not as they should be: %w", err)
+			return fmt.Errorf("browser checks failed: %w", err)
 		}
 		return nil
 	})
 }
 
-// prepare makes a user with few rights, locks with holders and waiters, and clients that work until ctx ends.
+// prepare creates a restricted user, locks with holders and waiters, and clients that write until ctx is done.
 func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Node) error {
 	admin, err := nodes[0].Dial()
 	if err != nil {
@@ -101,14 +101,14 @@ func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Nod
 				if _, err := conn.Do("INCR", fmt.Sprint("count:", i)); err != nil {
 					return
 				}
-				time.Sleep(5 * time.Millisecond) // so that the browser has a processor
+				time.Sleep(5 * time.Millisecond) // leave CPU time for the browser
 			}
 		})
 	}
 	return nil
 }
 
-// wait has a client wait for a lock until ctx ends.
+// wait queues a client for a lock until ctx is done.
 func wait(ctx context.Context, working *sync.WaitGroup, node *proctest.Node, key, owner string) error {
 	conn, err := node.Dial()
 	if err != nil {
@@ -120,7 +120,7 @@ func wait(ctx context.Context, working *sync.WaitGroup, node *proctest.Node, key
 	working.Go(func() {
 		defer conn.Close()
 		if v, err := conn.Wait(ctx); err == nil && v.Kind == resp.Nil && ctx.Err() == nil {
-			fmt.Fprintln(os.Stderr, errors.New("a wait without an end has ended"))
+			fmt.Fprintln(os.Stderr, errors.New("LOCK.ACQUIRE with WAIT 0 timed out"))
 		}
 	})
 	return nil

@@ -13,7 +13,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// permissions are the commands to which a user needs the right for each page and action, as docs/operate.md says. A form makes it an action.
+// permissions lists the commands that a user must be allowed for each page and action, as documented in the
+// manual. Entries with a form are actions.
 var permissions = []struct{ path, form, commands string }{
 	{"/", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
 	{"/node?name=east-1", "", "phonon.status phonon.members phonon.groups phonon.regions phonon.place|list ref.pending"},
@@ -37,8 +38,8 @@ var permissions = []struct{ path, form, commands string }{
 	{"/moves", "of=replicas&do=go+on", "phonon.node|resume"},
 }
 
-// checkPermissions opens each page and tries each action as two users. The first user has only the rights that the table lists, and must not be
-// refused. The second user has none of them, and must be refused.
+// checkPermissions requests each page and action as two users: one with exactly the listed permissions, who
+// must be accepted, and one without any, who must get NOPERM.
 func checkPermissions(node *proctest.Node) error {
 	admin, err := node.Dial()
 	if err != nil {
@@ -63,14 +64,14 @@ func checkPermissions(node *proctest.Node) error {
 				return err
 			}
 			if refused := strings.Contains(said, "NOPERM"); refused == may {
-				errs = append(errs, fmt.Errorf("%s %s: a user with the right to %q gets %.300s", r.path, r.form, strings.Join(rule[8:], " "), said))
+				errs = append(errs, fmt.Errorf("%s %s: unexpected response for a user with permissions %q: %.300s", r.path, r.form, strings.Join(rule[8:], " "), said))
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// request returns what the console says to a user: a page, or where an action leads.
+// request returns the console's response to a user: the body, and the redirect target after an action.
 func request(address, form, user string) (string, error) {
 	method := http.MethodGet
 	if form != "" {
@@ -83,7 +84,7 @@ func request(address, form, user string) (string, error) {
 	r.SetBasicAuth(user, guestPassword)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.Header.Set("Sec-Fetch-Site", "same-origin")
-	reply, err := http.DefaultTransport.RoundTrip(r) // which follows no redirect
+	reply, err := http.DefaultTransport.RoundTrip(r) // does not follow redirects
 	if err != nil {
 		return "", err
 	}

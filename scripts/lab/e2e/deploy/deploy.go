@@ -1,10 +1,10 @@
 //go:build unix
 
-// Package deploy follows docs/deploy.md: it types the commands of that page to bring up a cluster on machines that are
-// Linux namespaces, to add a node and to renew the certificates. "make deploy" runs it, as root on Debian.
+// Package deploy runs the commands of the deployment guide on machines simulated by Linux namespaces: it brings
+// up a cluster, adds a node and renews the certificates. "make deploy" runs it, as root on Debian.
 //
-// The package, apt, the user phonond and the network between the machines are real. The scripts in fakes take the place
-// of ssh, scp and systemd.
+// The package, apt, the user phonond and the network are real. The scripts in fakes replace ssh, scp and
+// systemctl.
 package deploy
 
 import (
@@ -27,28 +27,28 @@ const (
 	page = "docs/deploy.md"
 	// stepTimeout limits each command, and each wait for a condition.
 	stepTimeout = 2 * time.Minute
-	// target is the longest time for bringing the cluster up.
+	// target is the time limit for bringing up the cluster.
 	target = 5 * time.Minute
-	// clientDir is the directory for clients on the operator's machine.
+	// clientDir is the directory with the clients' credentials on the operator's machine.
 	clientDir = "phonond-cluster/clients/client"
 )
 
-// deployment is one run.
+// deployment is the state of one run.
 type deployment struct {
 	*machines
 	manual manual
-	nodes  []string // that have been started
+	nodes  []string // the nodes started so far
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "deploy" with the given command-line arguments.
 func Run(ctx context.Context, args []string) (err error) {
 	fs := flag.NewFlagSet("deploy", flag.ContinueOnError)
-	deb := fs.String("package", "", "the Debian package, a `file` of scripts/package/build.sh")
+	deb := fs.String("package", "", "the Debian package `file`, built by scripts/package/build.sh")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	if *deb == "" || os.Geteuid() != 0 {
-		return fmt.Errorf("%w: it needs -package, and root", proctest.ErrUsage)
+		return fmt.Errorf("%w: -package and root are required", proctest.ErrUsage)
 	}
 	var t deployment
 	if t.manual, err = readManual(page); err != nil {
@@ -58,7 +58,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("/tmp", "phonond-deploy-") // not below a directory that the machines cover
+	dir, err := os.MkdirTemp("/tmp", "phonond-deploy-") // outside the directories that the machines overlay
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func Run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	fmt.Println("The machines are namespaces. Scripts stand in for ssh, scp and systemd; apt and the package are real.")
-	// The page assumes that the operator's machine has the package.
+	// The guide assumes that the package is installed on the operator's machine.
 	if err := os.WriteFile(t.path(operator, "root/"+filepath.Base(*deb)), data, 0o644); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	return nil
 }
 
-// follow types commands of the manual, and returns the output of the last one.
+// follow runs commands from the guide, and returns the output of the last one.
 func (t *deployment) follow(ctx context.Context, commands []string) (out string, err error) {
 	for _, c := range commands {
 		fmt.Println("$", c)
@@ -95,10 +95,10 @@ func (t *deployment) follow(ctx context.Context, commands []string) (out string,
 	return out, err
 }
 
-// on returns the command that runs another one on a node.
+// on wraps a command so that it runs on a node.
 func on(node, command string) string { return "ssh root@" + node + domain + " '" + command + "'" }
 
-// eventually repeats a command until it succeeds with an output that is accepted.
+// eventually repeats a command until it succeeds and accept approves its output.
 func (t *deployment) eventually(ctx context.Context, command string, accept func(out string) bool) error {
 	return proctest.Within(ctx, stepTimeout, func() error {
 		out, err := t.run(ctx, command)
@@ -109,7 +109,7 @@ func (t *deployment) eventually(ctx context.Context, command string, accept func
 	})
 }
 
-// start starts nodes, and waits until each is ready and finds the cluster healthy.
+// start starts nodes, and waits until each is ready and reports a healthy cluster.
 func (t *deployment) start(ctx context.Context, nodes []string) error {
 	for _, node := range nodes {
 		if _, err := t.follow(ctx, forNode(t.manual.start, node)); err != nil {
@@ -147,7 +147,7 @@ func (t *deployment) bringUp(ctx context.Context) error {
 	took := time.Since(began)
 	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d command in all and %d for each node\n", len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
 	if took > target {
-		return fmt.Errorf("that is more than %v", target)
+		return fmt.Errorf("bringing up the cluster took more than %v", target)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func redisCLI(node string, tls, password bool, command string) string {
 	return line + " " + command
 }
 
-// expect runs a command once. Its output must contain want, and it must succeed only if ok is set.
+// expect runs a command once. Its output must contain want, and it must succeed if and only if ok is set.
 func (t *deployment) expect(ctx context.Context, command string, ok bool, want string) error {
 	if out, err := t.run(ctx, command); (err == nil) != ok || !strings.Contains(out, want) {
 		return fmt.Errorf("%s: got %q (%v), want %q", command, out, err, want)
@@ -172,7 +172,7 @@ func (t *deployment) expect(ctx context.Context, command string, ok bool, want s
 	return nil
 }
 
-// readsGreeting checks that all nodes have the key that the manual's client writes.
+// readsGreeting checks that every node serves the key that the guide's client wrote.
 func (t *deployment) readsGreeting(ctx context.Context) (err error) {
 	for _, node := range t.nodes {
 		err = errors.Join(err, t.expect(ctx, redisCLI(node, true, true, "GET greeting"), true, "hello"))
@@ -189,7 +189,7 @@ func (t *deployment) useCluster(ctx context.Context) error {
 	if _, err := t.follow(ctx, t.manual.client); err != nil {
 		return err
 	}
-	return passed("every node reads what a client has written with the directory for clients", t.readsGreeting(ctx))
+	return passed("every node serves a key written with the clients' credentials", t.readsGreeting(ctx))
 }
 
 func (t *deployment) checkSecurity(ctx context.Context) (err error) {
@@ -201,7 +201,7 @@ func (t *deployment) checkSecurity(ctx context.Context) (err error) {
 			t.expect(ctx, on(node, "stat -c %U /proc/$(cat /run/phonond.pid)"), true, "phonond"),
 			t.expect(ctx, on(node, "find /root /etc/phonond -name \\*-ca.key | wc -l | grep -x 0"), true, "0"))
 	}
-	return passed("nodes refuse clients without TLS or the password, run as phonond, hide their secrets, and have no key of an authority", errors.Join(err, t.readsGreeting(ctx)))
+	return passed("nodes reject clients without TLS or the password, run as phonond, hide their secrets, and have no CA key", errors.Join(err, t.readsGreeting(ctx)))
 }
 
 func (t *deployment) addNode(ctx context.Context) error {
@@ -214,7 +214,8 @@ func (t *deployment) addNode(ctx context.Context) error {
 	return passed(fmt.Sprintf("the cluster has %d nodes", len(t.nodes)), t.readsGreeting(ctx))
 }
 
-// checkWrongFiles gives a node the files of another one: by install, which refuses, and by cp, which may-restart notices.
+// checkWrongFiles gives a node another node's files: "phonond install" must reject them, and after a plain cp,
+// "phononctl node may-restart" must detect them.
 func (t *deployment) checkWrongFiles(ctx context.Context) error {
 	node, other := t.nodes[0], t.nodes[1]
 	mayRestart := on(other, "phononctl node may-restart "+node)
@@ -259,7 +260,7 @@ func (t *deployment) renew(ctx context.Context) error {
 	return passed("all nodes use new certificates without a restart, and clients keep their files", err)
 }
 
-// passed prints what has been checked, unless the check has failed.
+// passed prints the description of a check unless err is set, and returns err.
 func passed(what string, err error) error {
 	if err == nil {
 		fmt.Println("ok:", what)

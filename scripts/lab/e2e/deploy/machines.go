@@ -20,14 +20,14 @@ import (
 var fakes embed.FS
 
 const (
-	// operator is the machine on which the commands are typed. It has the bridge that joins all machines.
+	// operator is the machine on which the guide's commands run. It has the bridge that connects all machines.
 	operator = "operator"
 	domain   = ".example.com"
 	subnet   = "192.0.2."
 )
 
-// boot runs in the new namespaces of a machine whose directory is $1. All that the package and the node write lands in that
-// directory.
+// boot runs in a new machine's namespaces, with the machine's directory as $1. Overlay mounts redirect all
+// writes of the package and the node there.
 const boot = `set -e
 for d in etc usr var; do
 	mkdir -p "$1/$d" "$1/work/$d"
@@ -39,10 +39,11 @@ ip link set lo up
 touch "$1/up"
 exec sleep infinity`
 
-// machines are network and mount namespaces with a copy-on-write view of this system. They have no link to its network.
+// machines are network and mount namespaces with a copy-on-write view of this system, isolated from its
+// network.
 type machines struct {
 	dir       string
-	processes map[string]*proctest.Process // hold the namespaces, by node
+	processes map[string]*proctest.Process // by machine; each keeps its namespaces alive
 }
 
 func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, err error) {
@@ -78,7 +79,7 @@ func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, 
 	return m, nil
 }
 
-// path returns where a machine's file is, if the machine has written it.
+// path returns the host path of a file that a machine has written.
 func (m *machines) path(name, file string) string { return filepath.Join(m.dir, name+domain, file) }
 
 func (m *machines) boot(ctx context.Context, name, hosts string) error {
@@ -88,8 +89,8 @@ func (m *machines) boot(ctx context.Context, name, hosts string) error {
 		return err
 	}
 	args := []string{"--net", "--mount", "--propagation=private"}
-	if name != operator { // the operator's ssh needs the process ids of this system
-		args = append(args, "--pid", "--kill-child", "--mount-proc") // all processes of the machine end with the first
+	if name != operator { // the fake ssh needs to see the host's process IDs
+		args = append(args, "--pid", "--kill-child", "--mount-proc") // all of the machine's processes die with its init
 	}
 	cmd := exec.Command("unshare", append(args, "sh", "-c", boot, "boot", m.path(name, ""))...)
 	cmd.Stderr = os.Stderr

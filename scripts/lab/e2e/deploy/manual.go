@@ -9,23 +9,23 @@ import (
 	"strings"
 )
 
-// exampleNode is the node for which the manual shows the commands that every node needs.
+// exampleNode is the node for which the guide shows the per-node commands.
 const exampleNode = "use1-a"
 
-// manual has the commands of docs/deploy.md.
+// manual holds the commands of the deployment guide, by section.
 type manual struct {
-	create []string // make the files of the cluster
+	create []string // create the cluster's files
 	start  []string // start exampleNode
-	status []string // ask exampleNode
-	client []string // use the directory for clients
-	add    []string // make the files of one more node
+	status []string // query exampleNode
+	client []string // connect with the clients' credentials
+	add    []string // create the files for an additional node
 	renew  []string // renew all certificates
 }
 
 // block matches the first block of shell commands in a section.
 var block = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
-// readManual takes the commands from the sections of a page.
+// readManual extracts the commands from the guide at path.
 func readManual(path string) (m manual, err error) {
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -43,7 +43,7 @@ func readManual(path string) (m manual, err error) {
 		}
 		for line := range strings.Lines(strings.ReplaceAll(match[1], "\\\n", "")) {
 			line = strings.TrimSpace(line)
-			// A line counts as one command, so it must not hide several, or write a file.
+			// The guide's steps are counted in lines, so a line must not chain commands or write a file.
 			if strings.ContainsAny(line, ";&|<>") || strings.Contains(line, "yaml") {
 				return m, fmt.Errorf("%s: %q is not one plain command", path, line)
 			}
@@ -66,7 +66,7 @@ func nodesIn(commands []string) (nodes []string) {
 	return nodes
 }
 
-// forNode returns the commands for exampleNode as a reader types them for another node.
+// forNode adapts the commands for exampleNode to another node.
 func forNode(commands []string, node string) (typed []string) {
 	for _, c := range commands {
 		typed = append(typed, strings.ReplaceAll(c, exampleNode, node))

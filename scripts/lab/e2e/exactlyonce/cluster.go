@@ -14,7 +14,7 @@ import (
 // region is the only region, and the name of the group that has the records.
 const region = "lab"
 
-// cluster is the nodes that all cells share.
+// cluster is the cluster that all experiments share.
 type cluster struct {
 	*proctest.Cluster
 
@@ -24,7 +24,8 @@ type cluster struct {
 	restoring sync.WaitGroup
 }
 
-// AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not change protocols later.
+// AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not switch
+// protocols later.
 func AwaitFeatures(ctx context.Context, node string) error {
 	return proctest.Within(ctx, proctest.Timeout, func() error {
 		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
@@ -35,8 +36,8 @@ func AwaitFeatures(ctx context.Context, node string) error {
 	})
 }
 
-// killLeader kills the leader, unless a node is still down, and returns the address of the node that is down. The node
-// restarts in the background once it has a successor.
+// killLeader kills the leader, unless a node is still down, and returns the address of the node that is down.
+// The node restarts in the background once a new leader is elected.
 func (c *cluster) killLeader(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,7 +67,7 @@ func (c *cluster) killLeader(ctx context.Context) (string, error) {
 	return c.down, nil
 }
 
-// awaitRestored waits until all nodes run. No cell may be running.
+// awaitRestored waits until all nodes are running. No experiment may be in progress.
 func (c *cluster) awaitRestored() error {
 	c.restoring.Wait()
 	return errors.Join(c.errs...)

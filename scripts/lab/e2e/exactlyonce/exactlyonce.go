@@ -1,20 +1,22 @@
 //go:build unix
 
-// Package exactlyonce checks that the caches of the Go client and of the Python package store every update exactly once.
-// "make updates" runs it.
+// Package exactlyonce checks that the update caches of the Go client and the Python package store every update
+// exactly once. "make updates" runs it.
 //
-// Worker processes add numbered events to records on a cluster of three nodes. They write complete records to a store in
-// this process, which skips the generations that it knows. A proxy between each worker and the nodes pauses the worker
-// before and after each step of the merge protocol. The matrix has one cell for each client, fault and such point; random
-// cells combine the faults. A cell fails if
+// Worker processes add numbered events to records on a three-node cluster. They write completed records to a
+// store in this process, which skips generations that it has already stored. A proxy between each worker and
+// the nodes can pause the worker before and after each step of the merge protocol. The fault matrix has one
+// experiment for each client, fault and such point; random experiments combine the faults. An experiment fails
+// if
 //
-//   - an event is stored twice, or in another record, or a record is executed without events;
-//   - an event is not stored, unless it was unsent: its worker was killed before a flush had returned, and no node has
-//     answered a merge of it with success, whether or not the worker received that reply;
-//   - a payload, a reference or a completion is left after the workers have flushed;
+//   - an event is stored twice or in another record, or a record is executed without events;
+//   - an event is not stored, unless it was unsent: its worker was killed before a flush had returned, and no
+//     node has confirmed its merge, whether or not the worker received that reply;
+//   - a payload, a reference or a completion remains after the workers have flushed;
 //   - a call does not return, or a worker crashes.
 //
-// Clients and servers may be those of another commit or checkout. [Flush] measures a flush with the same workers and proxy.
+// Clients and servers may come from another commit or checkout. [Flush] benchmarks a flush with the same
+// workers and proxy.
 package exactlyonce
 
 import (
@@ -30,7 +32,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	clients, servers     string
 	only                 *regexp.Regexp
@@ -45,10 +47,10 @@ func parse(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
 	fs.StringVar(&o.clients, "clients", "", "the `commit or directory` of the clients; default: this checkout")
 	fs.StringVar(&o.servers, "servers", "", "the `commit or directory` of the servers; default: this checkout")
-	only := fs.String("only", "", "run the cells whose name, such as go/kill/after-merge-alone or python/random, matches this `regexp`")
-	fs.BoolVar(&o.short, "short", false, fmt.Sprintf("run one in %d cells of the matrix, and random cells for %v", shortStride, shortRandom))
-	fs.IntVar(&o.parallel, "parallel", 20, "how many cells run at the same time")
-	fs.DurationVar(&o.random, "random", 30*time.Second, "how long the random cells run")
+	only := fs.String("only", "", "run the experiments whose name, such as go/kill/after-merge-alone or python/random, matches this `regexp`")
+	fs.BoolVar(&o.short, "short", false, fmt.Sprintf("run one in %d experiments of the matrix, and random experiments for %v", shortStride, shortRandom))
+	fs.IntVar(&o.parallel, "parallel", 20, "number of concurrent experiments")
+	fs.DurationVar(&o.random, "random", 30*time.Second, "how long the random experiments run")
 	fs.DurationVar(&o.ttl, "ttl", 3*time.Second, "the TTL of the workers' sessions")
 	fs.DurationVar(&o.timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
 	if err := fs.Parse(args); err != nil {
@@ -66,7 +68,7 @@ func parse(args []string) (o options, err error) {
 	return o, nil
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "updates" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	o, err := parse(args)
 	if err != nil {
@@ -95,7 +97,7 @@ func Run(ctx context.Context, args []string) error {
 		return l.runRandom(ctx)
 	})
 	if err == nil && l.selected == 0 {
-		err = fmt.Errorf("%w: -only matches no cell", proctest.ErrUsage)
+		err = fmt.Errorf("%w: -only matches no experiment", proctest.ErrUsage)
 	}
 	err = errors.Join(err, l.report.print())
 	fmt.Printf("%.0f s\n", time.Since(began).Seconds())

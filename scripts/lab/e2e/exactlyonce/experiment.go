@@ -16,29 +16,29 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// settings are those of a cell and its workers.
+// settings configure an experiment and its workers.
 type settings struct {
 	nodes   []string
 	version *Version // of the clients
 	client  string
-	timeout time.Duration // for a call of a worker, and for the cluster to become clean
+	timeout time.Duration // for a worker's command, and for the cluster to become clean
 
 	ttl, soft, hard time.Duration
 	size            int
-	noWait          bool // for measurements: workers do not wait for the store, and there are no points
+	noWait          bool // for benchmarks: workers do not wait for the store, and no faults are injected
 }
 
-// never is an expiry that no cell reaches.
+// never is an expiry longer than any experiment.
 const never = time.Hour
 
-// experiment is one experiment, with workers, records and a store of its own. Cells share a cluster.
+// experiment is one fault scenario, with its own workers, records and store. Experiments share a cluster.
 type experiment struct {
 	settings
 	id     string
 	ledger *ledger
 	began  time.Time
-	// reach is called when a worker is at a point, which it passes when the result, if not nil, has returned. The link is
-	// nil at the store.
+	// reach is called when a worker arrives at a point. If it returns a function, the worker is held until that
+	// function returns. The connPair is nil at the store.
 	reach func(*worker, point, *connPair) (pause func())
 	// killLeader kills the leader of the records' group, and returns its address.
 	killLeader func(context.Context) (string, error)
@@ -57,7 +57,7 @@ func newExperiment(s settings) *experiment {
 	return &experiment{settings: s, id: fmt.Sprint("Cell", experiments.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
 }
 
-// prefix precedes the name of a record in that of its resource.
+// prefix returns the prefix that turns a record's name into its resource's name.
 func (c *experiment) prefix() string {
 	if c.client == Go {
 		return c.id + "."
@@ -102,7 +102,7 @@ func (c *experiment) logf(format string, args ...any) {
 	c.trace = append(c.trace, fmt.Sprintf("%7.3f ", time.Since(c.began).Seconds())+fmt.Sprintf(format, args...))
 }
 
-// fail adds an error, if it is not nil, to the verdict.
+// fail adds a non-nil error to the verdict.
 func (c *experiment) fail(err error) {
 	if err != nil {
 		c.logf("%v", err)
@@ -112,7 +112,7 @@ func (c *experiment) fail(err error) {
 	}
 }
 
-// call sends a command past the proxies, and retries it until a node answers. It has to be idempotent.
+// call sends an idempotent command directly to the nodes, bypassing the proxies, and retries until one answers.
 func (c *experiment) call(ctx context.Context, args ...string) (reply resp.Value, err error) {
 	attempt := 0
 	err = proctest.Within(ctx, proctest.Timeout, func() error {
@@ -126,7 +126,7 @@ func (c *experiment) call(ctx context.Context, args ...string) (reply resp.Value
 	return reply, err
 }
 
-// pollEvery is the interval at which a cell looks at the cluster. Dozens of cells do so at once.
+// pollEvery is the interval at which an experiment polls the cluster. Dozens of them poll concurrently.
 const pollEvery = 100 * time.Millisecond
 
 // poll calls done until it returns true or an error, or until the timeout is over.
@@ -147,13 +147,13 @@ func (c *experiment) awaitAbsent(ctx context.Context, timeout time.Duration, key
 	})
 }
 
-// strandedError lists keys that nobody removes.
+// strandedError lists keys that were never cleaned up.
 type strandedError []string
 
 func (e strandedError) Error() string { return "stranded: " + strings.Join(e, " ") }
 
-// awaitClean waits until no payload, reference or completion is left. The workers have to be flushed and still running:
-// closing their sessions would remove the references that they have leaked.
+// awaitClean waits until no payload, reference or completion remains. The workers must be flushed and still
+// running: closing their sessions would hide leaked references.
 func (c *experiment) awaitClean(ctx context.Context, timeout time.Duration) error {
 	keys := c.keys(payloadKey, nodelistKey, completionsKey)
 	if clean, err := c.awaitAbsent(ctx, timeout, keys); clean || err != nil {
@@ -186,8 +186,8 @@ func (c *experiment) each(ctx context.Context, f func(*worker, context.Context) 
 	return nil
 }
 
-// run runs a scenario, stops the workers, and returns the verdict. stop is called after the scenario, and has to end the
-// faults that are still being injected.
+// run runs a scenario, stops the workers, and returns the verdict. stop is called after the scenario, and must
+// end any faults still being injected.
 func (c *experiment) run(ctx context.Context, scenario func(context.Context) error, stop func()) verdict {
 	err := scenario(ctx)
 	stop()

@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// fault is something that goes wrong while a worker is paused at a point.
+// fault is a failure injected while a worker is paused at a point.
 type fault struct {
 	name    string
 	clients []string
@@ -21,7 +21,7 @@ type fault struct {
 	actions []action
 }
 
-// action is a part of a fault. The link is that of the paused message, nil at the store.
+// action is one part of a fault. The connPair carries the paused message, and is nil at the store.
 type action func(context.Context, *worker, *connPair) error
 
 // The faults that scenarios treat specially.
@@ -59,7 +59,7 @@ func (f fault) applies(client string, p point) bool {
 	return slices.Contains(f.clients, client) && (f.at == nil || f.at(p))
 }
 
-// inject returns when the worker may pass the point.
+// inject injects the fault, and returns when the worker may continue.
 func (f fault) inject(ctx context.Context, w *worker, p point, l *connPair) {
 	w.logf("FAULT %s %s", f.name, p)
 	for _, act := range f.actions {
@@ -72,7 +72,7 @@ func (f fault) inject(ctx context.Context, w *worker, p point, l *connPair) {
 
 func kill(_ context.Context, w *worker, _ *connPair) error { return w.kill() }
 
-// cut loses the paused message.
+// cut closes the worker's connections, which drops the paused message.
 func cut(_ context.Context, w *worker, _ *connPair) error {
 	w.proxy.cut("")
 	return nil
@@ -87,7 +87,8 @@ func suspend(ctx context.Context, w *worker, l *connPair) error {
 	return awaitExpiry(ctx, w, l)
 }
 
-// partition loses the paused message, and then does the same as suspend to a worker that keeps running.
+// partition drops the paused message, and isolates the running worker until its session has expired and others
+// have taken over its completions.
 func partition(ctx context.Context, w *worker, l *connPair) error {
 	w.proxy.partition(true)
 	defer w.proxy.partition(false)
@@ -108,7 +109,7 @@ func awaitExpiry(ctx context.Context, w *worker, l *connPair) error {
 	return awaitTakeover(ctx, w, l)
 }
 
-// awaitTakeover gives other workers the time to finish abandoned completions. They look twice per TTL.
+// awaitTakeover gives other workers time to finish abandoned completions. They poll twice per TTL.
 func awaitTakeover(ctx context.Context, w *worker, _ *connPair) error {
 	_, err := w.experiment.awaitAbsent(ctx, w.experiment.ttl, w.experiment.keys(completionsKey))
 	return err
@@ -146,7 +147,7 @@ func delayRequest(ctx context.Context, w *worker, l *connPair) error {
 	return err
 }
 
-// closeSession ends the session at a moment when the worker believes in it.
+// closeSession closes the worker's session without the worker noticing.
 func closeSession(ctx context.Context, w *worker, _ *connPair) error {
 	_, err := w.experiment.call(ctx, "SESSION.CLOSE", w.lastSession())
 	return err

@@ -12,7 +12,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Flush describes a measurement: one worker flushes a full cache, and is the last one for each record.
+// Flush describes a benchmark in which one worker flushes a full cache, and holds the last reference to each
+// record.
 type Flush struct {
 	Node     *proctest.Node // the leader
 	Version  *Version       // of the client, after [Version.BuildWorkers]
@@ -30,7 +31,7 @@ type Cost struct {
 	RoundTrips int64
 }
 
-// flushTimeout is enough for a client that has one conversation per entry.
+// flushTimeout is long enough for a client that needs several round trips per entry.
 const flushTimeout = 10 * time.Minute
 
 // Measure fills the cache, and measures the flush. It fails unless every event is stored once and nothing is left.
@@ -60,12 +61,12 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 			return err
 		}
 		cost = Cost{time.Since(began), w.proxy.roundTrips.Load() - before}
-		return c.awaitClean(ctx, 0) // work that is left to the background would be missing from the cost
+		return c.awaitClean(ctx, 0) // background work would be missing from the cost
 	}, func() {})
 	return cost, v.err()
 }
 
-// seed gives each record a payload with one event, as a released client leaves it.
+// seed gives each record a payload with one event, in the format of released clients.
 func (c *experiment) seed(node *proctest.Node, records []string) error {
 	var payloads [][]byte
 	for pair := range slices.Chunk(c.issue(records), 2) {

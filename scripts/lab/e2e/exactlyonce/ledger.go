@@ -12,7 +12,7 @@ import (
 // eventPattern finds the events in a payload of any client.
 var eventPattern = regexp.MustCompile(`#[0-9]+`)
 
-// ledger numbers events, is the store to which workers write, and checks the result.
+// ledger numbers the events, acts as the store to which workers write, and checks the result.
 type ledger struct {
 	mu          sync.Mutex
 	events      map[string]*event
@@ -26,7 +26,7 @@ type ledger struct {
 type event struct {
 	record   string
 	accepted bool // a cache has accepted it
-	merged   bool // a node has answered that a payload with it was merged
+	merged   bool // a node has confirmed the merge of a payload that contains it
 	orphaned bool // its worker was killed before a flush had returned
 	stored   int
 }
@@ -81,7 +81,7 @@ func (l *ledger) store(record string, generation uint64, ids ...string) {
 // verdict is the result of a cell. Each list names violations.
 type verdict struct {
 	events int
-	unsent int // events that were lost with the cache of a killed worker, which is allowed
+	unsent int // events lost with the cache of a killed worker, which is allowed
 
 	lost, doubled, foreign []string // events
 	empty                  []string // records
@@ -90,8 +90,9 @@ type verdict struct {
 	errors                 []string // of a worker that crashed, or of the workload itself
 }
 
-// verdict checks the store. An event has to be stored once if a node has merged it, or if a cache has accepted it and was
-// not killed with it. Any other event, such as one whose Set was interrupted, may be stored once or not at all.
+// verdict checks the store. An event must be stored exactly once if a node has merged it, or if a cache has
+// accepted it and its worker was not killed before flushing. Any other event, such as one whose Set was
+// interrupted, may be stored at most once.
 func (l *ledger) verdict() verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -60,7 +60,7 @@ func TestReportFailsOnStrandedKeysHangsAndCrashes(t *testing.T) {
 		var r report
 		r.traces = t.TempDir()
 		if r.add(Go, "kill", "", newExperiment(settings{}), v, 1); r.print() == nil {
-			t.Errorf("%+v passes", v)
+			t.Errorf("the report passes with verdict %+v, want a failure", v)
 		}
 	}
 }

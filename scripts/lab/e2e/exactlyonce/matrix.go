@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// job is a scripted cell that is still to be run.
+// job is a scripted experiment that has yet to run.
 type job struct {
 	client string
 	fault  *fault
@@ -18,20 +18,21 @@ type job struct {
 
 func (j job) String() string { return fmt.Sprintf("%s/%s/%s", j.client, j.fault.name, j.point) }
 
-// attempts is how often a cell is run until its victim reaches the point. On a busy machine a session may expire by
-// itself, or the peer may take over a completion, and the victim then skips steps.
+// attempts is how often an experiment is retried until its victim reaches the point. On a busy machine the
+// victim may skip steps, because its session expires or the peer takes over a completion.
 const attempts = 4
 
-// shortStride is the share of the matrix that -short runs. It is odd, so that each fault is injected on both sides of steps.
+// With -short, one in shortStride experiments runs. It is odd, so that each fault is injected both before and
+// after steps.
 const shortStride = 5
 
-// runner runs cells and reports on them.
+// runner runs experiments and reports their results.
 type runner struct {
 	options
 	settings settings
 	cluster  *cluster
 	report   report
-	selected int // cells with faults
+	selected int // number of experiments with faults
 }
 
 func (l *runner) settingsFor(client string) settings {
@@ -40,7 +41,8 @@ func (l *runner) settingsFor(client string) settings {
 	return s
 }
 
-// plan runs a cell without a fault, and returns a job for each fault at each point that its victim has reached.
+// plan runs an experiment without faults, and returns a job for each fault at each point that the victim
+// reached.
 func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error) {
 	var points []point
 	for range attempts {
@@ -139,7 +141,7 @@ func (l *runner) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []
 	return missed
 }
 
-// barrier kills the leader once for several cells, when each is paused at its point or has ended.
+// barrier kills the leader once for several experiments, when each has paused at its point or finished.
 type barrier struct {
 	arrived sync.WaitGroup
 	cluster *cluster
@@ -160,7 +162,7 @@ func (b *barrier) killLeader(ctx context.Context) (string, error) {
 	return b.node, b.err
 }
 
-// runRandom runs two random cells for each client at the same time.
+// runRandom runs two random experiments for each client, concurrently.
 func (l *runner) runRandom(ctx context.Context) error {
 	var running sync.WaitGroup
 	for _, client := range all {

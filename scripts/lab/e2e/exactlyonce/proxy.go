@@ -43,7 +43,7 @@ type proxy struct {
 	running     sync.WaitGroup
 }
 
-// connPair is a connection of the worker, and that to a node which continues it.
+// connPair is a worker's connection, and the connection to a node to which it is relayed.
 type connPair struct {
 	worker, node net.Conn
 	severed      atomic.Bool  // no further request is relayed
@@ -55,7 +55,8 @@ type connPair struct {
 	drained    bool      // the last request has been relayed
 }
 
-// drainTimeout limits the wait for the outcome of merges whose worker has gone. It exceeds a node's request timeout.
+// drainTimeout bounds the wait for the outcome of merges whose worker has disconnected. It exceeds a node's
+// request timeout.
 const drainTimeout = 20 * time.Second
 
 func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
@@ -78,7 +79,7 @@ func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-// close returns when inspect has seen the outcome of every merge that was relayed.
+// close stops the proxy. It returns when inspect has seen the outcome of every relayed merge.
 func (p *proxy) close() {
 	p.listener.Close()
 	p.partition(true)
@@ -97,7 +98,7 @@ func (p *proxy) cut(node string) {
 	}
 }
 
-// partition severs all connections and refuses new ones, or ends that.
+// partition starts or heals a partition, during which all connections are closed and new ones rejected.
 func (p *proxy) partition(on bool) {
 	p.mu.Lock()
 	p.partitioned = on
@@ -176,7 +177,8 @@ func (p *proxy) relayRequests(l *connPair) {
 	l.closeIfDrained()
 }
 
-// closeIfDrained closes the connection to the node once the worker has gone and no merge is in flight. l.mu must be held.
+// closeIfDrained closes the connection to the node once the worker has disconnected and no merge is in flight.
+// l.mu must be held.
 func (l *connPair) closeIfDrained() {
 	if l.drained && !slices.ContainsFunc(l.pending, message.merges) {
 		l.node.Close()

@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// proxied connects through a proxy to a server that serves one connection, and answers each request with its name once
-// release is closed. The channel gets the names, and is closed with the connection.
+// proxied connects through a proxy to a fake server, which echoes each command's name once release is closed.
+// The returned channel receives the names, and is closed with the server's connection.
 func proxied(t *testing.T, release <-chan struct{}, inspect func(message) func()) (*proxy, *proctest.Conn, <-chan string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -100,7 +100,7 @@ func TestProxyDisconnectsBeforeRequestOrReply(t *testing.T) {
 	}
 }
 
-// Otherwise an update that the cluster has merged would count as unsent.
+// Without the reply, an update that the cluster has merged would count as unsent.
 func TestProxyInspectsMergeReplyAfterWorkerDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
 	p, conn, received := proxied(t, release, func(m message) func() {

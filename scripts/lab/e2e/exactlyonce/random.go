@@ -16,17 +16,18 @@ const (
 	randomRecords = 8
 	// faultOdds is the number of points that a worker passes for each fault, on average.
 	faultOdds = 40
-	// minFaults keeps a cell on a busy machine from ending before anything has happened.
+	// minFaults keeps an experiment on a busy machine from finishing before any fault was injected.
 	minFaults = 5
 )
 
-// random is a cell in which workers add events to few records, evict and expire them, and suffer faults at random points.
-// So faults also hit the recovery from earlier ones.
+// random is an experiment in which workers add events to a few records, evict and expire them, and suffer
+// faults at random points, including during the recovery from earlier faults.
 type random struct {
 	*experiment
 	duration time.Duration
-	// nodelists is whether node lists are deleted, too. If the holder of a deleted reference then dies, the payload stays
-	// until the record is used again. So such a cell uses every record at its end, and cannot find stranded payloads.
+	// nodelists enables the faults that delete node lists. If the holder of a deleted reference then dies, the
+	// payload stays until the record is used again. Such an experiment therefore touches every record at the
+	// end, and cannot detect stranded payloads.
 	nodelists bool
 
 	state     sync.Mutex
@@ -93,7 +94,7 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 	if stopFaults(); first != nil {
 		return first
 	}
-	// All workers may have gone, and one for Python takes over completions only after it has used its cache.
+	// All workers may have exited, and a Python worker takes over completions only after it has used its cache.
 	last, err := r.startWorker(ctx, "last")
 	if err != nil {
 		return err
@@ -118,7 +119,7 @@ func (r *random) over(end time.Time) bool {
 	return r.faults >= minFaults && time.Now().After(end)
 }
 
-// drive keeps a worker busy, and replaces it when it has gone.
+// drive keeps a worker busy, and replaces it whenever it exits.
 func (r *random) drive(ctx context.Context, slot int, end time.Time) (err error) {
 	var w *worker
 	for started := 0; err == nil && !r.over(end); {

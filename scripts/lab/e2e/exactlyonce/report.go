@@ -13,9 +13,9 @@ import (
 	"text/tabwriter"
 )
 
-// report prints each cell that fails, and sums up the verdicts by client and fault.
+// report prints each failed experiment, and totals the verdicts by client and fault.
 type report struct {
-	traces string // the directory for the traces of cells that fail, made for the first one
+	traces string // directory for the traces of failed experiments, created on demand
 
 	mu                  sync.Mutex
 	rows                map[string][]int
@@ -70,7 +70,7 @@ func (r *report) save(name string, trace []string) (err error) {
 // print prints the table, and returns an error if a cell has failed.
 func (r *report) print() error {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(table, "client\tfault\tcells\tfailed\tfaults\tevents\tunsent\t%s\t\n", strings.Join(violationKinds, "\t"))
+	fmt.Fprintf(table, "client\tfault\truns\tfailed\tfaults\tevents\tunsent\t%s\t\n", strings.Join(violationKinds, "\t"))
 	for _, row := range slices.Sorted(maps.Keys(r.rows)) {
 		fmt.Fprint(table, row, "\t")
 		for _, n := range r.rows[row] {
@@ -80,7 +80,7 @@ func (r *report) print() error {
 	}
 	table.Flush()
 	if r.failed > 0 {
-		return fmt.Errorf("%d of %d cells have failed; their traces are in %s", r.failed, r.experiments, r.traces)
+		return fmt.Errorf("%d of %d experiments failed; their traces are in %s", r.failed, r.experiments, r.traces)
 	}
 	return nil
 }

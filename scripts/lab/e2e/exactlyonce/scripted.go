@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// The records of the scripted scenario, named after what the victim's merge meets.
+// The records of the scripted scenario, named for the state in which the victim's merge finds them.
 const (
 	alone     = "alone"     // no payload and no other reference
 	shared    = "shared"    // no payload, but the peer's reference
@@ -48,7 +48,8 @@ func pointsOf(reached map[point]bool) (points []point, _ error) {
 	return points, nil
 }
 
-// script is a cell in which two workers share five records, and one of them, the victim, suffers one fault at one point.
+// script is an experiment in which two workers share five records, and one of them, the victim, suffers one
+// fault at one point.
 type script struct {
 	*experiment
 	fault *fault // nil for none
@@ -134,7 +135,7 @@ func (s *script) scenario(ctx context.Context) error {
 		func() error { return victim.flush(ctx) },
 		func() error { s.unblock(); s.disarm(); return peer.flush(ctx) },
 		func() error { return s.awaitClean(ctx, s.timeout) },
-		// Those that have survived still work.
+		// Surviving workers must still function.
 		func() error { return victim.set(ctx, scriptedRecords...) },
 		func() error { return peer.set(ctx, scriptedRecords...) },
 		func() error { return s.each(ctx, (*worker).flush) },

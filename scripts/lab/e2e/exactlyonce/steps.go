@@ -28,8 +28,8 @@ const (
 // step is a step of the protocol for one record.
 type step struct{ name, record string }
 
-// point is a moment at which a fault can be injected: before a step has any effect, or after it has had its effect and
-// before the worker knows.
+// point is a moment at which a fault can be injected: before a step takes effect, or after it has and before
+// the worker learns of it.
 type point struct {
 	step
 	after bool
@@ -46,8 +46,8 @@ func (p point) String() string {
 	return strings.TrimSuffix(side+"-"+p.name+"-"+p.record, "-")
 }
 
-// point returns the point at which a message is. prefix precedes the names of the records in their keys. ok is false for
-// messages that are no step for such a record.
+// point maps a message to its protocol point. prefix precedes the record names in keys. ok is false if the
+// message is not a step for such a record.
 func (m message) point(prefix string) (p point, ok bool) {
 	p.after = m.reply != nil
 	key, payload := m.write()
@@ -132,7 +132,7 @@ func (m message) merges() bool {
 	return resource != ""
 }
 
-// merged returns the events that the cluster has according to a reply.
+// merged returns the events whose merge the reply confirms.
 func (m message) merged() []string {
 	if m.reply == nil || m.reply.Kind != resp.Array || len(m.reply.Elems) == 0 {
 		return nil

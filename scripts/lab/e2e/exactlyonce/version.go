@@ -20,15 +20,15 @@ const (
 	asyncio = "asyncio"
 )
 
-// Version is the source of a version of phonond, and the programs built from it.
+// Version is a source tree of phonond, and the binaries built from it.
 type Version struct {
 	source  string // the root of the source
 	workers string // the source of the workers, which is always that of this checkout
-	dir     string // for programs
+	dir     string // for the binaries
 }
 
-// OpenVersion finds a version: name is "" for this checkout, the directory of another one, or a commit. It creates the
-// directory dir for its files.
+// OpenVersion locates a source tree: name is "" for this checkout, the directory of another checkout, or a
+// commit. It creates dir for its files.
 func OpenVersion(ctx context.Context, name, dir string) (*Version, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", proctest.Package("client")).Output()
 	if err != nil {
@@ -67,7 +67,7 @@ func (v *Version) worker(client string, args ...string) *exec.Cmd {
 		args = append(args, "-asyncio")
 	}
 	cmd := exec.Command("/usr/bin/python3", append([]string{filepath.Join(v.workers, "worker.py")}, args...)...)
-	// Hundreds of workers start, so they need compiled modules; those are kept out of the source.
+	// Hundreds of workers start, so cache the bytecode, outside the source tree.
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(v.source, "client/python"),
 		"PYTHONDONTWRITEBYTECODE=", "PYTHONPYCACHEPREFIX="+filepath.Join(v.dir, "pycache"))
 	return cmd

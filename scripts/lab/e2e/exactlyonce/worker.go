@@ -18,16 +18,16 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// worker is a process of the directory worker, behind a proxy of its own. It exchanges lines of words with this process:
+// worker is a process from the directory worker, behind its own proxy. It reads these commands, one per line:
 //
-//	set RECORD EVENT ...   add each event to the cache; the worker says "accepted EVENT" after each
+//	set RECORD EVENT ...   add each event to the cache, printing "accepted EVENT" after each
 //	fill RECORD EVENT ...  the same, concurrently
 //	flush                  expire all updates
 //	quit                   flush, close the session and exit
 //
-// It retries a call that fails, and says "ok" when it has started and after each command. To execute a record it says
-// "store ID RECORD GENERATION EVENT ...", and waits for "stored ID". At a signal it says "interrupted", abandons its
-// command, and quits.
+// It retries failed calls, and prints "ok" at startup and after each command. To execute a record it prints
+// "store ID RECORD GENERATION EVENT ...", and waits for "stored ID". On a signal it prints "interrupted",
+// abandons its command, and quits.
 type worker struct {
 	experiment *experiment
 	name       string
@@ -49,12 +49,12 @@ type worker struct {
 }
 
 // errHung is wrapped by the error for a call that has not returned in time.
-var errHung = errors.New("no return")
+var errHung = errors.New("no reply")
 
 // startWorker starts a worker, and waits until it accepts commands.
 func (c *experiment) startWorker(ctx context.Context, name string) (_ *worker, err error) {
 	w := &worker{experiment: c, name: name, ok: make(chan struct{}, 1), interrupted: make(chan struct{}), gone: make(chan struct{})}
-	// The proxy may call inspect at once, and a fault uses all fields.
+	// The proxy may call inspect immediately, and a fault needs the worker fully initialized.
 	started := make(chan struct{})
 	if w.proxy, err = startProxy(c.nodes, func(m message) func() { <-started; return w.inspect(m) }); err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (w *worker) read(stdout io.ReadCloser) {
 				w.experiment.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
 			}
 		default:
-			w.experiment.fail(fmt.Errorf("%s said %q", w.name, line))
+			w.experiment.fail(fmt.Errorf("%s printed unexpected line %q", w.name, line))
 		}
 	}
 	switch code := w.process.Code(); {
@@ -159,7 +159,7 @@ func (w *worker) store(id, record string, generation uint64, events []string) {
 	w.logf("stores generation %d of %s: %v", generation, record, events)
 	w.experiment.ledger.store(record, generation, events...)
 	reach(true)
-	fmt.Fprintln(w.stdin, "stored", id) // the worker may have gone
+	fmt.Fprintln(w.stdin, "stored", id) // the worker may have exited
 }
 
 // inspect is called by the proxy.
@@ -189,7 +189,7 @@ func (w *worker) lastSession() string {
 	return w.session
 }
 
-// exited reports whether the worker has gone.
+// exited reports whether the worker's process has exited.
 func (w *worker) exited() bool {
 	select {
 	case <-w.gone:
@@ -238,7 +238,7 @@ func (w *worker) flush(ctx context.Context) error {
 	return nil
 }
 
-// kill kills the worker, and excuses the loss of what only its cache had.
+// kill kills the worker, and allows the loss of the events that only its cache held.
 func (w *worker) kill() error {
 	err := w.destroy()
 	w.mu.Lock()
@@ -247,7 +247,7 @@ func (w *worker) kill() error {
 	return err
 }
 
-// destroy kills the worker, and excuses nothing.
+// destroy kills the worker without allowing any loss of events.
 func (w *worker) destroy() error {
 	w.killed.Store(true)
 	if err := w.process.Kill(); err != nil {

@@ -11,9 +11,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// reconcile is one pass of the StatefulSet controller, with the policy Parallel. It creates all missing pods at once. With the
-// strategy RollingUpdate it deletes the highest outdated pod as soon as the pods above it are updated and ready: it looks neither
-// at the pods below nor at the disruption budget. With OnDelete it deletes none.
+// reconcile models one pass of the StatefulSet controller under podManagementPolicy Parallel: it creates all
+// missing pods together. With RollingUpdate it deletes the highest outdated pod once the pods above it are
+// updated and ready, regardless of the pods below and of the disruption budget. With OnDelete it deletes none.
 func (s *statefulSet) reconcile() error {
 	for _, p := range s.pods {
 		if err := s.recreate(p); err != nil {
@@ -60,7 +60,7 @@ func (s *statefulSet) recreate(p *pod) error {
 	return s.start(p)
 }
 
-// delete begins the graceful termination of a pod.
+// delete starts the graceful termination of a pod.
 func (s *statefulSet) delete(p *pod) {
 	done := make(chan error, 1)
 	if p.terminating = done; p.process == nil {
@@ -94,7 +94,7 @@ func (s *statefulSet) count(is func(*pod) bool) (n int) {
 
 func (s *statefulSet) updated(p *pod) bool { return p.revision == s.revision && p.terminating == nil }
 
-// run runs the controller, and answers kubectl, until a condition returns nil.
+// run runs the controller, and serves kubectl calls, until condition returns nil.
 func (s *statefulSet) run(condition func() error) error {
 	var containerError error
 	err := proctest.Within(s.ctx, s.timeout, func() error {
@@ -114,7 +114,8 @@ func (s *statefulSet) allReady() error {
 	return nil
 }
 
-// update changes the template and runs the update script, as the manual says. meanwhile may be nil.
+// update changes the pod template and runs the update script, as the manual describes. meanwhile, if not nil,
+// is called once the script has started.
 func (s *statefulSet) update(meanwhile func() error) error {
 	s.revision++
 	script, err := s.kubectl.startScript()
@@ -127,12 +128,12 @@ func (s *statefulSet) update(meanwhile func() error) error {
 			return err
 		}
 	}
-	for i := range s.pods { // each pod has the whole timeout
+	for i := range s.pods { // the timeout applies to each pod
 		if err := s.run(func() error {
 			if s.count(s.updated) > i {
 				return nil
 			}
-			return errors.New("the update does not go on")
+			return errors.New("the update makes no progress")
 		}); err != nil {
 			return err
 		}
@@ -142,22 +143,23 @@ func (s *statefulSet) update(meanwhile func() error) error {
 		case <-script.Done():
 			return nil
 		default:
-			return errors.New("the update script does not end")
+			return errors.New("the update script has not exited")
 		}
 	}); err != nil {
 		return err
 	}
 	if code := script.Code(); code != 0 {
-		return fmt.Errorf("the update script ended with code %d", code)
+		return fmt.Errorf("the update script exited with code %d", code)
 	}
 	return s.allReady()
 }
 
-// updateDuringOutage begins an update just after the machine of the first pod has failed. Kubernetes takes the pod for ready
-// at first. It cannot be started again until the script has tried all pods, before and after Kubernetes has noticed.
+// updateDuringOutage starts an update just after the first pod's machine has failed, while Kubernetes still
+// considers the pod ready. The pod stays down until the script has tried all pods, both before and after
+// Kubernetes notices the failure.
 func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
-	s.service.statefulSet(down, false) // else clients would run out of retries by chance, whatever the update does
+	s.service.statefulSet(down, false) // otherwise clients could exhaust their retries on the dead pod, regardless of the update
 	down.kill()
 	down.process, down.pending = nil, true
 	twoRounds := func() error {

@@ -17,7 +17,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// shim stands in for kubectl. It sends its arguments as a line, and gets a line with the exit code and the escaped output.
+// shim is a fake kubectl. It writes its arguments to descriptor 3, and reads the exit code and escaped output
+// from descriptor 4.
 const shim = `#!/bin/sh
 echo "$*" >&3
 read -r code output <&4
@@ -25,9 +26,9 @@ printf '%b' "$output"
 exit "$code"
 `
 
-// kubectl answers the calls of the update script from the state of a set.
+// kubectl answers the update script's kubectl calls from the state of a statefulSet.
 type kubectl struct {
-	dir      string // has the shim
+	dir      string // contains the shim
 	requests chan string
 	replies  *os.File
 	rounds   int // how often the script has listed the pods
@@ -63,7 +64,7 @@ func (k *kubectl) startScript() (*proctest.Process, error) {
 	return proctest.StartProcess(cmd)
 }
 
-// serve answers a call, if one waits.
+// serve answers a pending call, if any.
 func (k *kubectl) serve(s *statefulSet) error {
 	select {
 	case call := <-k.requests:
@@ -79,7 +80,7 @@ func (k *kubectl) serve(s *statefulSet) error {
 
 var fieldPath = regexp.MustCompile(`\{?(\.[\w.-]+)\}?`)
 
-// project replaces the paths of fields in an output format by their values.
+// project replaces the field paths in a kubectl output format with their values.
 func project(format string, fields map[string]any) string {
 	return fieldPath.ReplaceAllStringFunc(format, func(path string) string { return fmt.Sprint(fields[strings.Trim(path, "{}")]) })
 }
@@ -126,10 +127,10 @@ func (k *kubectl) answer(s *statefulSet, args []string) (code int, output string
 	return 0, "", fmt.Errorf("the update script has run a command that is not modelled: kubectl %s", call)
 }
 
-// phononctl runs that program in the container of a pod.
+// phononctl runs phononctl as if in a pod's container.
 func (s *statefulSet) phononctl(p *pod, args []string) (code int, output string, err error) {
 	if p.process == nil {
-		return 1, "the container does not run", nil
+		return 1, "the container is not running", nil
 	}
 	cmd := exec.CommandContext(s.ctx, filepath.Join(s.dir, "phononctl"), args...)
 	in := strings.NewReplacer("/secrets", s.secret(""), "127.0.0.1:6379", p.addrs["redis"])

@@ -14,13 +14,14 @@ import (
 
 const (
 	writers = 8
-	// writePause is the pause of a client after each write, since other programs use the machine, too.
+	// writePause is a client's pause after each write, which leaves CPU time for other processes.
 	writePause = 5 * time.Millisecond
 )
 
-// load are clients that write without end. They are those of go-redis with its default options: it sends a command up to three times
-// again if the connection breaks, or if the error says that another node may help. A write has failed if go-redis returns an error all
-// the same. Each write adds a further number to a set of its client, so none is counted twice, and none can be lost unnoticed.
+// load is a set of go-redis clients that write continuously. With its default options, go-redis retries a
+// command up to three times after a broken connection or a retryable error reply; a write fails if go-redis
+// still returns an error. Each write adds the next number to the client's own set, so retries are idempotent
+// and losses are detected.
 type load struct {
 	clients []*writer
 	stop    context.CancelFunc
@@ -31,11 +32,11 @@ type writer struct {
 	*redis.Client
 	key     string
 	written int64        // only the writer uses it until it has stopped
-	retried atomic.Int64 // writes whose first reply was lost, although they had been applied
+	retried atomic.Int64 // writes that were applied but retried, because the reply was lost
 	longest atomic.Int64 // ns; the longest write since the last report
 }
 
-// startLoad starts the clients. The first write that fails goes to fail.
+// startLoad starts the clients. Each calls fail on its first failed write.
 func startLoad(o *redis.Options, fail func(error)) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{stop: cancel}
@@ -51,7 +52,7 @@ func startLoad(o *redis.Options, fail func(error)) *load {
 	return l
 }
 
-// write writes until ctx ends, but does not give up a write for that.
+// write writes until ctx is done. It always completes the current write.
 func (w *writer) write(ctx context.Context) error {
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -77,7 +78,7 @@ func (l *load) report() (longest time.Duration, again int64) {
 	return longest, again
 }
 
-// end stops the clients, and checks that every write is still there.
+// end stops the clients, and checks that no acknowledged write is lost.
 func (l *load) end() (written int64, err error) {
 	l.stop()
 	l.running.Wait()

@@ -1,8 +1,11 @@
 //go:build unix
 
-// Package kubernetes runs nodes with the memory of the manifest for Kubernetes, fills them, and has one of them install a snapshot.
-// Then a node needs most memory, because it has the old and the new state for a while. The program fails if a node takes more than
-// the limit of its container. "make pods" runs it.
+// Package kubernetes tests the Kubernetes manifest in scripts/package/kubernetes on real processes, against a
+// model of Kubernetes; it never contacts a real cluster. "make rollout" runs [Rollout].
+//
+// "make pods" runs [Run], which fills nodes up to the manifest's max_memory and makes one install a snapshot.
+// That is a node's peak, since it briefly holds both the old and the new state, and it must stay within the
+// container's memory limit.
 package kubernetes
 
 import (
@@ -20,14 +23,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	maxMemory string
 	limit     int // MiB
 	value     int
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "pods" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	o, err := fromManifest()
 	if err != nil {
@@ -49,7 +52,7 @@ func Run(ctx context.Context, args []string) error {
 	}, func(c *proctest.Cluster) error { return o.run(ctx, c) })
 }
 
-// fromManifest returns the memory that the manifest gives to a node.
+// fromManifest returns the manifest's max_memory and container limit.
 func fromManifest() (o options, err error) {
 	statefulSet, err := kubemanifest.Read(kubemanifest.Dir)
 	if err != nil {
@@ -61,7 +64,8 @@ func fromManifest() (o options, err error) {
 	return o, err
 }
 
-// goMemLimit returns the variable that a node in a container with a limit in MiB sets by itself: three quarters of it for the heap.
+// goMemLimit returns the GOMEMLIMIT that a node would derive from a container limit in MiB: three quarters of
+// it.
 func goMemLimit(limit int) string { return fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*3/4) }
 
 func (o options) run(ctx context.Context, c *proctest.Cluster) error {
@@ -77,9 +81,9 @@ func (o options) run(ctx context.Context, c *proctest.Cluster) error {
 		return err
 	}
 	if code, _, err := behind.Terminate(ctx); err != nil || code != 0 {
-		return fmt.Errorf("node %s ended with code %d (%v)", behind.ID, code, err)
+		return fmt.Errorf("node %s exited with code %d (%v)", behind.ID, code, err)
 	}
-	// A leader keeps the log for a follower that was there until a moment ago. A new leader knows of none.
+	// Change the leader: the old one would retain its log for a follower that it has seen recently.
 	if err := c.Nodes()[1].TakeLeadership(ctx, "main"); err != nil {
 		return err
 	}
@@ -102,21 +106,22 @@ func (o options) run(ctx context.Context, c *proctest.Cluster) error {
 		return err
 	}
 	if !strings.Contains(behind.Log(), installed) {
-		return fmt.Errorf("node %s has installed no snapshot", behind.ID)
+		return fmt.Errorf("node %s did not install a snapshot", behind.ID)
 	}
 	if err := recordPeaks(peaks, c); err != nil {
 		return err
 	}
 	for _, n := range c.Nodes() {
-		fmt.Printf("%s took %d MiB at most, with max_memory %s and a limit of %d MiB\n", n.ID, peaks[n.ID], o.maxMemory, o.limit)
+		fmt.Printf("%s peaked at %d MiB, with max_memory %s and a limit of %d MiB\n", n.ID, peaks[n.ID], o.maxMemory, o.limit)
 		if peaks[n.ID] > o.limit {
-			return fmt.Errorf("node %s took more than its limit: Kubernetes would have killed it", n.ID)
+			return fmt.Errorf("node %s exceeded its memory limit: Kubernetes would have killed it", n.ID)
 		}
 	}
 	return nil
 }
 
-// awaitSnapshots waits until nodes have written a snapshot of all that they store. Then their logs lack most of what a node needs that was down.
+// awaitSnapshots waits until each node has a snapshot of its current state. Their logs are then too short for a
+// lagging node to catch up from.
 func awaitSnapshots(ctx context.Context, nodes []*proctest.Node) error {
 	replicas, err := nodes[0].Replicas()
 	if err != nil {
@@ -129,19 +134,19 @@ func awaitSnapshots(ctx context.Context, nodes []*proctest.Node) error {
 		}
 	}
 	return proctest.Until(ctx, func() error {
-		if _, err := nodes[0].Call("DEL", "nothing"); err != nil { // a snapshot is due only after further entries
+		if _, err := nodes[0].Call("DEL", "nothing"); err != nil { // only new entries trigger a snapshot
 			return err
 		}
 		for _, n := range nodes {
 			if index := snapshot(n); index < last {
-				return fmt.Errorf("node %s has a snapshot up to entry %d, not %d", n.ID, index, last)
+				return fmt.Errorf("node %s has a snapshot at index %d, want at least %d", n.ID, index, last)
 			}
 		}
 		return nil
 	})
 }
 
-// snapshot returns the last entry in the newest snapshot of a node.
+// snapshot returns the index of a node's newest snapshot.
 func snapshot(n *proctest.Node) (newest int64) {
 	files, _ := filepath.Glob(filepath.Join(n.DataDir, "groups/main/snapshots/*-*/state.bin"))
 	for _, file := range files {
@@ -153,13 +158,14 @@ func snapshot(n *proctest.Node) (newest int64) {
 	return newest
 }
 
-// installed is what a node logs for debugging when it has installed a snapshot of the leader.
+// installed is the debug log message for a snapshot installed from the leader.
 const installed = "Installed remote snapshot"
 
-// fillers is how many connections fill the nodes. With one, small values take long, since each part that arrives waits for the disks.
+// fillers is the number of connections that fill the nodes. One would be slow for small values, since each
+// batch waits for an fsync.
 const fillers = 8
 
-// fill stores keys until the node refuses them for want of memory.
+// fill stores keys until the node replies OOM.
 func (o options) fill(n *proctest.Node, prefix string) error {
 	var keys atomic.Int64
 	err := proctest.Parallel(fillers, func(i int) error {
@@ -171,7 +177,7 @@ func (o options) fill(n *proctest.Node, prefix string) error {
 	return err
 }
 
-// store does so over one connection, and returns the number of keys.
+// store stores keys over one connection until the node replies OOM, and returns their number.
 func (o options) store(n *proctest.Node, prefix string) (keys int, err error) {
 	c, err := n.Dial()
 	if err != nil {
@@ -200,7 +206,8 @@ func (o options) store(n *proctest.Node, prefix string) (keys int, err error) {
 	}
 }
 
-// checkEmpty returns an error if a node still has the memory of deleted keys. A snapshot that is being written keeps it.
+// checkEmpty returns an error if a node still holds the memory of deleted keys, as it does while a snapshot is
+// being written.
 func checkEmpty(c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
 		if !n.Running() {
@@ -213,12 +220,12 @@ func checkEmpty(c *proctest.Cluster) error {
 	return nil
 }
 
-// empty is more than a node without keys uses, in bytes.
+// empty is an upper bound on the memory of a node without keys, in bytes.
 const empty = 64 << 20
 
 var peakRSS = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
-// recordPeaks keeps the most memory that each process has had, in MiB.
+// recordPeaks updates peaks with each node's peak resident memory, in MiB.
 func recordPeaks(peaks map[string]int, c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
@@ -227,7 +234,7 @@ func recordPeaks(peaks map[string]int, c *proctest.Cluster) error {
 		}
 		m := peakRSS.FindSubmatch(status)
 		if m == nil {
-			return fmt.Errorf("the system does not tell the memory of %s", n.ID)
+			return fmt.Errorf("no VmHWM in /proc/PID/status of %s", n.ID)
 		}
 		kib, err := strconv.Atoi(string(m[1]))
 		if err != nil {

@@ -19,26 +19,26 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// pod is a pod with its disk, as the kubelet runs it: it asks the probes, and gives the node time to stop.
+// pod models a pod and its volume as the kubelet runs it, with probes and a termination grace period.
 type pod struct {
 	name       string
-	dir        string            // the disk
-	addrs      map[string]string // by the names of the ports
+	dir        string            // the persistent volume
+	addrs      map[string]string // by port name
 	process    *proctest.Process // nil while the pod has no container
 	ready      atomic.Bool
 	stuck      atomic.Bool        // the liveness probe has failed too often
-	stopProbes context.CancelFunc // ends the probes
-	probing    sync.WaitGroup     // the probes
+	stopProbes context.CancelFunc // stops the probes
+	probing    sync.WaitGroup     // the probes' goroutines
 
-	revision    int        // of the template from which it was created, 0 if it does not exist
-	terminating chan error // not nil from its deletion until the controller has got the outcome
-	pending     bool       // no machine can run it
+	revision    int        // of the pod's template; 0 if the pod does not exist
+	terminating chan error // set from the deletion until the controller has received its result
+	pending     bool       // cannot be scheduled
 }
 
-// available reports whether Kubernetes counts on the pod.
+// available reports whether the pod is ready and not terminating.
 func (p *pod) available() bool { return p.ready.Load() && p.terminating == nil }
 
-// newPod prepares a pod, whose addresses stay the same: they stand for its names.
+// newPod prepares a pod. Its addresses are fixed, since they stand for its DNS names.
 func newPod(name, dir string, c *kubemanifest.Container) (*pod, error) {
 	p := &pod{name: name, dir: filepath.Join(dir, name), addrs: map[string]string{}}
 	for _, port := range c.Ports {
@@ -53,7 +53,7 @@ func newPod(name, dir string, c *kubemanifest.Container) (*pod, error) {
 
 func (p *pod) logFile() string { return p.dir + ".log" }
 
-// start starts the container with the arguments of the manifest, in which in replaces what is different on this machine.
+// start starts the container with the manifest's arguments, adapted to this machine by the replacer in.
 func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Replacer, service *service) error {
 	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -83,7 +83,8 @@ func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Repla
 	return nil
 }
 
-// runProbe asks a probe until ctx ends, and tells judge when the answer has changed often enough to count.
+// runProbe runs a probe periodically until ctx is done, and calls onChange whenever the success or failure
+// threshold is reached.
 func (p *pod) runProbe(ctx context.Context, probe kubemanifest.Probe, onChange func(ok bool)) {
 	client := http.Client{
 		Timeout:   time.Duration(probe.Timeout) * time.Second,
@@ -118,7 +119,7 @@ func (p *pod) runProbe(ctx context.Context, probe kubemanifest.Probe, onChange f
 func (p *pod) containerError() error {
 	select {
 	case <-p.process.Done():
-		return fmt.Errorf("the container of %s ended with code %d", p.name, p.process.Code())
+		return fmt.Errorf("the container of %s exited with code %d", p.name, p.process.Code())
 	default:
 	}
 	if p.stuck.Load() {
@@ -127,7 +128,7 @@ func (p *pod) containerError() error {
 	return nil
 }
 
-// retire ends the probes, and tells the service that the pod is not ready any more.
+// retire stops the probes, and removes the pod from the Service after the propagation delay.
 func (p *pod) retire(service *service) {
 	p.stopProbes()
 	p.probing.Wait()
@@ -135,7 +136,7 @@ func (p *pod) retire(service *service) {
 	service.setAfterDelay(p, false)
 }
 
-// stop ends the container as the manifest says. It fails if the node takes longer than it may.
+// stop terminates the container as the manifest specifies, and fails if the node exceeds the grace period.
 func (p *pod) stop(spec kubemanifest.Pod) error {
 	killed := time.After(time.Duration(spec.Grace) * time.Second)
 	time.Sleep(time.Duration(spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds) * time.Second)
@@ -146,11 +147,11 @@ func (p *pod) stop(spec kubemanifest.Pod) error {
 	case <-p.process.Done():
 		return nil
 	case <-killed:
-		return fmt.Errorf("%s did not end within the %d s of its grace period: Kubernetes would have killed it", p.name, spec.Grace)
+		return fmt.Errorf("%s did not exit within its grace period of %d s: Kubernetes would have killed it", p.name, spec.Grace)
 	}
 }
 
-// kill ends what still runs.
+// kill kills the container if it is running.
 func (p *pod) kill() {
 	if p.process != nil {
 		p.stopProbes()

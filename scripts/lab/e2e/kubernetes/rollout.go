@@ -16,13 +16,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Rollout plays the rules of Kubernetes on real processes, which it starts by the manifest: it creates the pods, updates them with
-// the script beside the manifest, deletes them, and adds some. Clients write meanwhile through the Service. The program fails if a
-// write fails or is lost, if a pod does not get ready, or if an update takes down a second node. "make rollout" runs it.
+// Rollout starts real processes from the manifest under a model of Kubernetes: it creates the pods, updates
+// them with update.sh, deletes them, and scales up and down, while clients write through the Service. It fails
+// if a write fails or is lost, if a pod does not become ready, or if an update takes down a second node.
 func Rollout(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("rollout", flag.ContinueOnError)
 	short := fs.Bool("short", false, "only create the pods, and update them while one is down and each loses its disk")
-	data := fs.Int("data", 250, "`MiB` that the nodes have at first, and that each empty disk has to get")
+	data := fs.Int("data", 250, "`MiB` of initial data, which each node with an empty disk must copy")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func Rollout(ctx context.Context, args []string) error {
 		return err
 	}
 	defer s.close()
-	s.timeout = proctest.Timeout + time.Duration(*data)*time.Second // on a busy machine, it takes long to fill a disk
+	s.timeout = proctest.Timeout + time.Duration(*data)*time.Second // catching up on an empty disk is slow on a busy machine
 	if err := s.runSteps(*short, *data); err != nil {
 		for _, p := range s.pods {
 			err = fmt.Errorf("%w\n%s", err, p.tail())
@@ -46,18 +46,18 @@ func Rollout(ctx context.Context, args []string) error {
 	return nil
 }
 
-// options are those of the clients: the defaults of go-redis.
+// options returns the clients' options, which are the defaults of go-redis.
 func (s *statefulSet) options() *redis.Options {
 	return &redis.Options{Addr: s.Metadata.Name + ":6379", Password: s.password, Dialer: s.service.dial}
 }
 
-// step is something that happens to the set.
+// step is one operation on the StatefulSet.
 type step struct {
 	what string
 	do   func() error
 }
 
-// runSteps does one step after the other under load.
+// runSteps runs the steps in order, under load.
 func (s *statefulSet) runSteps(short bool, mib int) error {
 	began := time.Now()
 	if err := s.run(s.allReady); err != nil {
@@ -76,9 +76,9 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 	if !short {
 		steps = append(steps,
 			step{"an update", func() error { return s.update(nil) }},
-			step{"the end of a pod", func() error { return s.restart(s.pods[0]) }},
-			step{"five nodes instead of three", func() error { return s.scaleUp(5) }},
-			step{"three nodes instead of five", func() error { return s.scaleDown(3) }})
+			step{"the deletion of a pod", func() error { return s.restart(s.pods[0]) }},
+			step{"scaling up to five nodes", func() error { return s.scaleUp(5) }},
+			step{"scaling down to three nodes", func() error { return s.scaleDown(3) }})
 	}
 	for _, step := range steps {
 		began := time.Now()
@@ -104,8 +104,8 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 	return nil
 }
 
-// fill stores some data, so that it takes a while to fill an empty disk. It waits for the Service, as programs do that start together
-// with the nodes.
+// fill stores mib MiB, so that a node with an empty disk takes a while to catch up. It first waits for the
+// Service, as applications do that start together with the nodes.
 func (s *statefulSet) fill(mib int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()

@@ -14,8 +14,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// scaleUp adds nodes as the manual says: they get certificates, stand in the list of regions, and are started. The list is in the
-// template of all pods, so the old ones are updated.
+// scaleUp adds nodes as the manual describes: it issues their certificates, adds them to the regions setting,
+// and starts them. That setting is in the pod template, so the existing pods are updated too.
 func (s *statefulSet) scaleUp(replicas int) error {
 	region, err := s.Container().Setting("--region")
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *statefulSet) updateRegions() {
 	}
 }
 
-// scaleDown has the last nodes leave, one by one, and then deletes their pods and disks.
+// scaleDown removes the highest nodes from the cluster one by one, and deletes their pods and volumes.
 func (s *statefulSet) scaleDown(replicas int) error {
 	c := redis.NewClient(s.options())
 	defer c.Close()
@@ -69,8 +69,8 @@ func (s *statefulSet) scaleDown(replicas int) error {
 	return s.update(nil)
 }
 
-// leave has a node leave the cluster, and waits until it has ended itself. Kubernetes starts it again until the pod is deleted: then
-// it has to end, too.
+// leave removes a node from the cluster, and waits for it to exit. Kubernetes restarts it until the pod is
+// deleted, so it must also exit after a restart.
 func (s *statefulSet) leave(c *redis.Client, p *pod) error {
 	ctx, cancel := context.WithTimeout(s.ctx, proctest.Timeout)
 	defer cancel()
@@ -86,7 +86,7 @@ func (s *statefulSet) leave(c *redis.Client, p *pod) error {
 	return s.awaitExit(ctx, p)
 }
 
-// awaitExit waits until a node has ended itself.
+// awaitExit waits for a removed node to exit.
 func (s *statefulSet) awaitExit(ctx context.Context, p *pod) error {
 	select {
 	case <-p.process.Done():

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// serviceDelay is how long it takes until new connections follow a change of a pod. Until then the Service sends clients to a pod
-// that ends.
+// serviceDelay is how long a change of readiness takes to reach the Service. Until then, new connections may
+// still go to a terminating pod.
 const serviceDelay = 3 * time.Second
 
-// service is the Service for clients: it leads each new connection to any of the pods that it believes to be ready.
+// service models the clients' Service: it routes each new connection to a random pod that it considers ready.
 type service struct {
-	port string // of the pods
+	port string // name of the pods' port
 	tls  *tls.Config
 
 	mu    sync.Mutex
@@ -28,7 +28,7 @@ type service struct {
 
 var errNoPod = errors.New("connection refused: the service has no pod that is ready")
 
-// setAfterDelay changes later where connections go.
+// setAfterDelay applies a change of readiness after serviceDelay.
 func (s *service) setAfterDelay(p *pod, ready bool) {
 	time.AfterFunc(serviceDelay, func() { s.statefulSet(p, ready) })
 }

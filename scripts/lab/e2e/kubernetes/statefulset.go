@@ -18,10 +18,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// statefulSet is the StatefulSet, as its controller sees it.
+// statefulSet is the controller's view of the StatefulSet.
 type statefulSet struct {
 	*kubemanifest.Set
-	ctx       context.Context // ends with the first write that fails
+	ctx       context.Context // cancelled by the first failed write
 	fail      context.CancelCauseFunc
 	dir       string // for disks, secrets and logs
 	program   string
@@ -34,7 +34,7 @@ type statefulSet struct {
 	kubectl   kubectl
 }
 
-// newStatefulSet prepares all that the manifest names.
+// newStatefulSet reads the manifest, and prepares the binaries, secrets and pods.
 func newStatefulSet(ctx context.Context, dir string) (s *statefulSet, err error) {
 	s = &statefulSet{dir: dir, revision: 1, kubectl: kubectl{dir: dir}}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
@@ -42,7 +42,7 @@ func newStatefulSet(ctx context.Context, dir string) (s *statefulSet, err error)
 		return nil, fmt.Errorf("run this in the root of the repository: %w", err)
 	}
 	if s.Spec.Policy != "Parallel" {
-		return nil, errors.New("a new cluster needs all its nodes at once: podManagementPolicy has to be Parallel")
+		return nil, errors.New("podManagementPolicy must be Parallel: a new cluster needs all its nodes to bootstrap")
 	}
 	if _, err := proctest.BuildPhononctl(ctx, dir); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func newStatefulSet(ctx context.Context, dir string) (s *statefulSet, err error)
 	return s, err
 }
 
-// secret returns the path of a file that the pods get.
+// secret returns the path of a file in the pods' Secret.
 func (s *statefulSet) secret(name string) string { return filepath.Join(s.dir, "secrets", name) }
 
 // cert runs "phonond cert".
@@ -80,12 +80,12 @@ func (s *statefulSet) cert(args ...string) error {
 	return proctest.Run(exec.CommandContext(s.ctx, s.program, append([]string{"cert"}, args...)...))
 }
 
-// certify makes the secrets of the pods, also for nodes that the manifest does not name.
+// certify creates the pods' Secret, including the files of the nodes in more, which the manifest does not list.
 func (s *statefulSet) certify(more ...string) error {
 	return kubemanifest.Secrets(kubemanifest.Dir, filepath.Join(s.dir, "certs"), s.secret(""), s.cert, more...)
 }
 
-// grow prepares further pods.
+// grow prepares additional pods, up to a total of replicas.
 func (s *statefulSet) grow(replicas int) (more []*pod, err error) {
 	for i := len(s.pods); i < replicas; i++ {
 		p, err := newPod(fmt.Sprintf("%s-%d", s.Metadata.Name, i), s.dir, s.Container())
@@ -104,7 +104,7 @@ func (s *statefulSet) close() {
 	}
 }
 
-// start starts a pod. Its paths, and the names and addresses of all pods, are others on this machine.
+// start starts a pod, with the manifest's paths, names and addresses replaced by local ones.
 func (s *statefulSet) start(p *pod) error {
 	replaced := []string{"/secrets", s.secret(""), "/data/", p.dir + "/"}
 	for _, port := range s.Container().Ports {
@@ -128,7 +128,7 @@ func (s *statefulSet) containerError() (err error) {
 	return err
 }
 
-// failure returns the first write that has failed.
+// failure returns the error of the first failed write, if any.
 func (s *statefulSet) failure() error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)

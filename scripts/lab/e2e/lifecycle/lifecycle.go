@@ -1,11 +1,12 @@
 //go:build unix
 
-// Package lifecycle takes a cluster of real processes through all that an operator does to its nodes and
-// regions, while clients hold locks and references: a lost disk, growth from three nodes to
-// five, the replacement of every first node, back to three, and the move to another region. Without clients,
-// it then loses the majority of the nodes, twice, and all keys. After each step, a backup is restored into a new
-// cluster, and compared. It fails if a key differs, if an acknowledged write is lost, if two clients hold a lock at
-// once, if a fencing token does not rise, or if a usual Redis client reports an error. "make life" runs it.
+// Package lifecycle takes a cluster of real processes through an operator's membership changes while clients
+// hold locks and references: a lost disk, growth from three nodes to five, replacement of the original nodes,
+// shrinking to three, and a move to another region. Without clients, it then recovers twice from quorum loss
+// and once from FLUSHALL. After each step it restores a backup into a new cluster, and compares the two.
+//
+// It fails if a key differs, an acknowledged write is lost, two clients hold a lock at the same time, a fencing
+// token does not increase, or a plain Redis client gets an error. "make life" runs it.
 package lifecycle
 
 import (
@@ -23,17 +24,17 @@ import (
 // stepTime is how long one step may take.
 const stepTime = 3 * time.Minute
 
-// joiners are the nodes that join in the life of the cluster, in this order.
+// joiners are the nodes that join during the scenario, in order.
 var joiners = []struct{ id, region string }{
 	{"a-4", "a"}, {"a-5", "a"}, {"a-6", "a"}, {"a-7", "a"}, {"a-8", "a"}, {"b-1", "b"}, {"b-2", "b"}, {"b-3", "b"},
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "life" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("life", flag.ContinueOnError)
-	keys := fs.Int("keys", 100_000, "how many `keys` the cluster has, besides those of the clients")
-	worst := fs.Bool("worst", false, "only take the steps without clients: lose nodes and keys")
-	store := fs.String("store", "bolt", "the `kind` of log: bolt or wal")
+	keys := fs.Int("keys", 100_000, "number of `keys` to preload")
+	worst := fs.Bool("worst", false, "run only the disaster steps: quorum loss and FLUSHALL")
+	store := fs.String("store", "bolt", "the log `store`: bolt or wal")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -44,19 +45,19 @@ func Run(ctx context.Context, args []string) error {
 	})
 }
 
-// scenario is a cluster with its clients.
+// scenario is the cluster and its clients.
 type scenario struct {
 	ctx       context.Context
 	c         *proctest.Cluster
 	dir       string
 	phononctl string
 	w         *workers
-	spare     []*proctest.Node // that have not joined yet
+	spare     []*proctest.Node // nodes that have not joined yet
 	token     uint64           // the highest fencing token in the last backup
 	restores  int              // backups that were restored and compared
 }
 
-// step is one thing that an operator does.
+// step is one operation of the scenario.
 type step struct {
 	what string
 	do   func(context.Context) error
@@ -96,7 +97,7 @@ func (l *scenario) run(keys int, worst bool) (err error) {
 	return nil
 }
 
-// runWithClients takes steps while clients work on all nodes that the cluster may ever have.
+// runWithClients runs steps under load. addrs lists all present and future nodes.
 func (l *scenario) runWithClients(steps []step, addrs []string) (err error) {
 	if l.w, err = start(l.ctx, addrs); err != nil {
 		return err
@@ -134,13 +135,13 @@ func (l *scenario) nodeSteps(first []*proctest.Node) []step {
 		}})
 	}
 	for range 2 {
-		steps = append(steps, step{"one node fewer", func(ctx context.Context) error { return l.leave(ctx, l.c.Nodes()[0]) }})
+		steps = append(steps, step{"a node is removed", func(ctx context.Context) error { return l.leave(ctx, l.c.Nodes()[0]) }})
 	}
 	return steps
 }
 
-// runStep takes a step, and prints how long it took and how long a client had to wait meanwhile. Then it proves that a backup can
-// be restored.
+// runStep runs a step, prints its duration and the longest client stall, and verifies that a backup can be
+// restored.
 func (l *scenario) runStep(s step) error {
 	ctx, cancel := context.WithTimeout(l.ctx, stepTime)
 	defer cancel()
@@ -164,7 +165,7 @@ func (l *scenario) runStep(s step) error {
 	proof, done := context.WithTimeout(l.ctx, stepTime)
 	defer done()
 	if err := l.verifyRestore(proof); err != nil {
-		return fmt.Errorf("after the step %q, a backup was restored: %w", s.what, err)
+		return fmt.Errorf("restore a backup after step %q: %w", s.what, err)
 	}
 	return nil
 }
@@ -186,7 +187,7 @@ func (l *scenario) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.RESP = l.spare[0].RESP // which the clients know
+	n.RESP = l.spare[0].RESP // the address with which the clients are configured
 	l.spare = l.spare[1:]
 	if err := n.Configure(n.ID, n.Region, ""); err != nil {
 		return err
@@ -194,7 +195,7 @@ func (l *scenario) join(ctx context.Context) error {
 	return n.StartAndWait(ctx)
 }
 
-// leave has a node leave.
+// leave removes a node from the cluster.
 func (l *scenario) leave(ctx context.Context, n *proctest.Node) error {
 	if err := l.ctl(ctx, "node", "leave", n.ID); err != nil {
 		return err
@@ -202,10 +203,10 @@ func (l *scenario) leave(ctx context.Context, n *proctest.Node) error {
 	return l.awaitExit(ctx, n)
 }
 
-// awaitExit waits until a node that leaves has ended itself.
+// awaitExit waits for a removed node to exit.
 func (l *scenario) awaitExit(ctx context.Context, n *proctest.Node) error {
 	if code, err := n.Exit(ctx); err != nil || code == 0 {
-		return fmt.Errorf("node %s ended with code %d (%v)\n%s", n.ID, code, err, n.Log())
+		return fmt.Errorf("node %s exited with code %d (%v)\n%s", n.ID, code, err, n.Log())
 	}
 	l.c.Forget(n)
 	return nil

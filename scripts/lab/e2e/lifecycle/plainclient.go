@@ -13,9 +13,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// runPlainClient does what a usual program does with a Redis: it has no code for errors, and relies on what go-redis
-// repeats by default. So every error that it gets is a violation. An increment may count more than once,
-// because go-redis repeats it after a lost connection.
+// runPlainClient uses go-redis as a typical application does, relying on the default retries and with no error
+// handling, so every error is a violation. An increment may be applied twice, because go-redis retries it after
+// a lost connection.
 func (w *workers) runPlainClient(ctx context.Context, addrs []string, p *progress) {
 	rdb := redis.NewClient(&redis.Options{Dialer: dialHealthy(addrs)})
 	defer rdb.Close()
@@ -30,22 +30,22 @@ func (w *workers) runPlainClient(ctx context.Context, addrs []string, p *progres
 		w.checkPlain("SET", rdb.Set(whole, "usual:value", i, 0).Err())
 		got, err := rdb.Get(whole, "usual:value").Int()
 		if err == nil && got != i {
-			err = fmt.Errorf("%d instead of %d", got, i)
+			err = fmt.Errorf("got %d, want %d", got, i)
 		}
 		w.checkPlain("GET", err)
 		p.success()
 	}
 }
 
-// checkPlain notes the outcome of a command of a usual client.
+// checkPlain records an error of the plain client as a violation.
 func (w *workers) checkPlain(command string, err error) {
 	if err != nil {
-		w.violation("%s a usual client got from %s: %w", time.Now().Format(time.TimeOnly), command, err)
+		w.violation("%s plain client: %s: %w", time.Now().Format(time.TimeOnly), command, err)
 	}
 }
 
-// dialHealthy returns a dialler that connects to the first node that answers, as a proxy with health checks
-// does.
+// dialHealthy returns a dialer that connects to the first node that answers PING, like a proxy with health
+// checks.
 func dialHealthy(addrs []string) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		for _, addr := range addrs {

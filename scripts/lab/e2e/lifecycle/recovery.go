@@ -14,12 +14,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// topologies are the regions of the clusters into which backups are restored, in turn.
+// topologies are the shapes of the clusters into which backups are restored, in rotation.
 var topologies = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes: 1}, {Name: "y", Nodes: 1}}}
 
-// backup makes a backup of the cluster, and reads it.
+// backup takes a backup of the cluster, and reads it.
 func (l *scenario) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
-	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // a node may just have left, or keys move
+	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // fails while a node is leaving or keys are migrating
 		return nil, err
 	}
 	f, err := os.Open(file)
@@ -37,7 +37,7 @@ func (l *scenario) verifyRestore(ctx context.Context) error {
 		return err
 	}
 	if has.Token < l.token {
-		return fmt.Errorf("the last fencing token is %d, and was %d", has.Token, l.token)
+		return fmt.Errorf("the highest fencing token decreased to %d from %d", has.Token, l.token)
 	}
 	l.token = has.Token
 	l.restores++
@@ -55,7 +55,7 @@ func (l *scenario) verifyRestore(ctx context.Context) error {
 	})
 }
 
-// addrs returns where the nodes that run serve clients.
+// addrs returns the client addresses of the running nodes.
 func (l *scenario) addrs() (list []string) {
 	for _, n := range l.c.Nodes() {
 		if n.Running() {
@@ -65,7 +65,7 @@ func (l *scenario) addrs() (list []string) {
 	return list
 }
 
-// ctl runs phononctl on a node that is up.
+// ctl runs phononctl against the running nodes.
 func (l *scenario) ctl(ctx context.Context, args ...string) error {
 	return l.ctlTo(ctx, l.addrs(), args...)
 }
@@ -76,7 +76,7 @@ func (l *scenario) ctlTo(ctx context.Context, addrs []string, args ...string) er
 	return proctest.Run(cmd)
 }
 
-// placeKeys changes where keys live, and waits until they are there.
+// placeKeys changes a placement rule, and waits for the migration to finish.
 func (l *scenario) placeKeys(ctx context.Context, args ...string) error {
 	if err := l.ctl(ctx, append([]string{"place"}, args...)...); err != nil {
 		return err
@@ -90,16 +90,16 @@ func (l *scenario) placeKeys(ctx context.Context, args ...string) error {
 	})
 }
 
-// disasterSteps are the steps after which acknowledged writes may be missing, so that no clients work meanwhile.
+// disasterSteps are the steps that may lose acknowledged writes, and so run without clients.
 func (l *scenario) disasterSteps() []step {
 	return []step{
 		{"two of three nodes are lost for good", l.loseQuorum}, {"the lost nodes are back", l.c.Start},
-		{"two of three nodes are lost again", l.loseQuorum}, {"they are back again", l.c.Start},
-		{"somebody types FLUSHALL", l.flushAndRestore},
+		{"two of three nodes are lost again", l.loseQuorum}, {"the lost nodes are back again", l.c.Start},
+		{"FLUSHALL is undone by a restore", l.flushAndRestore},
 	}
 }
 
-// loseQuorum kills all nodes but one, and recovers all groups from that.
+// loseQuorum kills all nodes but one, and recovers every group from the survivor.
 func (l *scenario) loseQuorum(ctx context.Context) error {
 	nodes := l.c.Nodes()
 	groups, err := nodes[0].Groups()
@@ -109,7 +109,7 @@ func (l *scenario) loseQuorum(ctx context.Context) error {
 	if err := l.c.Kill(nodes[1:]...); err != nil {
 		return err
 	}
-	if err := proctest.Until(ctx, func() error { // the node that is left may have led
+	if err := proctest.Until(ctx, func() error { // the survivor may have been the leader
 		now, err := nodes[0].Groups()
 		for _, g := range now {
 			if g.Leader != "" {

@@ -14,10 +14,10 @@ import (
 func (l *scenario) regionSteps() []step {
 	return []step{
 		{"region b is added", func(ctx context.Context) error { return l.ctl(ctx, "region", "add", "b") }},
-		{"a first node of region b joins", l.join}, {"a second one joins", l.join}, {"a third one joins", l.join},
+		{"a first node of region b joins", l.join}, {"a second node of region b joins", l.join}, {"a third node of region b joins", l.join},
 		{"some keys move to region b", func(ctx context.Context) error { return l.placeKeys(ctx, "key:1", "b") }},
 		{"all keys are spread over both regions", func(ctx context.Context) error { return l.placeKeys(ctx, "--default", "spread") }},
-		{"they are together again", func(ctx context.Context) error { return l.placeKeys(ctx, "--default", "primary") }},
+		{"all keys return to the primary region", func(ctx context.Context) error { return l.placeKeys(ctx, "--default", "primary") }},
 		{"region b becomes the primary one", l.makePrimary}, {"region a is removed", l.removeFirst},
 	}
 }
@@ -38,8 +38,8 @@ func (l *scenario) makePrimary(ctx context.Context) error {
 	})
 }
 
-// removeFirst removes region a, and waits until all its nodes have ended themselves. Afterwards there is one region, whose
-// loss the cluster does not survive: that takes --force.
+// removeFirst removes region a, and waits for its nodes to exit. That needs --force, because the cluster cannot
+// survive the loss of the one remaining region.
 func (l *scenario) removeFirst(ctx context.Context) error {
 	if err := l.ctl(ctx, "region", "remove", "a", "--force"); err != nil {
 		return err

@@ -18,17 +18,17 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// workers are clients that hold locks and references, and that count. They check what they see.
+// workers are clients that hold locks and references or increment counters, and record violations.
 type workers struct {
 	clients []*client.Client
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	mutex   proctest.MutexChecker
-	guarded atomic.Int64   // increments made while the lock was held
+	guarded atomic.Int64   // last acknowledged value of the counter that the lock guards
 	losses  atomic.Int64   // how often a process has lost its session
-	killing atomic.Bool    // a node is killed, so replies may be lost
-	counts  []atomic.Int64 // by counting client: acknowledged increments
+	killing atomic.Bool    // a node is being killed, so replies may be lost
+	counts  []atomic.Int64 // last acknowledged value of each counter client
 
 	progress []*progress // of each client
 
@@ -41,11 +41,11 @@ const (
 	counters = 4
 )
 
-// progress is what one client has achieved.
+// progress tracks one client's successful operations.
 type progress struct {
 	last      time.Time    // of the last success
-	successes atomic.Int64 // how many there were
-	worst     atomic.Int64 // ns, the longest time between two of them
+	successes atomic.Int64 // their number
+	worst     atomic.Int64 // longest gap between two successes, in ns
 }
 
 func (p *progress) success() {
@@ -57,11 +57,11 @@ func (p *progress) success() {
 	p.successes.Add(1)
 }
 
-// start connects the workers to all nodes that the cluster may ever have. Each begins with another one.
+// start starts the workers, each preferring a different one of addrs, which lists all present and future nodes.
 func start(ctx context.Context, addrs []string) (*workers, error) {
 	w := &workers{counts: make([]atomic.Int64, counters)}
 	ctx, w.stop = context.WithCancel(ctx)
-	for range lockers + counters + 1 { // the last one is that of the usual client
+	for range lockers + counters + 1 { // the last one is for the plain client
 		w.progress = append(w.progress, &progress{last: time.Now()})
 	}
 	for i := range lockers + counters {
@@ -88,8 +88,8 @@ func (w *workers) violation(format string, args ...any) {
 	w.violations = append(w.violations, fmt.Errorf(format, args...))
 }
 
-// lock increments a counter under a lock, by a read and a write. So two holders at once would lose
-// increments. It also holds a reference all the time.
+// lock increments a counter under a lock with GET and SET, so that two concurrent holders would lose
+// increments. It holds a reference throughout.
 func (w *workers) lock(ctx context.Context, c *client.Client, progress *progress) {
 	for ctx.Err() == nil {
 		p, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: 30 * time.Second})
@@ -123,7 +123,7 @@ func (w *workers) guard(ctx context.Context, c *client.Client, l *client.Lock) e
 		return err
 	}
 	if known := w.guarded.Load(); n < known {
-		w.violation("the guarded counter is %d, and %d was acknowledged", n, known)
+		w.violation("the guarded counter is %d, but %d was acknowledged", n, known)
 	}
 	if _, err := c.Do(ctx, "SET", "guarded", n+1); err != nil {
 		return err
@@ -132,8 +132,8 @@ func (w *workers) guard(ctx context.Context, c *client.Client, l *client.Lock) e
 	return nil
 }
 
-// count increments a counter of its own, and repeats nothing. An increment without a reply may have happened or not. That
-// is accepted only while a node is killed.
+// count increments a private counter without retries. An increment of unknown outcome may or may not have been
+// applied; errors are accepted only while a node is being killed.
 func (w *workers) count(ctx context.Context, c *client.Client, i int, p *progress) {
 	known, unsure := int64(0), int64(0)
 	for ctx.Err() == nil {
@@ -157,7 +157,7 @@ func (w *workers) count(ctx context.Context, c *client.Client, i int, p *progres
 	}
 }
 
-// pause returns the longest time that a client had to wait since the last call.
+// pause returns the longest stall of any client since the previous call.
 func (w *workers) pause() time.Duration {
 	worst := int64(0)
 	for _, p := range w.progress {
@@ -166,14 +166,14 @@ func (w *workers) pause() time.Duration {
 	return time.Duration(worst).Round(time.Millisecond)
 }
 
-// awaitProgress waits until every client has succeeded once more, so that [workers.pause] includes a pause that
-// is not over yet.
+// awaitProgress waits until every client has succeeded once more, so that [workers.pause] includes stalls that
+// are still in progress.
 func (w *workers) awaitProgress(ctx context.Context) error {
 	for i, p := range w.progress {
 		before := p.successes.Load()
 		if err := proctest.Until(ctx, func() error {
 			if p.successes.Load() == before {
-				return fmt.Errorf("client %d does not go on", i)
+				return fmt.Errorf("client %d makes no progress", i)
 			}
 			return nil
 		}); err != nil {
@@ -183,12 +183,12 @@ func (w *workers) awaitProgress(ctx context.Context) error {
 	return nil
 }
 
-// summary says what the clients have done and met.
+// summary describes what the clients have done.
 func (w *workers) summary() string {
 	return fmt.Sprintf("the clients made %d increments under the lock, and got no error; %d times a client lost its session", w.guarded.Load(), w.losses.Load())
 }
 
-// end stops the workers, and returns what they have found.
+// end stops the workers, and returns their violations.
 func (w *workers) end() error {
 	w.stop()
 	w.running.Wait()
@@ -209,7 +209,7 @@ func (w *workers) check(ctx context.Context, addr string) error {
 	compare := func(key string, acknowledged int64) {
 		n, err := c.Redis().Get(ctx, key).Int64()
 		if err != nil || n < acknowledged {
-			found = append(found, fmt.Errorf("%s is %d, and %d was acknowledged (%v)", key, n, acknowledged, err))
+			found = append(found, fmt.Errorf("%s is %d, but %d was acknowledged (%v)", key, n, acknowledged, err))
 		}
 	}
 	compare("guarded", w.guarded.Load())

@@ -1,9 +1,9 @@
 //go:build unix
 
-// Package migration moves a million keys from one region to another, while clients work on these keys and on others. It
-// prints how fast the other keys are written before, during and after the move, and how long clients had to wait. It
-// fails if a key is lost, has a wrong value or is there twice, if a counter does not fit the replies, or if a fencing
-// token does not rise. "make moves" runs it.
+// Package migration migrates a million keys to another region while clients use both these and other keys. It
+// prints the write throughput on the other keys before, during and after the migration, and the longest stalls.
+// It fails if a key is lost, changed or duplicated, if a counter contradicts the replies, or if a fencing token
+// does not increase. "make moves" runs it.
 package migration
 
 import (
@@ -17,16 +17,16 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The prefixes of the keys. Only those with the first one move.
+// The key prefixes. Only keys with the first one migrate.
 const (
 	moving  = "m:"
 	staying = "other:"
 )
 
-// batch is how many commands are sent together where it has to be quick.
+// batch is the pipeline length for checking the keys.
 const batch = 1000
 
-// options are the flags of the command line.
+// options holds the command-line flags.
 type options struct {
 	keys, clients int
 	each          time.Duration
@@ -35,16 +35,16 @@ type options struct {
 	store         string
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "moves" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	var o options
 	fs := flag.NewFlagSet("moves", flag.ContinueOnError)
-	fs.IntVar(&o.keys, "keys", 1_000_000, "how many `keys` move")
+	fs.IntVar(&o.keys, "keys", 1_000_000, "number of `keys` to migrate")
 	fs.IntVar(&o.clients, "clients", 16, "`clients` that write other keys")
-	fs.DurationVar(&o.each, "time", 15*time.Second, "how long they are measured before and after the move")
-	fs.DurationVar(&o.timeout, "patience", 30*time.Minute, "how long the move may take")
-	fs.DurationVar(&o.turn, "turn", time.Minute, "how long keys move, and then how long the move is paused, in turns")
-	fs.StringVar(&o.store, "store", "wal", "the `kind` of log: wal or bolt")
+	fs.DurationVar(&o.each, "time", 15*time.Second, "how long to measure before and after the migration")
+	fs.DurationVar(&o.timeout, "patience", 30*time.Minute, "timeout for the migration")
+	fs.DurationVar(&o.turn, "turn", time.Minute, "length of the alternating periods in which the migration runs and is paused")
+	fs.StringVar(&o.store, "store", "wal", "the log `store`: wal or bolt")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -79,12 +79,12 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 		name string
 		do   func() error
 	}{
-		{"before the move", wait},
-		{"during the move", func() error {
+		{"before migration", wait},
+		{"during migration", func() error {
 			stop := w.alternate(c, o)
 			return errors.Join(migrate(ctx, c, admin, o.timeout), stop())
 		}},
-		{"after the move", wait},
+		{"after migration", wait},
 	} {
 		w.reset()
 		began := time.Now()
@@ -98,11 +98,11 @@ func run(ctx context.Context, o options, c *proctest.Cluster) error {
 	if err := w.end(); err != nil {
 		return err
 	}
-	fmt.Printf("the lock that moved had %d holders; %d increments were refused\n", w.grants.Load(), w.rejected.Load())
+	fmt.Printf("the migrated lock was granted %d times; %d increments were rejected\n", w.grants.Load(), w.rejected.Load())
 	return check(admin, o.keys, w)
 }
 
-// migrate moves the keys, and prints how long each fifth of the slots took.
+// migrate migrates the keys, and prints how long each fifth of the slots took.
 func migrate(ctx context.Context, c *proctest.Cluster, admin *proctest.Conn, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -137,7 +137,8 @@ func name(i int) string { return moving + strconv.Itoa(i) }
 
 func value(i int) string { return "value " + strconv.Itoa(i) }
 
-// check compares all keys with what was stored. With the right values and the right number, each is there once.
+// check verifies the value of every key. Together with the right DBSIZE, that shows that each key exists
+// exactly once.
 func check(c *proctest.Conn, keys int, w *workers) error {
 	wrong := 0
 	for i := 0; i < keys; {
@@ -170,7 +171,7 @@ func check(c *proctest.Conn, keys int, w *workers) error {
 		err = fmt.Errorf("DBSIZE is %d, want %d", size.Int, keys+counters)
 	}
 	if err == nil {
-		fmt.Printf("all %d keys are there once, and have the right values\n", size.Int)
+		fmt.Printf("all %d keys exist exactly once, with the right values\n", size.Int)
 	}
 	return err
 }

@@ -11,16 +11,16 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// sample is a part of the time of a move.
+// sample accumulates measurements over the periods in which the migration runs, or those in which it is paused.
 type sample struct {
-	took, cpu time.Duration // cpu is that of all nodes
-	writes    int64         // of other keys
+	took, cpu time.Duration // cpu is summed over all nodes
+	writes    int64         // to keys that do not migrate
 }
 
 func (s sample) rate() float64 { return float64(s.writes) / s.took.Seconds() }
 
-// alternate pauses the move again and again until stop is called, which compares the times with and without a pause. Other
-// work on the machine, and the growing logs, change both alike.
+// alternate pauses and resumes the migration periodically until stop is called, which prints a comparison of
+// the two states. Alternating cancels out background load and the growth of the logs.
 func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -48,13 +48,13 @@ func (w *workers) alternate(c *proctest.Cluster, o options) (stop func() error) 
 		}
 		each := without.cpu.Seconds() / float64(without.writes)
 		moving := with.cpu.Seconds() - each*float64(with.writes)
-		fmt.Printf("other keys: %.0f writes/s while keys moved, %.0f in pauses: %.2f; %.0f keys/s moved, which took %.2f processors\n",
+		fmt.Printf("other keys: %.0f writes/s while keys moved, %.0f in pauses: %.2f; %.0f keys/s moved, using %.2f CPUs\n",
 			with.rate(), without.rate(), with.rate()/without.rate(), float64(o.keys)/with.took.Seconds(), moving/with.took.Seconds())
 		return nil
 	}
 }
 
-// measure adds the next turn to s, which is shorter if the move ends.
+// measure adds one period to s. The period is cut short if ctx is done.
 func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Duration, s *sample) error {
 	_, cpu, err := c.Usage()
 	if err != nil {
@@ -68,7 +68,7 @@ func (w *workers) measure(ctx context.Context, c *proctest.Cluster, turn time.Du
 	return errors.Join(ctx.Err(), err)
 }
 
-// pause pauses the move, and waits until no key is on its way.
+// pause pauses the migration, and waits until no keys are in transit.
 func pause(ctx context.Context, addr string) error {
 	if _, err := proctest.Call(addr, "PHONON.PLACE", "PAUSE"); err != nil {
 		return err
@@ -76,7 +76,7 @@ func pause(ctx context.Context, addr string) error {
 	return proctest.Until(ctx, func() error {
 		v, err := proctest.Call(addr, "PHONON.PLACE", "LIST")
 		if err == nil && v.Field("still").Int == 0 {
-			err = errors.New("keys are on their way")
+			err = errors.New("keys are still in transit")
 		}
 		return err
 	})

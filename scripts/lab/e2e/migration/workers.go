@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	movingCounters = 4 // clients that increment counters that move
-	lockers        = 2 // clients that take turns with a lock that moves
+	movingCounters = 4 // clients that increment migrating counters
+	lockers        = 2 // clients that contend for a migrating lock
 	counters       = 500
-	// thinkTime is the time between two commands for moving keys. With it, the other clients have about the same share of the
-	// processors while these wait for their keys.
+	// thinkTime is the pause between commands on migrating keys. It keeps these clients' CPU use low, so that
+	// the other clients gain little while these are blocked.
 	thinkTime = 10 * time.Millisecond
 )
 
-// workers are clients that count, and clients that hold a lock. They stop when they see anything wrong.
+// workers are clients that increment counters or contend for a lock. Each stops at its first violation.
 type workers struct {
 	moving, staying stats
 	counterClient   []*counterClient
@@ -33,13 +33,13 @@ type workers struct {
 
 	mutex    proctest.MutexChecker
 	grants   atomic.Int64
-	rejected atomic.Int64 // increments that were not done
+	rejected atomic.Int64 // increments that got an error reply
 
 	mu    sync.Mutex
 	found []error
 }
 
-// stats says how clients of one kind were served.
+// stats counts the completed commands of one kind of client, and tracks their worst latency.
 type stats struct{ done, worst atomic.Int64 }
 
 func (t *stats) note(took time.Duration) {
@@ -51,16 +51,16 @@ func (t *stats) note(took time.Duration) {
 
 func (t *stats) pause() time.Duration { return time.Duration(t.worst.Load()).Round(time.Millisecond) }
 
-// counterClient is a client with counters of its own.
+// counterClient is a client with private counters.
 type counterClient struct {
 	name    string
-	values  [counters]int64 // the last reply
-	unknown [counters]int64 // later increments that may have happened
+	values  [counters]int64 // last acknowledged values
+	unknown [counters]int64 // increments of unknown outcome since then
 }
 
 func (c *counterClient) key(i int) string { return c.name + strconv.Itoa(i) }
 
-// start connects the clients, in turn to all nodes.
+// start connects the clients to the nodes round-robin, and starts them.
 func start(c *proctest.Cluster, clients int) (*workers, error) {
 	w := &workers{}
 	begin := func(i int, work func(c *proctest.Conn) error) error {
@@ -97,7 +97,7 @@ func start(c *proctest.Cluster, clients int) (*workers, error) {
 	return w, nil
 }
 
-// reset begins a measurement.
+// reset starts a new measurement.
 func (w *workers) reset() {
 	for _, t := range []*stats{&w.moving, &w.staying} {
 		t.done.Store(0)
@@ -134,7 +134,7 @@ func (w *workers) count(name string, t *stats, thinkTime time.Duration) func(c *
 	}
 }
 
-// lock takes the lock once.
+// lock acquires and releases the lock once.
 func (w *workers) lock(c *proctest.Conn, i int) error {
 	const key = moving + "lock"
 	began := time.Now()
@@ -154,14 +154,14 @@ func (w *workers) lock(c *proctest.Conn, i int) error {
 	return err
 }
 
-// end stops the clients, and returns what they have found.
+// end stops the clients, and returns their violations.
 func (w *workers) end() error {
 	w.stop.Store(true)
 	w.running.Wait()
 	return errors.Join(w.found...)
 }
 
-// check compares all counters with the replies, and returns how many there are.
+// check verifies all counters against the replies, and returns how many exist.
 func (w *workers) check(conn *proctest.Conn) (n int, err error) {
 	for _, c := range w.counterClient {
 		var commands [][]string
@@ -175,7 +175,7 @@ func (w *workers) check(conn *proctest.Conn) (n int, err error) {
 		for i, v := range replies {
 			got, _ := strconv.ParseInt(v.Str, 10, 64)
 			if got < c.values[i] || got > c.values[i]+c.unknown[i] {
-				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments are unsure", c.key(i), v.Str, c.values[i], c.unknown[i])
+				return n, fmt.Errorf("%s is %q, %d was acknowledged and %d increments have an unknown outcome", c.key(i), v.Str, c.values[i], c.unknown[i])
 			}
 			if v.Kind == resp.Bulk {
 				n++

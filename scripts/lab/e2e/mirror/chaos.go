@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// chaos makes random changes while nodes and targets fail, and compares everything afterwards.
+// chaos runs random writes while nodes and targets fail, and then compares the targets with the cluster.
 type chaos struct {
 	rate     int
 	duration time.Duration
@@ -43,7 +43,7 @@ func (o chaos) run(ctx context.Context, l *harness) error {
 	return l.checkConverged(ctx)
 }
 
-// within calls f with a time limit.
+// within calls do with a timeout.
 func within(ctx context.Context, d time.Duration, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -53,8 +53,8 @@ func within(ctx context.Context, d time.Duration, do func(context.Context) error
 // startTimeout is how long a node or a redis-server may take to start.
 const startTimeout = time.Minute
 
-// failNodes kills a writer, starts it again, and transfers the leads of groups, until failing ends.
-// All nodes run when it returns.
+// failNodes repeatedly kills and restarts a writer and transfers leadership, until failing is done. All nodes
+// are running when it returns.
 func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
 		region, group := regions[i%2].Name, regions[i/2%2].Name
@@ -75,8 +75,8 @@ func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 		}
 		transferee := l.Others(n)[i%3]
 		for _, g := range regions {
-			// The node may be no voter of the group, or be behind. Then the lead of another group
-			// is transferred.
+			// The transfer fails if the node lags or is not a voter of this group. It may then succeed for
+			// another group.
 			if _, err := proctest.Call(n.Addr(), "PHONON.TRANSFER-LEADER", g.Name, transferee.ID); err == nil {
 				l.logf("%s leads %s", transferee.ID, g.Name)
 			}
@@ -85,8 +85,8 @@ func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	return nil
 }
 
-// failTargets causes each kind of fault at the targets in turn, until failing ends. All targets
-// work when it returns.
+// failTargets injects each kind of fault into the targets in turn, until failing is done. All targets are
+// healthy when it returns.
 func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 	failures := []struct {
 		name string
@@ -94,11 +94,11 @@ func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 	}{
 		{"is killed, and starts empty", o.empty},
 		{"is stopped", o.stop},
-		{"is killed, and starts with what it had saved before", o.restore},
+		{"is killed, and restarts from an old RDB file", o.restore},
 		{"has no memory left", o.fill},
 	}
 	for i := 0; proctest.Sleep(failing, o.every/4); i++ {
-		// With an odd number of steps each kind of fault affects each target.
+		// Shift the target after each cycle, so that every fault hits every target.
 		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
 		l.logf("the target of %s %s", t.region, f.name)
 		if err := f.do(ctx, failing, t); err != nil {
@@ -139,7 +139,7 @@ func (o chaos) restore(ctx, failing context.Context, t *target) error {
 	return t.start(ctx)
 }
 
-// fill leaves the target memory for a few keys only.
+// fill temporarily sets the target's maxmemory just above its current use.
 func (o chaos) fill(_, failing context.Context, t *target) error {
 	const room = 64 << 10
 	used, err := proctest.LiveMemory(t.redis.Addr)

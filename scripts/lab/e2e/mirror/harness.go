@@ -14,25 +14,25 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// harness is a cluster whose regions have two nodes and a target each.
+// harness is a cluster with two nodes and one target in each region.
 type harness struct {
 	*proctest.Cluster
 	targets []*target
-	config  string // the value of the nodes' setting mirror
+	config  string // the nodes' mirror configuration
 	began   time.Time
-	dir     string // for any files
-	groups  int    // how many have keys
+	dir     string // for temporary files
+	groups  int    // number of data groups
 
 	network  *netns.Network // nil on loopback
 	password string         // of the cluster's clients
 }
 
-// regions are the regions of every cluster on loopback.
+// regions is the topology of the clusters on loopback.
 var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
 
-// withHarness starts a cluster with mirrors, and calls use. The target of region west has other numbers
-// for the databases, a prefix, and keys that are not the mirror's. If apart is true, there is a third
-// region, and each node has a network namespace.
+// withHarness starts a cluster with mirrors, and calls use. West's target has remapped databases, a key prefix,
+// and foreign keys. If namespaces is set, there is a third region, and each node runs in its own network
+// namespace.
 func withHarness(ctx context.Context, namespaces bool, use func(*harness) error) (err error) {
 	dir, err := os.MkdirTemp("", "phonond-mirror-")
 	if err != nil {
@@ -87,7 +87,7 @@ func (l *harness) logf(format string, args ...any) {
 	fmt.Printf("%7.1fs  %s\n", time.Since(l.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// status is the status of a group's copy as one node reports it.
+// status is one entry of PHONON.MIRROR STATUS: one node's view of one group's copy.
 type status struct {
 	region, node, group, role, state, writer, err string
 	lag, lagMs, waiting, copied                   int64
@@ -146,7 +146,7 @@ func (l *harness) caughtUp(ctx context.Context) error {
 			}
 		}
 		if want := l.groups * len(l.targets); writers != want {
-			return fmt.Errorf("there are %d writers, not %d: %+v", writers, want, list)
+			return fmt.Errorf("there are %d writers, want %d: %+v", writers, want, list)
 		}
 		return nil
 	})
@@ -164,13 +164,13 @@ func (l *harness) copied() (n int64, err error) {
 // catchUpTimeout is how long the mirrors may take to catch up, and how long a comparison may take.
 const catchUpTimeout = 3 * time.Minute
 
-// checkConverged waits until the mirrors have caught up. Then it compares every target with the cluster
-// twice: with the cluster's own comparison, and key by key with plain commands.
+// checkConverged waits until the mirrors have caught up, and compares every target with the cluster in two
+// ways: with PHONON.MIRROR VERIFY, and independently, key by key.
 func (l *harness) checkConverged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	began := time.Now()
-	if _, err := l.AwaitConvergence(ctx); err != nil { // so that no operation of unknown outcome is still executed later
+	if _, err := l.AwaitConvergence(ctx); err != nil { // so that no command of unknown outcome is applied later
 		return err
 	}
 	if err := l.caughtUp(ctx); err != nil {
@@ -208,7 +208,7 @@ func (l *harness) compare() error {
 	return nil
 }
 
-// verify runs the cluster's own comparison.
+// verify runs PHONON.MIRROR VERIFY, and returns the differences as an error.
 func (l *harness) verify(ctx context.Context) error {
 	conn, err := l.Nodes()[0].Dial()
 	if err != nil {
@@ -243,7 +243,7 @@ func (l *harness) verify(ctx context.Context) error {
 					e.Field("region").Str, e.Field("group").Str, e.Field("examples").Elems, e.Field("error").Str))
 			}
 		}
-		l.logf("the cluster has compared %d keys itself: %d groups differ", compared, len(wrong))
+		l.logf("PHONON.MIRROR VERIFY compared %d keys: %d groups differ", compared, len(wrong))
 		return nil
 	})
 	return errors.Join(err, errors.Join(wrong...))

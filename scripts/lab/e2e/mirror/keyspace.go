@@ -10,7 +10,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// place identifies a key of a server.
+// place identifies a key by database and name.
 type place struct {
 	db  int
 	key string
@@ -105,7 +105,7 @@ func (all keyspace) read(c *proctest.Conn, db int, keys []resp.Value) error {
 			return fmt.Errorf("%v: %s", found[i], r.Str)
 		}
 		if r.Kind == resp.Nil || r.Kind == resp.Array && len(r.Elems) == 0 {
-			continue // the same
+			continue // the key has expired meanwhile
 		}
 		values[i].elements = elementsOf(values[i].kind, r)
 		all[found[i]] = values[i]
@@ -142,8 +142,8 @@ func elementsOf(kind string, r resp.Value) []string {
 // ttlSlack is the allowed difference between two deadlines.
 const ttlSlack = time.Second
 
-// difference says how a copy differs from the value, "" if it does not. Either may be missing if it
-// had expired when it was read.
+// difference describes how a target's copy differs from v, or returns "". there reports whether the copy
+// exists; it may be missing if v is about to expire.
 func (v value) difference(copy value, there bool) string {
 	switch {
 	case !there && !v.expires.IsZero() && time.Until(v.expires) < ttlSlack:
@@ -151,7 +151,7 @@ func (v value) difference(copy value, there bool) string {
 	case !there:
 		return "is missing"
 	case v.kind != copy.kind:
-		return fmt.Sprintf("is a %s, not a %s", copy.kind, v.kind)
+		return fmt.Sprintf("is a %s, want a %s", copy.kind, v.kind)
 	case !slices.Equal(v.elements, copy.elements):
 		return "holds " + firstDifference(v.elements, copy.elements)
 	case v.expires.IsZero() != copy.expires.IsZero():

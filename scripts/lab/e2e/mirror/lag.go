@@ -9,8 +9,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// steady measures how far the targets are behind at a constant rate of writes: from the time at
-// which a client should have sent a value until the target executes the command that stores it.
+// steady measures the targets' lag at a constant write rate: from a write's scheduled time until the target
+// executes it.
 type steady struct {
 	load
 	duration time.Duration

@@ -12,29 +12,29 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// load runs many clients that set keys. Each value is the time at which the write was due.
+// load is a SET workload in which each value carries the time at which its write was scheduled.
 type load struct {
 	clients int
-	rate    int // writes a second of all clients together, 0 for no limit
+	rate    int // total writes per second; 0 for no limit
 	keys    int
 }
 
-// measurements has the measurements of the clients.
+// measurements are the results of a load.
 type measurements struct {
 	took      time.Duration
-	latencies []time.Duration // the latency of every write, from the time at which it was due
+	latencies []time.Duration // of every write, measured from its scheduled time
 }
 
 // valueSize is the length of the values, about that of phonon's updates.
 const valueSize = 200
 
-// timestamped returns a value with the time at which it was due.
+// timestamped returns a value that carries the time due.
 func timestamped(due time.Time) string {
 	text := fmt.Sprintf("at=%d;", due.UnixNano())
 	return text + strings.Repeat("x", valueSize-len(text))
 }
 
-// timestampOf returns the time in such a value.
+// timestampOf extracts the time from a value returned by timestamped.
 func timestampOf(value string) (time.Time, bool) {
 	text, ok := strings.CutPrefix(value, "at=")
 	text, _, ok2 := strings.Cut(text, ";")
@@ -80,7 +80,7 @@ func (o load) write(ctx context.Context, n *proctest.Node, due, until time.Time)
 	return list, ctx.Err()
 }
 
-// add adds the figures of another round.
+// add adds the measurements of another round.
 func (f *measurements) add(more measurements) {
 	f.took += more.took
 	f.latencies = append(f.latencies, more.latencies...)

@@ -1,13 +1,13 @@
-// Package mirror checks that clusters keep the Redis of each region (the target) equal. Real nodes
-// and real redis-servers fail meanwhile. "make mirror" runs it. The arguments are the parts to run:
+// Package mirror checks that a cluster keeps each region's Redis mirror (the target) in sync while real nodes
+// and redis-servers fail. "make mirror" runs it, with the scenarios as arguments:
 //
-//   - chaos: random writes while writers are killed and targets fail; then everything is compared
-//   - paused: a writer that is paused for a while must not change the target afterwards
-//   - outage: throughput, latency and memory while the targets do not answer
-//   - steady: how far the targets are behind at a constant rate of writes
-//   - regions: partitions, moves, recoveries and a restore in three regions; needs root and Prometheus
+//   - chaos: random writes while writers are killed and targets fail, then a full comparison
+//   - paused: a writer that resumes after a long pause must not change the target
+//   - outage: throughput, latency and memory while the targets are unresponsive
+//   - steady: the targets' lag at a constant write rate
+//   - regions: partitions, migrations, recoveries and a restore in three regions; needs root and Prometheus
 //
-// The package cluster/mirror explains cursors, writers and takeovers.
+// Package cluster/mirror explains cursors, writers and takeovers.
 package mirror
 
 import (
@@ -22,26 +22,26 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// subcommand is a part of the program. Each has a cluster of its own.
+// subcommand is one scenario. Each runs on a cluster of its own.
 type subcommand struct {
 	name       string
 	namespaces bool // see withHarness
 	run        func(context.Context, *harness) error
 }
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "mirror" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("mirror", flag.ContinueOnError)
-	short := fs.Bool("short", false, "a slice of each, with shorter times where none are given: chaos and paused take 45 s")
+	short := fs.Bool("short", false, "shorten all durations that are not set explicitly: chaos and paused take 45 s")
 	rate := fs.Int("rate", 500, "`commands` a second in chaos and paused")
 	duration := fs.Duration("duration", 10*time.Minute, "how long chaos lasts")
-	every := fs.Duration("every", 20*time.Second, "`time` between two kills of a node that copies")
+	every := fs.Duration("every", 20*time.Second, "`interval` between kills of a mirror writer")
 	stopped := fs.Duration("stopped", 30*time.Second, "how long a target is stopped in chaos, and the node in paused")
-	out := fs.Duration("outage", 5*time.Minute, "how long the targets do not answer in outage, counted while their cluster is loaded")
+	out := fs.Duration("outage", 5*time.Minute, "how long each cluster is loaded in the scenario outage")
 	clients := fs.Int("clients", 64, "`clients` in outage and steady")
 	steadyRate := fs.Int("steady-rate", 5000, "`writes` a second in steady")
 	steadyFor := fs.Duration("steady", time.Minute, "how long steady lasts")
-	seed := fs.Uint64("seed", rand.Uint64(), "`number` that the commands of chaos are drawn from")
+	seed := fs.Uint64("seed", rand.Uint64(), "random `seed` for the commands of chaos")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func Run(ctx context.Context, args []string) error {
 	}
 	for _, name := range fs.Args() {
 		if !slices.ContainsFunc(parts, func(p subcommand) bool { return p.name == name }) {
-			return fmt.Errorf("%w: there is no part %q", proctest.ErrUsage, name)
+			return fmt.Errorf("%w: unknown scenario %q", proctest.ErrUsage, name)
 		}
 	}
 	for _, p := range parts {

@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// call is a command that a redis-server has executed, as MONITOR prints it. The commands of a
-// transaction that failed are not among them.
+// call is a command that a redis-server has executed, as reported by MONITOR. Commands of aborted transactions
+// are not reported.
 type call struct {
 	at     time.Time
 	db     int
@@ -23,9 +23,9 @@ type call struct {
 }
 
 // errLine is returned for a line that is not in the format of MONITOR.
-var errLine = errors.New("not a line of MONITOR")
+var errLine = errors.New("malformed MONITOR line")
 
-// parseCall reads a line such as
+// parseCall parses a line of MONITOR output, such as
 //
 //	1797542877.132023 [0 127.0.0.1:53968] "SET" "a\n" "\x00"
 func parseCall(line string) (c call, err error) {
@@ -48,7 +48,7 @@ func parseCall(line string) (c call, err error) {
 		if err != nil {
 			return c, fmt.Errorf("%w: %.100q", errLine, line)
 		}
-		arg, err := strconv.Unquote(quoted) // Redis uses the escapes of Go
+		arg, err := strconv.Unquote(quoted) // MONITOR's escapes are valid in Go
 		if err != nil {
 			return c, fmt.Errorf("%w: %.100q", errLine, line)
 		}
@@ -65,7 +65,7 @@ type monitor struct {
 	err  error
 }
 
-// startMonitor starts MONITOR, and calls hear for each command, one at a time.
+// startMonitor sends MONITOR, and calls handle for each reported command, sequentially.
 func startMonitor(addr string, handle func(call)) (*monitor, error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

@@ -13,17 +13,16 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// outage loads three clusters in turns, so that other work of the machine affects all of them
-// equally. In one the targets do not answer. The other two have no mirror: one is created without
-// it, the other has as many replicas as a mirror needs. So the first and the last differ only in
-// the mirror itself.
+// outage measures what unresponsive targets cost. It loads three clusters in alternation, so that background
+// load affects them equally: one with stopped targets, one created without a mirror, and one without a mirror
+// but with the extra replicas that a mirror needs. The first and the last differ only in the mirror itself.
 type outage struct {
 	load
 	duration time.Duration // how long each cluster is loaded
 	round    time.Duration
 }
 
-// variant is one of these clusters, with its figures.
+// variant is one of the clusters that outage compares, with its measurements.
 type variant struct {
 	name    string
 	cluster *proctest.Cluster
@@ -39,7 +38,7 @@ func (o outage) run(ctx context.Context, l *harness) error {
 			return o.compare(ctx, l, []*variant{
 				{name: "no mirror", cluster: plain},
 				{name: "no mirror, as many replicas", cluster: equal},
-				{name: "targets that do not answer", cluster: l.Cluster},
+				{name: "unresponsive targets", cluster: l.Cluster},
 			})
 		})
 	})
@@ -59,7 +58,7 @@ func withoutMirror(ctx context.Context, c *proctest.Cluster) error {
 }
 
 func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
-	for _, c := range all { // a first round, so that all keys exist and the nodes have allocated their memory
+	for _, c := range all { // warm up, so that all keys exist and the nodes have allocated their memory
 		if _, err := o.load.run(ctx, c.cluster, o.round); err != nil {
 			return err
 		}
@@ -114,7 +113,7 @@ func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
 	return l.checkConverged(ctx)
 }
 
-// catchUp continues the targets, and waits until they have all changes.
+// catchUp resumes the targets, and waits until they have caught up.
 func (o outage) catchUp(ctx context.Context, l *harness) (copied int64, took time.Duration, err error) {
 	before, err := l.copied()
 	if err != nil {

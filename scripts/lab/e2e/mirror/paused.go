@@ -12,9 +12,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// paused kills a writer and restarts it at once. Then it pauses a writer, as a virtual machine is
-// paused, until another node has taken over and some time has passed, and continues it. Nothing
-// that the old writer sends late or again may change the target.
+// paused kills and immediately restarts a writer. It then suspends a writer, like a paused virtual machine, and
+// resumes it some time after another node has taken over. No late or repeated write of the old writer may
+// change the target.
 type paused struct {
 	rate    int
 	stopped time.Duration
@@ -24,7 +24,7 @@ const counters = 40
 
 func counter(n int) string { return fmt.Sprintf("%s%d", counterPrefix, n) }
 
-// counterPrefix begins the names of counters, which only grow, in the cluster and in every copy.
+// counterPrefix is the key prefix of the counters, which must never decrease in the cluster or in a target.
 const counterPrefix = "Counter."
 
 func (o paused) run(ctx context.Context, l *harness) error {
@@ -70,7 +70,7 @@ func (o paused) run(ctx context.Context, l *harness) error {
 		taken = taken || x.from == old.ID
 	}
 	grown, back := checkCounters(calls, writes)
-	l.logf("%d commands of the target judged: %d writes by nodes that were not the writer; counters were written %d times, and went back %d times", len(calls), len(wrong), grown, len(back))
+	l.logf("%d commands of the target checked: %d writes by nodes that were not the writer; counters were written %d times, and decreased %d times", len(calls), len(wrong), grown, len(back))
 	wrong = append(wrong, back...)
 	for _, text := range wrong[:min(len(wrong), maxShown)] {
 		fmt.Println("  " + text)
@@ -84,8 +84,8 @@ func (o paused) run(ctx context.Context, l *harness) error {
 	return l.checkConverged(ctx)
 }
 
-// restartNode kills a writer and starts it at once. The node then applies entries again whose
-// changes it had already copied.
+// restartNode kills and immediately restarts a writer, which then replays entries whose changes it had already
+// copied.
 func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
 		return ctx.Err()
@@ -94,7 +94,7 @@ func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	if err != nil {
 		return err
 	}
-	l.logf("kill %s, and start it at once", n.ID)
+	l.logf("kill and restart %s", n.ID)
 	if err := errors.Join(n.Kill(), n.Start()); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	})
 }
 
-// pauseNode pauses a writer until another node has taken over, and continues it.
+// pauseNode suspends a writer until another node has taken over, and resumes it.
 func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest.Node, error) {
 	if !proctest.Sleep(ctx, time.Second) { // so that it is paused while it copies
 		return nil, ctx.Err()
@@ -136,7 +136,7 @@ func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest
 	return old, err
 }
 
-// count increments counters until ctx ends, through nodes of the region without faults.
+// count increments counters until ctx is done, through the nodes of the region without faults.
 func (o paused) count(ctx context.Context, l *harness) {
 	var counting sync.WaitGroup
 	for i := range clients {
@@ -144,7 +144,7 @@ func (o paused) count(ctx context.Context, l *harness) {
 			nodes := l.Nodes()
 			conn, err := nodes[len(nodes)-1-i%2].Dial()
 			if err != nil {
-				return // only the copies are judged
+				return // only the target's contents are checked
 			}
 			defer conn.Close()
 			for proctest.Sleep(ctx, clients*time.Second/time.Duration(o.rate)) {

@@ -20,11 +20,11 @@ const (
 	convergeTimeout = time.Minute
 	// stepTimeout bounds a fault. It includes the five minutes for which the alert waits.
 	stepTimeout = 8 * time.Minute
-	// keysPerPrefix values of valueBytes take a move about a dozen steps.
+	// Migrating keysPerPrefix values of valueBytes takes about a dozen steps.
 	keysPerPrefix, valueBytes = 3000, 1000
 )
 
-// scenario causes the faults of the part regions.
+// scenario is the state of the scenario "regions".
 type scenario struct {
 	*harness
 	phononctl  string
@@ -34,8 +34,8 @@ type scenario struct {
 	written     atomic.Int64 // acknowledged writes
 }
 
-// runRegions causes one fault after the other while clients write. After each, the mirrors must equal the cluster within
-// convergeTimeout. If short is true, the alert has no delay.
+// runRegions injects faults one at a time while clients write. After each, the mirrors must match the cluster
+// within convergeTimeout. If short is set, the alert has no delay.
 func runRegions(ctx context.Context, l *harness, short bool) (err error) {
 	s := &scenario{harness: l}
 	if s.phononctl, err = proctest.BuildPhononctl(ctx, l.dir); err != nil {
@@ -51,9 +51,9 @@ func runRegions(ctx context.Context, l *harness, short bool) (err error) {
 	}{
 		{"keys are stored", s.fill},
 		{"west is partitioned", s.partition},
-		{"keys move", s.move},
-		{"a move is cancelled", s.cancelMove},
-		{"the source of a move is partitioned and recovered", s.recoverSource},
+		{"keys migrate", s.move},
+		{"a migration is cancelled", s.cancelMove},
+		{"the source of a migration is partitioned and recovered", s.recoverSource},
 		{"north is partitioned and recovered, and its keys move", s.moveAfterRecovery},
 		{"groups are recovered on both sides of a partition", s.recoverBothSides},
 		{"a backup is restored in place", s.restore},
@@ -99,10 +99,10 @@ func (s *scenario) converge(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return s.compare() // again, because nodes may have got their new replicas since
+	return s.compare() // again, since nodes may have gained replicas meanwhile
 }
 
-// until calls cond until it returns nil, for at most d. Its calls are far enough apart to start processes.
+// until polls cond for at most d, at an interval long enough for cond to run external commands.
 func until(ctx context.Context, d time.Duration, cond func(context.Context) error) (last error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -122,7 +122,7 @@ func until(ctx context.Context, d time.Duration, cond func(context.Context) erro
 func (s *scenario) alert(ctx context.Context, fires bool) error {
 	names, err := s.prometheus.Firing(ctx)
 	if err == nil && slices.Contains(names, "PhonondMirrorLate") != fires {
-		err = fmt.Errorf("these alerts fire: %v", names)
+		err = fmt.Errorf("firing alerts: %v", names)
 	}
 	return err
 }
@@ -135,8 +135,8 @@ func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
 	return proctest.Run(cmd)
 }
 
-// startClients has a client write to each prefix through each node, until stopClients is called. One key in two exists, so a
-// write that the mirror should have dropped shows as an extra key, a missing one or a wrong value.
+// startClients starts a writer for each prefix and node, until stopClients is called. About half of the keys
+// exist at any time, so a write that the mirror should have dropped shows up as an extra, missing or wrong key.
 func (s *scenario) startClients(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var clients sync.WaitGroup

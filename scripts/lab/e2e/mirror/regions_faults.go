@@ -22,8 +22,8 @@ func (s *scenario) fill(ctx context.Context) error {
 	return n.AwaitLatestFeatures(ctx)
 }
 
-// partitioned calls f while a region is partitioned. The clients stop before the partition ends, so that no later write hides a
-// wrong key.
+// partitioned calls f while a region is partitioned. The clients stop before the partition heals, so that no
+// later write hides a wrong key.
 func (s *scenario) partitioned(ctx context.Context, region string, f func() error) error {
 	partitionOf := s.partitionOf(region)
 	if err := s.network.Drop(partitionOf); err != nil {
@@ -46,7 +46,7 @@ func (s *scenario) partition(ctx context.Context) error {
 		}
 		s.logf("PhonondMirrorLate fires after %v", time.Since(began).Round(time.Second))
 		return until(ctx, convergeTimeout, func(context.Context) error {
-			least := time.Since(began) - time.Second // a heartbeat may have been on its way
+			least := time.Since(began) - time.Second // a heartbeat may have been in flight
 			v, err := s.Node("west-1").Call("PHONON.MIRROR", "STATUS", "west")
 			for _, e := range v.Elems {
 				lag := time.Duration(e.Field("lag_ms").Int) * time.Millisecond
@@ -60,7 +60,7 @@ func (s *scenario) partition(ctx context.Context) error {
 	})
 }
 
-// moved waits until a move has come so far, and returns how far it is.
+// moved waits until the migration has reached least percent, and returns its progress.
 func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err error) {
 	err = proctest.Until(ctx, func() error {
 		v, err := s.Node("east-1").Call("PHONON.PLACE", "LIST")
@@ -72,12 +72,12 @@ func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err e
 	return percent, err
 }
 
-// place begins a move. It may have to wait for the end of an earlier change.
+// place starts a migration, retrying while an earlier change is in progress.
 func (s *scenario) place(ctx context.Context, prefix, region string) error {
 	return until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, "east-1", "place", prefix, region) })
 }
 
-// moveSome begins a move, and pauses it when some keys have moved.
+// moveSome starts a migration, and pauses it part-way.
 func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
 	if err := s.place(ctx, prefix, region); err != nil {
 		return err
@@ -90,13 +90,13 @@ func (s *scenario) moveSome(ctx context.Context, prefix, region string) error {
 	}
 	percent, err := s.moved(ctx, 1)
 	if percent == 100 {
-		return errors.New("the move has ended before it could be paused")
+		return errors.New("the migration finished before it could be paused")
 	}
-	s.logf("the move is paused at %d %%", percent)
+	s.logf("the migration is paused at %d %%", percent)
 	return err
 }
 
-// endMove waits for the end of the present move.
+// endMove waits for the current migration to finish.
 func (s *scenario) endMove(ctx context.Context) error {
 	_, err := s.moved(ctx, 100)
 	return err
@@ -119,7 +119,7 @@ func (s *scenario) cancelMove(ctx context.Context) error {
 	return s.endMove(ctx)
 }
 
-// recover recovers groups through a node, as soon as they have lost their leaders there.
+// recover recovers groups through a node, retrying until that node sees them without a leader.
 func (s *scenario) recover(ctx context.Context, node string, groups ...string) error {
 	for _, group := range groups {
 		if err := until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, node, "recover", group, "--yes") }); err != nil {
@@ -130,7 +130,8 @@ func (s *scenario) recover(ctx context.Context, node string, groups ...string) e
 	return nil
 }
 
-// recoverSource: the partitioned region keeps writing to the keys that have not moved yet, while the recovered group moves them away.
+// recoverSource partitions the source region of a migration. That region keeps writing to the keys not yet
+// migrated, while the recovered group migrates them away.
 func (s *scenario) recoverSource(ctx context.Context) error {
 	if err := s.moveSome(ctx, "b:", "east"); err != nil {
 		return err
@@ -146,7 +147,7 @@ func (s *scenario) recoverSource(ctx context.Context) error {
 	})
 }
 
-// moveAfterRecovery: the partitioned region misses a whole move.
+// moveAfterRecovery runs an entire migration while a region is partitioned.
 func (s *scenario) moveAfterRecovery(ctx context.Context) error {
 	return s.partitioned(ctx, "north", func() error {
 		if err := s.recover(ctx, "east-1", "north"); err != nil {
@@ -159,7 +160,8 @@ func (s *scenario) moveAfterRecovery(ctx context.Context) error {
 	})
 }
 
-// recoverBothSides: the side that recovers system wins, so the mirrors of east and north have to return to an earlier life of group west.
+// recoverBothSides recovers groups on both sides of a partition. The side that recovers the system group wins,
+// so the mirrors of east and north must revert to an earlier recovery generation of group west.
 func (s *scenario) recoverBothSides(ctx context.Context) error {
 	return s.partitioned(ctx, "west", func() error {
 		if err := s.recover(ctx, "east-1", "west"); err != nil {

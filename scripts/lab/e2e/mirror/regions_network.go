@@ -8,10 +8,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// homes has the region in which the keys with each prefix live at first.
+// homes maps each key prefix to its initial home region.
 var homes = map[string]string{"a:": "east", "b:": "west", "c:": "north"}
 
-// inNamespaces returns the options of a cluster of three regions in the lab's network.
+// inNamespaces returns the options for a three-region cluster whose nodes run in network namespaces.
 func (l *harness) inNamespaces() (proctest.Options, error) {
 	secrets, err := netns.NewSecrets(l.dir)
 	if err != nil {
@@ -44,8 +44,8 @@ func (l *harness) inNamespaces() (proctest.Options, error) {
 	}, nil
 }
 
-// partitionOf returns the directions between the nodes of a region and all others. If they are dropped, each node still reaches its
-// target and its clients.
+// partitionOf returns the directions to drop in order to partition a region from the others. Each node can
+// still reach its target and its clients.
 func (l *harness) partitionOf(region string) (list []netns.Direction) {
 	for _, a := range l.Nodes() {
 		for _, b := range l.Nodes() {

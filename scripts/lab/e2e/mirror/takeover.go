@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// minTakeoverDelay is how long the last write for a group must be ago before another node may take over.
-// The mirrors wait for three seconds.
+// minTakeoverDelay is how long a group's writer must have been silent before another node may take over. The
+// mirror itself waits three seconds.
 const minTakeoverDelay = 2500 * time.Millisecond
 
 // takeover is a change of the writer.
@@ -18,12 +18,12 @@ type takeover struct {
 	group, from, to string
 }
 
-// mirrorConn is the node and the group of a connection to a target.
+// mirrorConn identifies the node and group behind a connection to a target.
 type mirrorConn struct{ node, group string }
 
-// checkWrites checks all commands that a target has executed. Only the node that the group's cursor
-// names may write for a group. Another node may take over only if the writer has not written for a
-// while, or has removed itself from the cursor. writes has the names of the commands that write.
+// checkWrites checks the commands that a target has executed. Only the node named in a group's cursor may write
+// for the group, and another node may take over only after minTakeoverDelay, or after the writer has removed
+// itself from the cursor. writes is the set of write commands.
 func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong []string) {
 	who := mirrorConns(calls)
 	writer, last := map[string]string{}, map[string]time.Time{}
@@ -34,8 +34,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 		}
 		name := strings.ToLower(c.args[0])
 		if name == "multi" {
-			// The last command of a transaction updates the cursor, which is valid for the whole
-			// transaction.
+			// A transaction's last command updates the cursor, and that update covers the whole transaction.
 			end := i + slices.IndexFunc(calls[i:], func(c call) bool { return strings.EqualFold(c.args[0], "exec") })
 			for _, c := range calls[i:max(end, i)] {
 				if group, to, ok := cursorMove(c); ok {
@@ -66,8 +65,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 	return list, wrong
 }
 
-// mirrorConns finds out to which nodes the connections belong, by the names that they write into
-// cursors.
+// mirrorConns maps client addresses to nodes, using the names that the connections write into cursors.
 func mirrorConns(calls []call) map[string]mirrorConn {
 	who := map[string]mirrorConn{}
 	client := ""
@@ -97,8 +95,7 @@ func cursorMove(c call) (group, writer string, ok bool) {
 	return group, "", false
 }
 
-// checkCounters checks all commands that have set counters in a target. Each value must be greater
-// than the last one.
+// checkCounters checks that the commands executed by a target never decrease or delete a counter.
 func checkCounters(calls []call, writes map[string]bool) (grown int, wrong []string) {
 	highest := map[string]int{}
 	for _, c := range calls {

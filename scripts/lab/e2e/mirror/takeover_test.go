@@ -18,8 +18,8 @@ func copied(second float64, client, node, key string) (lines []string) {
 	return lines
 }
 
-// TestCheckWritesDetectsStaleWriter judges lists of commands with and without a write of a node that
-// was paused.
+// TestCheckWritesDetectsStaleWriter runs the checker on MONITOR logs with and without a write from a deposed
+// writer.
 func TestCheckWritesDetectsStaleWriter(t *testing.T) {
 	before := slices.Concat(copied(0, "1", "east-1", "User.1"), copied(0.1, "1", "east-1", "User.2"))
 	after := slices.Concat(copied(4, "2", "east-2", "User.1"), copied(4.1, "2", "east-2", "User.2"))
@@ -29,12 +29,12 @@ func TestCheckWritesDetectsStaleWriter(t *testing.T) {
 		takeovers int
 		wrong     string // "" for nothing
 	}{
-		{"a takeover by right", slices.Concat(before, after), 2, ""},
+		{"a legitimate takeover", slices.Concat(before, after), 2, ""},
 		{"and back again", slices.Concat(before, after, copied(8, "1", "east-1", "User.1")), 3, ""},
 		{"too early", slices.Concat(before, copied(1, "2", "east-2", "User.1")), 2, "east-2 took over east"},
-		{"a transaction of the old one", slices.Concat(before, after, copied(4.2, "1", "east-1", "User.1")), 3, "east-1 took over east"},
-		{"a single write of the old one", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
-		{"a script of the old one", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "EVAL" "x" "0"`, `1004.200000 [0 lua] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
+		{"a transaction of the old writer", slices.Concat(before, after, copied(4.2, "1", "east-1", "User.1")), 3, "east-1 took over east"},
+		{"a single write of the old writer", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
+		{"a script of the old writer", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "EVAL" "x" "0"`, `1004.200000 [0 lua] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
 		{"another connection", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "DEL" "User.1"`}), 2, "which never updated a cursor"},
 		{"a reader", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "GET" "User.1"`}), 2, ""},
 	} {
@@ -91,6 +91,6 @@ func TestMirrorLagIsMeasuredFromValueTimestamp(t *testing.T) {
 		t.Errorf("%v, %v", lag, ok)
 	}
 	if _, ok := lagOf(call{args: []string{"SET", "Load.1", "1"}}); ok {
-		t.Error("a value without a stamp has a lag")
+		t.Error("lagOf accepts a value without a timestamp")
 	}
 }

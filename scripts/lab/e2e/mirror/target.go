@@ -20,7 +20,7 @@ type target struct {
 	prefix    string
 }
 
-// foreignKeys are keys that do not belong to the mirror. A target with a prefix has them beside the
+// foreignKeys are keys that the mirror must leave alone. A target with a prefix has them in addition to the
 // copied keys.
 var foreignKeys = []string{"User.1", "stranger", "phonon_Update.of.others"}
 
@@ -52,11 +52,11 @@ func (t *target) place(p place) (place, bool) {
 	return place{db, t.prefix + p.key}, ok && isPayload(p.key)
 }
 
-// cursorPrefix is the beginning of the names of the mirrors' cursors.
+// cursorPrefix is the key prefix of the mirror's cursors.
 const cursorPrefix = "phonond:mirror:"
 
-// differences describes everything in which the target differs from what the cluster's keys
-// require.
+// differences describes every difference between the keys found in the target and those expected from the
+// cluster.
 func (t *target) differences(cluster, found keyspace) []string {
 	var list []string
 	due := map[place]bool{}
@@ -84,7 +84,7 @@ func (t *target) differences(cluster, found keyspace) []string {
 	return list
 }
 
-// writeForeignKeys writes the strangers into a target with a prefix.
+// writeForeignKeys writes the foreign keys, if the target has a prefix.
 func (t *target) writeForeignKeys() error {
 	if t.prefix == "" {
 		return nil
@@ -102,7 +102,7 @@ func (t *target) writeForeignKeys() error {
 	return nil
 }
 
-// changedForeignKeys returns the strangers that were changed.
+// changedForeignKeys describes the foreign keys that were changed or deleted.
 func (t *target) changedForeignKeys(found keyspace) (list []string) {
 	for _, key := range foreignKeys {
 		if v := found[place{0, key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {

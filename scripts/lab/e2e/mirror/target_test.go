@@ -11,8 +11,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestMirrorComparisonDetectsPlantedDifferences fills a redis-server with the writes of chaos, and copies them as
-// a mirror would. Then it damages the copy in one way after the other.
+// TestMirrorComparisonDetectsPlantedDifferences fills a redis-server with the chaos workload, copies it as a
+// mirror would, and then corrupts the copy in one way at a time.
 func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 	source := proctest.RunRedis(t)
 	copies := &target{region: "west", prefix: "copies:", databases: map[int]int{0: 3, 1: 1, 5: 0}, redis: &proctest.Redis{Addr: proctest.RunRedis(t)}}
@@ -73,24 +73,24 @@ func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 		{[]string{"PEXPIRE", "copies:Planted.fleeting", "103000"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "too late"},
 		{[]string{"PERSIST", "copies:Planted.fleeting"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "expires never"},
 	} {
-		// The deadlines of the changed keys are set again, because the test may be slow.
+		// Refresh the TTL, in case the test runs slowly.
 		must(t, from, "SELECT", "0")
 		must(t, from, "PEXPIRE", "Planted.fleeting", "100000")
 		must(t, to, d.plant...)
 		list := copies.differences(read(t, source), read(t, copies.redis.Addr))
 		if len(list) == 0 || !strings.Contains(strings.Join(list, "\n"), d.want) {
-			t.Errorf("after %q the differences are %q, without %q", d.plant, list, d.want)
+			t.Errorf("after %q the differences are %q, want one with %q", d.plant, list, d.want)
 		}
 		must(t, to, d.repair...)
 	}
 
 	must(t, to, "SELECT", "0")
 	if list := copies.changedForeignKeys(read(t, copies.redis.Addr)); len(list) > 0 {
-		t.Errorf("unchanged strangers are reported: %q", list)
+		t.Errorf("unchanged foreign keys are reported: %q", list)
 	}
 	must(t, to, "DEL", foreignKeys[0])
 	if list := copies.changedForeignKeys(read(t, copies.redis.Addr)); len(list) != 1 {
-		t.Errorf("a deleted stranger: %q", list)
+		t.Errorf("after deleting a foreign key, got %q, want one report", list)
 	}
 }
 

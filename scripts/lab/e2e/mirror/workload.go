@@ -14,22 +14,22 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// writers are clients that change payloads at random, through any node that answers.
+// writers are clients that send random writes through any reachable node.
 type writers struct {
 	nodes []*proctest.Node
-	rate  int // commands a second of all clients together
+	rate  int // total commands per second
 	seed  uint64
 
 	mu       sync.Mutex
-	outcomes map[string]int // the number of replies, by the first word of an error, or "done"
+	outcomes map[string]int // number of replies by error prefix, or "done"
 	examples map[string]string
 }
 
 // clients is how many clients write at the same time.
 const clients = 8
 
-// written are the databases to which clients write. Not every target has a copy of the last one.
-// Keys are also moved to the databases in spare, and databases are swapped with them.
+// written are the databases that clients write to; not every target mirrors the last one. spare are additional
+// destinations for MOVE and SWAPDB.
 var (
 	written = []int{0, 1, 5, 7}
 	spare   = []int{2, 6}
@@ -78,7 +78,7 @@ func (w *writers) write(ctx context.Context, r *rand.Rand) {
 			if i > 0 {
 				w.count(word, fmt.Sprintf("%.80q: %s", commands[i], v.Str))
 			}
-			if word == "WRONGTYPE" { // the key has another type at present
+			if word == "WRONGTYPE" { // the key currently has another type
 				conn.Do("DEL", commands[i][1])
 			}
 		}
@@ -99,14 +99,14 @@ func (w *writers) count(outcome, example string) {
 	w.examples[outcome] = example
 }
 
-// invalidReplies are errors of commands that can never succeed.
+// invalidReplies are the error prefixes that indicate a bug in the workload.
 var invalidReplies = []string{"ERR", "CROSSSLOT"}
 
-// invalidCommands returns an error if the rig sent commands that can never succeed.
+// invalidCommands returns an error if the workload has sent an invalid command.
 func (w *writers) invalidCommands() error {
 	for _, word := range invalidReplies {
 		if n := w.outcomes[word]; n > 0 {
-			return fmt.Errorf("%d commands of the rig were refused, such as %s", n, w.examples[word])
+			return fmt.Errorf("the workload sent %d invalid commands, such as %s", n, w.examples[word])
 		}
 	}
 	return nil
@@ -123,7 +123,7 @@ func (w *writers) String() string {
 // one returns a random database.
 func one(r *rand.Rand, from []int) string { return strconv.Itoa(from[r.IntN(len(from))]) }
 
-// change returns random commands that are sent together.
+// change returns a random pipeline of commands.
 func change(r *rand.Rand) [][]string {
 	switch n := r.IntN(10000); {
 	case n < 2:
@@ -165,7 +165,7 @@ func related(r *rand.Rand) [][]string {
 		"2", a, b, blob(r, 5)}}
 }
 
-// alter returns a random command for a key that mostly has one type.
+// alter returns a random write for a key that usually has the type kind.
 func alter(r *rand.Rand, kind, key string) []string {
 	ttl := strconv.Itoa(1 + r.IntN(60000))
 	switch r.IntN(20) {

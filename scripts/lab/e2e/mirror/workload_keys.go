@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// The keys that are written. Those of a family belong to the same group, so that they can be
-// renamed and changed together.
+// The numbers of keys in the workload. The keys of a family share a hash tag, so that multi-key commands work
+// on them.
 const (
 	singles    = 400
 	families   = 40
@@ -16,13 +16,13 @@ const (
 	larges     = 4
 )
 
-// kinds are the types of payloads. Each key mostly has the same one.
+// kinds are the data types of the workload. Each key usually keeps its type.
 var kinds = []string{"string", "list", "set", "hash", "zset"}
 
 func single(n int) string         { return fmt.Sprintf("phonon_Update.user.%d", n) }
 func member(family, n int) string { return fmt.Sprintf("User.{family%d}.%d", family, n) }
 
-// bookkeeping has keys that must never be in a target, each with a command that writes it.
+// bookkeeping has a command for each kind of key that the mirror must not copy.
 var bookkeeping = [][]string{
 	{"SET", "phonon_User.7.nodelist", "a"},
 	{"HSET", "phonon_User.7.refcount", "n", "1"},
@@ -40,12 +40,12 @@ var bookkeeping = [][]string{
 	{"SET", "nodot", "1"},
 }
 
-// isPayload reports whether a key has to be copied.
+// isPayload reports whether the mirror must copy a key.
 func isPayload(key string) bool {
 	return !slices.ContainsFunc(bookkeeping, func(args []string) bool { return args[1] == key })
 }
 
-// blob returns random bytes of any value.
+// blob returns size random bytes.
 func blob(r *rand.Rand, size int) string {
 	var b strings.Builder
 	for range size {

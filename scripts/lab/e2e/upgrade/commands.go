@@ -10,8 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// transcripts returns the commands of fsm's transcripts, which use all types. Commands that wait
-// are left out, and so are those that would delete the keys of the load.
+// transcripts returns the commands in fsm's test transcripts, which cover all data types. It omits blocking
+// commands, and those that would delete the workload's keys.
 func transcripts() (commands []string, err error) {
 	paths, err := filepath.Glob("fsm/testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -38,8 +38,8 @@ func transcripts() (commands []string, err error) {
 	return commands, nil
 }
 
-// phonondCommands returns commands that Redis does not have. Their keys and names have the id of a session and
-// the number of a round, so that they can be sent again.
+// phonondCommands returns commands that exercise phonond's extensions. Their keys include the round, so that
+// every round starts afresh.
 func phonondCommands(session, round string) []string {
 	return strings.Split(strings.NewReplacer("SESSION_ID", session, "ROUND", round).Replace(phonondScript), "\n")
 }

@@ -17,12 +17,12 @@ import (
 const (
 	workers      = 3
 	eventRecords = 5 // how many records the workers share
-	// steadyEvents is how many events are added before and after each disturbance, at least.
+	// steadyEvents is the minimum number of events added before and after each disruption.
 	steadyEvents = 30
 )
 
-// events is a fleet of Go caches that count numbered events. They live through the whole upgrade, so they start on the
-// fallback for released servers and end on REF.MERGE.
+// events is a workload of Go caches that store numbered events. They run through the whole upgrade, starting on
+// the fallback protocol for old servers and ending on REF.MERGE.
 type events struct {
 	clients   []*client.Client
 	processes []*client.Process
@@ -40,7 +40,7 @@ type recordGeneration struct {
 	generation uint64
 }
 
-// openEvents opens the caches. Each prefers another node.
+// openEvents opens the caches, each preferring a different node.
 func openEvents(ctx context.Context, nodes []*proctest.Node) (*events, error) {
 	e := &events{added: map[int64]bool{}, stored: map[int64]int{}, generations: map[recordGeneration]bool{}}
 	for i := range workers {
@@ -77,7 +77,8 @@ func (e *events) close() {
 	}
 }
 
-// store skips a generation that it has, as the manual says.
+// store records a completion's events, and skips generations that it has already stored, as the manual
+// requires.
 func (e *events) store(_ context.Context, name string, done client.Completion, record []int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -90,7 +91,7 @@ func (e *events) store(_ context.Context, name string, done client.Completion, r
 	return nil
 }
 
-// during has the workers add events while f runs. Afterwards they keep their references and unmerged updates.
+// during adds events while f runs. The caches keep their references and unmerged updates afterwards.
 func (e *events) during(ctx context.Context, f func() error) error {
 	var stop atomic.Bool
 	var running sync.WaitGroup
@@ -113,8 +114,8 @@ func (e *events) during(ctx context.Context, f func() error) error {
 	return e.progress(ctx)
 }
 
-// work adds an event, and sometimes flushes the cache. Both may fail while a node restarts: check finds out whether an
-// event was lost or doubled by that.
+// work adds an event, and sometimes flushes the cache. Either may fail while a node restarts; check detects
+// whether that lost or duplicated an event.
 func (e *events) work(ctx context.Context, cache *client.Cache[[]int64]) {
 	event := e.numbered.Add(1)
 	if cache.Set(ctx, fmt.Sprint(rand.IntN(eventRecords)), []int64{event}) == nil {
@@ -123,7 +124,7 @@ func (e *events) work(ctx context.Context, cache *client.Cache[[]int64]) {
 		e.mu.Unlock()
 	}
 	if rand.IntN(4) == 0 {
-		_ = cache.ExpireAll(ctx) // what is not merged stays in the cache
+		_ = cache.ExpireAll(ctx) // unmerged updates stay in the cache
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// makeGolden runs a cluster of two nodes, each with another log store, and writes keys of all
-// kinds. It keeps the data directories and the replies of the cluster.
+// makeGolden writes keys of all kinds to a two-node cluster, one node for each log store, and saves its data
+// directories and replies as name.tar.gz and name.txt.
 func makeGolden(ctx context.Context, program, dir, name string) error {
 	c, err := proctest.Start(ctx, proctest.GoldenCluster(program, dir))
 	if err != nil {
@@ -134,7 +134,7 @@ func readers(c *proctest.Conn) (commands []string, err error) {
 		"SCRIPT EXISTS 8cd00688c05c46bde4a2e60658ef20a2e5c0b248"), nil
 }
 
-// readerOf returns the command that reads a whole value of a type.
+// readerOf has, for each type, the format of the command that reads a whole value.
 var readerOf = map[string]string{
 	"string": "GET %s", "hash": "HGETALL %s", "list": "LRANGE %s 0 -1", "set": "SORT %s ALPHA", "zset": "ZRANGE %s 0 -1 WITHSCORES",
 }

@@ -14,21 +14,21 @@ import (
 const (
 	referenced = "Carried.referenced" // has two references and a payload
 	executing  = "Carried.executing"  // its completion has an executor
-	abandoned  = "Carried.abandoned"  // its completion has none
+	abandoned  = "Carried.abandoned"  // its completion has no executor
 
 	oldPayload = "written by the old release"
 )
 
 var oldDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(oldPayload)))
 
-// openResources is what a client knows of these resources during the upgrade.
+// openResources is what a client remembers about the unfinished resources across the upgrade.
 type openResources struct {
 	session     string
 	generations map[string]int64
 	token       string // of the executor
 }
 
-// script sends commands until one fails.
+// script sends commands, and does nothing after the first error.
 type script struct {
 	conn *proctest.Conn
 	err  error
@@ -97,13 +97,13 @@ func (c *openResources) begin(s *script) {
 	s.do("SESSION.CLOSE", closed)
 }
 
-// checkRejected checks that a node refuses the commands of feature level 5, and that they have no effect.
+// checkRejected checks that a node rejects the commands of feature level 5, and that they have no effect.
 func (c *openResources) checkRejected(s *script) {
 	for _, args := range [][]string{cmd("REF.MERGE", referenced, "first", oldDigest, "too early"), cmd("REF.RELEASE", referenced, "second", "DEFER")} {
 		for _, commands := range [][][]string{{args}, {cmd("MULTI"), args, cmd("EXEC")}} {
 			replies, err := s.conn.Pipe(commands)
 			if err == nil && !hasRejection(replies) {
-				err = fmt.Errorf("%q is not refused before the upgrade has ended: %+v", commands, replies)
+				err = fmt.Errorf("%q is not rejected before the upgrade has finished: %+v", commands, replies)
 			}
 			if s.err == nil {
 				s.err = err
@@ -114,7 +114,8 @@ func (c *openResources) checkRejected(s *script) {
 	s.expect(cmd("GET", referenced), oldPayload)
 }
 
-// hasRejection looks for one of the errors by which clients know that they have to use their fallback.
+// hasRejection reports whether the replies contain an error that makes clients switch to their fallback
+// protocol.
 func hasRejection(replies []resp.Value) bool {
 	for _, v := range replies {
 		for _, prefix := range []string{"ERR unknown command", "ERR syntax error", "ERR this command can be used when"} {

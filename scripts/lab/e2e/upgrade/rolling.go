@@ -13,10 +13,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// rolling is one cluster that is upgraded.
+// rolling is the rolling upgrade of one cluster.
 type rolling struct {
-	from, to      string // the old and the new program
-	hold          bool   // hold the upgrade open, and take a node back when all are upgraded
+	from, to      string // the old and the new binary
+	hold          bool   // hold the upgrade open, and downgrade a node after all are upgraded
 	commands      []string
 	rounds        int // how many rounds of commands were sent
 	cluster       *proctest.Cluster
@@ -30,12 +30,12 @@ type rolling struct {
 // Snapshots are frequent, so that nodes of both versions write and read some.
 const settings = "snapshot:\n  entries: 1000\n"
 
-// stepTime is how long the restart of a node may take, until its replicas are equal to the others
-// again. A node that has ended itself never gets there.
+// stepTime bounds a node's restart, until its replicas have converged. It is how the test notices a node that
+// has exited.
 const stepTime = 2 * time.Minute
 
-// clients is how many clients count while a node is restarted. steady is how many more replies each
-// of them must get before and after it.
+// clients is the number of counter clients during a restart. steady is how many replies each must get before
+// and after it.
 const clients, steady = 6, 100
 
 func (r *rolling) upgrade(ctx context.Context) error {
@@ -75,7 +75,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	for i, s := range steps {
 		began, what := time.Now(), "upgraded"
 		if s.to == r.from {
-			what = "taken back"
+			what = "downgraded"
 		}
 		r.ended = !r.hold && i == len(steps)-1
 		if err := r.step(ctx, s.node, s.to); err != nil {
@@ -110,7 +110,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	return r.checkDowngradeFails(ctx, nodes[0])
 }
 
-// finish ends the upgrade, and completes what clients have begun under the old release.
+// finish finishes the upgrade, and completes the work that clients started under the old release.
 func (r *rolling) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -140,7 +140,7 @@ func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) 
 	})
 }
 
-// awaitEnd waits until all nodes work at the new feature level, and every region answers reads locally.
+// awaitEnd waits until all nodes are at the new feature level, and every region serves local reads.
 func (r *rolling) awaitEnd(ctx context.Context) error {
 	for _, n := range r.cluster.Nodes() {
 		if err := n.AwaitLatestFeatures(ctx); err != nil {
@@ -150,32 +150,33 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 	return r.serial.place(ctx)
 }
 
-// checkFeatureGated returns an error if an upgraded node accepts a feature of level 4 although the cluster is below that.
+// checkFeatureGated returns an error if an upgraded node accepts a level 4 feature while the cluster is below
+// that level.
 func checkFeatureGated(n *proctest.Node) error {
 	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= system.FeatureChunks {
 		return err
 	}
 	switch _, err := proctest.Call(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
 	case err == nil:
-		return fmt.Errorf("node %s has keys read in every region, and older nodes do not know that", n.ID)
-	case !strings.Contains(err.Error(), "release"): // it has to say why
+		return fmt.Errorf("node %s accepted an everywhere rule that older nodes do not support", n.ID)
+	case !strings.Contains(err.Error(), "release"): // the error must give the reason
 		return err
 	}
 	return nil
 }
 
-// sendUpgrade holds the upgrade open, or ends it.
+// sendUpgrade sends PHONON.UPGRADE with the subcommand HOLD or FINISH.
 func (r *rolling) sendUpgrade(n *proctest.Node, verb string) error {
 	v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", verb)
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%d nodes: %s: all nodes could go back to release %q\n", len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
+	fmt.Printf("%d nodes: %s: nodes can be downgraded to release %q\n", len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
 	return nil
 }
 
-// checkDowngradeFails takes a node back after the cluster has noticed that all nodes are upgraded. The old program
-// must end itself with a reason, and the new one must go on with the same data.
+// checkDowngradeFails downgrades a node after the feature level has risen. The old binary must exit with an
+// explanation, and the new one must then start on the same data.
 func (r *rolling) checkDowngradeFails(ctx context.Context, n *proctest.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -188,21 +189,21 @@ func (r *rolling) checkDowngradeFails(ctx context.Context, n *proctest.Node) err
 		return err
 	}
 	if code, err := n.Exit(ctx); err != nil || code == 0 {
-		return fmt.Errorf("node %s goes on with the released version, although the cluster uses what that does not know (code %d, %v)", n.ID, code, err)
+		return fmt.Errorf("node %s runs the old release although the feature level has risen (code %d, %v)", n.ID, code, err)
 	}
 	if says := n.Log()[before:]; !strings.Contains(says, "feature level") && !strings.Contains(says, "log entry not understood") {
-		return fmt.Errorf("node %s does not say why it ended itself: %s", n.ID, says)
+		return fmt.Errorf("node %s exited without giving the reason: %s", n.ID, says)
 	}
 	n.Program = r.to
 	if err := n.StartAndWait(ctx); err != nil {
 		return err
 	}
 	_, err := r.cluster.AwaitConvergence(ctx)
-	fmt.Printf("%d nodes: %s cannot be taken back any more\n", len(r.cluster.Nodes()), n.ID)
+	fmt.Printf("%d nodes: %s refuses a downgrade, as expected\n", len(r.cluster.Nodes()), n.ID)
 	return err
 }
 
-// step restarts a node with a program, and makes both versions lead.
+// step restarts a node with the given binary, and then lets both versions lead.
 func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -218,7 +219,7 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 	return r.rotateLeaders(ctx)
 }
 
-// restart stops a node and starts it with another program, while clients of the other nodes count. It calls
+// restart stops a node and starts it with another binary, under a counter workload on the other nodes. It calls
 // switched while the node is down.
 func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
 	addrs := proctest.Addrs(r.cluster.Others(n))
@@ -232,7 +233,7 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 			return err
 		}
 		if code, _, err := n.Terminate(ctx); err != nil || code != 0 {
-			return errors.Join(fmt.Errorf("it ended with code %d", code), err)
+			return errors.Join(fmt.Errorf("node exited with code %d", code), err)
 		}
 		n.Program = program
 		switched()
@@ -244,8 +245,8 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 	return errors.Join(err, load.Stop())
 }
 
-// rotateLeaders makes nodes of each version lead each group, and sends commands to all nodes. After each
-// change the replicas must be equal.
+// rotateLeaders lets a node of each version lead each group, and sends commands of all kinds. The replicas must
+// converge after each change.
 func (r *rolling) rotateLeaders(ctx context.Context) error {
 	groups, err := r.cluster.Nodes()[0].Groups()
 	if err != nil {
@@ -279,7 +280,7 @@ func (r *rolling) rotateLeaders(ctx context.Context) error {
 	return nil
 }
 
-// transferLeadership gives each group its leader.
+// transferLeadership transfers each group's leadership to the given node.
 func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) error {
 	for group, n := range leaders {
 		if err := n.TakeLeadership(ctx, group); err != nil {
@@ -289,8 +290,8 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 	return nil
 }
 
-// checkVersionGate sends the new commands for references to every node until the upgrade may have ended. An old node does not
-// know that it has to refuse DEFER, and passes it on to a leader of either version.
+// checkVersionGate checks that every node rejects the new reference commands before the upgrade has finished.
+// An old node does not recognize DEFER, and forwards it to a leader of either version.
 func (r *rolling) checkVersionGate() error {
 	if r.ended {
 		return nil

@@ -21,22 +21,23 @@ import (
 
 const (
 	scenarioInterval = 30 * time.Millisecond
-	// maxStaleness is the default of max_staleness, and a margin.
+	// maxStaleness is the default max_staleness plus a margin.
 	maxStaleness = 6 * time.Second
-	// steadyRequests is how many requests are answered before and after each disturbance, at least.
+	// steadyRequests is the minimum number of requests answered before and after each disruption.
 	steadyRequests = 600
 	// localWithin is how soon every region has to answer reads locally, after the rule is set and after the upgrade has ended.
 	localWithin = 15 * time.Second
 )
 
-// serializable checks reads through upgraded nodes for strict serializability, with a prefix that is read everywhere. Reads through old
-// nodes are not checked: b77a793 reveals a write before all its replicas have it.
+// serializable checks that reads through upgraded nodes are strictly serializable, including those of
+// everywhere keys. Reads through old nodes are exempt: release b77a793 exposes a write before all its replicas
+// have it.
 //
-// Replicas can only be compared at rest, so each disturbance has a workload and a history of its own.
+// Replicas can only be compared at rest, so each disruption has its own workload and history.
 type serializable struct {
 	cluster *proctest.Cluster
-	old     string // the program of the release
-	placed  bool   // the cluster has the rule
+	old     string // the old release's binary
+	placed  bool   // the everywhere rule is set
 	began   time.Time
 
 	histories int
@@ -45,7 +46,8 @@ type serializable struct {
 
 func (s *serializable) now() time.Duration { return time.Since(s.began) }
 
-// place has the workload's prefix read everywhere, as soon as the cluster's feature level allows it. Then it waits for local reads.
+// place sets the everywhere rule for the workload's prefix if the feature level allows it, and then waits for
+// local reads.
 func (s *serializable) place(ctx context.Context) error {
 	n := s.cluster.Nodes()[0]
 	if !s.placed {
@@ -108,8 +110,8 @@ func (c countingConn) Pipe(commands [][]string) ([]resp.Value, error) {
 	return replies, err
 }
 
-// during runs the workload through all nodes before, while and after f runs, and checks its history. If f starts a node with another
-// program, it calls switched while that node is down.
+// during runs the list-append workload through all nodes before, during and after f, and checks its history. If
+// f switches a node's binary, it must call switched while that node is down.
 func (s *serializable) during(ctx context.Context, f func(switched func()) error) error {
 	var ids []string
 	wasOld := map[string]bool{}
@@ -173,9 +175,9 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 // summarize prints what was checked in the mixed cluster, and returns an error if that is nothing.
 func (s *serializable) summarize() error {
 	if s.total.Writes == 0 || s.total.EverywhereReads == 0 {
-		return fmt.Errorf("beside old nodes, the check for strict serializability saw %d writes and %d reads of the prefix", s.total.Writes, s.total.EverywhereReads)
+		return fmt.Errorf("in the mixed-version cluster, the check for strict serializability saw %d writes and %d reads of the prefix", s.total.Writes, s.total.EverywhereReads)
 	}
-	fmt.Printf("%d nodes: %d histories are strictly serializable; beside old nodes: %d writes, %d reads of the prefix through upgraded nodes\n",
+	fmt.Printf("%d nodes: %d histories are strictly serializable; in the mixed-version cluster: %d writes, %d reads of the prefix through upgraded nodes\n",
 		len(s.cluster.Nodes()), s.histories, s.total.Writes, s.total.EverywhereReads)
 	return nil
 }

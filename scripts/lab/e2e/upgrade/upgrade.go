@@ -1,10 +1,10 @@
-// Package upgrade runs clusters of each release and upgrades them to the current version, as an
-// operator does: one node after the other, while clients write. Nodes of both versions lead each
-// group in turn, and execute commands of all kinds. One upgrade is held open, so that a node can
-// still go back when all are upgraded. In the end the digests of all replicas must be equal, no
-// acknowledged write may be missing, and Go caches must have stored each event once. Reads through upgraded
-// nodes must be strictly serializable, with a prefix that is read everywhere. The releases are
-// built from the history of the repository. "make upgrade" runs it.
+// Package upgrade runs a rolling upgrade from each release to the current version, under load. Nodes of both
+// versions lead each group in turn, and execute commands of all kinds. One upgrade is held open, so that a node
+// can be downgraded after all are upgraded.
+//
+// In the end all replicas must have equal digests, no acknowledged write may be missing, and Go caches must
+// have stored each event exactly once. Reads through upgraded nodes must be strictly serializable, including
+// those of everywhere keys. The releases are built from git history. "make upgrade" runs it.
 package upgrade
 
 import (
@@ -22,13 +22,13 @@ import (
 // releases has the commits of the releases, the oldest first.
 const releases = "64484a1,1ff3b98,b77a793"
 
-// Run runs the program with the arguments of the command line.
+// Run runs the subcommand "upgrade" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("upgrade", flag.ContinueOnError)
-	from := fs.String("from", releases, "the `commits` that nodes are upgraded from, separated by commas; -program and -golden use only the first")
-	program := fs.String("program", "", "the `file` built from it; default: it is built")
-	golden := fs.String("golden", "", "make the released version's data for the tests, as `NAME`.tar.gz and NAME.txt, and do nothing else")
-	timeout := fs.Duration("patience", 15*time.Minute, "how long the upgrades from one release may take when the programs are built")
+	from := fs.String("from", releases, "comma-separated `commits` to upgrade from; -program and -golden use only the first")
+	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
+	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")
+	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the upgrades from one release, excluding builds")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func Run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// upgradeFrom upgrades two clusters. The upgrade of the first is held open, that of the second ends by itself.
+// upgradeFrom upgrades two clusters. The first upgrade is held open; the second finishes automatically.
 func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {

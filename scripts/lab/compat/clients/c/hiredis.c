@@ -1,7 +1,7 @@
-// What programs do through hiredis, with its default options: pipelines, binary values, transactions, errors, blocking calls and
+// Exercises hiredis, with its default options: pipelines, binary values, transactions, errors, blocking calls and
 // Pub/Sub.
 //
-// Arguments: the nodes, HOST:PORT. The first one is used, the last is a second way in. Ends with a code above 0 at the first check that
+// Arguments: the nodes, HOST:PORT. The client uses the first, and cross-checks through the last. Exits non-zero at the first check that
 // fails.
 
 #include <hiredis/hiredis.h>
@@ -23,7 +23,7 @@ static redisContext *dial(const char *node)
     return c;
 }
 
-// want ends the program unless a reply has the given type, text and number. It frees the reply.
+// want exits unless a reply has the given type, text and number. It frees the reply.
 static void want(redisContext *c, const char *what, void *got, int type, const char *text, long long number)
 {
     redisReply *r = got;

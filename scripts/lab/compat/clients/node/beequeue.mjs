@@ -22,7 +22,7 @@ async function run(name) {
     process.exit(1);
   });
   await queue.ready();
-  await queue.destroy(); // what an earlier run has left
+  await queue.destroy(); // leftovers of an earlier run
 
   const ran = new Map(); // job number -> how often it ran
   const announced = new Set();
@@ -34,7 +34,7 @@ async function run(name) {
       ran.set(n, (ran.get(n) ?? 0) + 1);
       if (!killed && i === 0 && ran.size >= killAfter) {
         killed = true;
-        w.kill('SIGKILL'); // in the middle of its jobs: more than one is under way
+        w.kill('SIGKILL'); // in the middle of its jobs: several are in progress
       }
     });
   }
@@ -47,7 +47,7 @@ async function run(name) {
   }
   assert.equal(ids.size, jobs);
 
-  // Whoever checks for stalled jobs finds those of the worker that is gone.
+  // The check for stalled jobs requeues those of the killed worker.
   let health;
   await until(async () => {
     await queue.checkStalledJobs();
@@ -62,7 +62,7 @@ async function run(name) {
   const succeeded = await queue.getJobs('succeeded', { size: jobs });
   assert.deepEqual(new Set(succeeded.map((job) => job.id)), ids);
 
-  workers[1].disconnect(); // by which it ends
+  workers[1].disconnect(); // makes it exit
   await queue.destroy();
   await queue.close();
 }

@@ -1,5 +1,5 @@
-// A worker of beequeue.mjs, which starts it and hears of every job that it runs.
-// It ends with it. Arguments: HOST:PORT QUEUE.
+// A worker of beequeue.mjs, which starts it and is notified of every job that it runs.
+// It exits with its parent. Arguments: HOST:PORT QUEUE.
 import Queue from 'bee-queue';
 import { node, pause } from './check.mjs';
 

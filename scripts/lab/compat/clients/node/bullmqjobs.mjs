@@ -1,5 +1,5 @@
-// BullMQ with three queues: see queues.go. The program that enqueues ends when the queues' event
-// streams have told it the result of each job, and the jobs have these results as well.
+// BullMQ with three queues: see queues.go. The enqueuing process exits when the queues' event
+// streams have reported each job's result, and the stored jobs have the same results.
 import assert from 'node:assert/strict';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Queue, QueueEvents, Worker } from 'bullmq';

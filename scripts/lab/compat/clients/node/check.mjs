@@ -1,6 +1,6 @@
-// What the programs in this folder share: the addresses of the nodes, checks, and
-// a witness of who holds what. A program gets the nodes as arguments, HOST:PORT,
-// uses the first one and takes the others as a second way in.
+// Helpers for the suites in this folder: node addresses, checks, and a mutual exclusion
+// checker. A suite gets the nodes as HOST:PORT arguments, uses the first, and
+// cross-checks through the others.
 import assert from 'node:assert/strict';
 
 export const nodes = process.argv.slice(2).map((addr) => {
@@ -14,10 +14,10 @@ if (nodes.length === 0) {
 export const node = nodes[0];
 export const otherNode = nodes[nodes.length - 1];
 
-// limit is the most that one check may take, in ms.
+// limit is the timeout of one check, in ms.
 const limit = 30_000;
 
-// check runs one check and says so. The first one that fails ends the program.
+// check runs one check and prints its result. The first failure exits the process.
 export async function check(name, run) {
   let timer;
   const late = new Promise((_, reject) => {
@@ -33,22 +33,22 @@ export async function check(name, run) {
   }
 }
 
-// until waits for a condition; what does not come is the limit's affair.
+// until polls a condition. The enclosing check's timeout bounds it.
 export async function until(condition) {
   while (!(await condition())) await pause(5);
 }
 
 export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
-// Witness sees who is inside a section that at most `most` may be in. Its ioredis
-// client is not the one that the lock is made with, and speaks to another node.
+// Witness checks that at most `most` workers are in a critical section. It has its own
+// ioredis client, connected to another node than the lock's.
 export class Witness {
   constructor(client, name, most = 1) {
     Object.assign(this, { client, most, inside: `{${name}}:inside`, count: `{${name}}:count`, turns: {} });
   }
 
-  // section is what a worker does while it holds the lock: a counter is read, and
-  // written a little later, which nobody else may do meanwhile.
+  // section is the critical section: it reads a counter, and
+  // writes it back a little later, so that any overlap loses an update.
   async section(worker) {
     const inside = await this.client.incr(this.inside);
     assert.ok(inside <= this.most, `${inside} are inside, not at most ${this.most}`);
@@ -59,8 +59,8 @@ export class Witness {
     this.turns[worker] = (this.turns[worker] ?? 0) + 1;
   }
 
-  // verdict is called at the end: every worker has had its turns, and none was
-  // written over.
+  // verdict checks that every worker has completed all its rounds, and that no update was
+  // lost.
   async verdict(workers, rounds) {
     for (let w = 0; w < workers; w++) assert.equal(this.turns[w], rounds, `turns of worker ${w}`);
     assert.equal(await this.client.get(this.inside), '0', 'who is inside at the end');
@@ -68,7 +68,7 @@ export class Witness {
   }
 }
 
-// contend has workers that each go through the witness's section in turns; hold
+// contend runs workers that repeatedly enter the witness's critical section; hold
 // runs a function while it holds the lock.
 export async function contend(witness, workers, rounds, hold) {
   await Promise.all(

@@ -125,8 +125,8 @@ for (const protocol of [2, 3]) {
   await other.quit();
 }
 
-// A program that is set up for Redis Cluster finds the nodes by CLUSTER SLOTS. A redis-server
-// that is no cluster has none.
+// A client in Redis Cluster mode discovers the nodes with CLUSTER SLOTS. A standalone
+// redis-server has no slots.
 const probe = new Redis(node);
 const slots = await probe.cluster('SLOTS').catch(() => []);
 await probe.quit();

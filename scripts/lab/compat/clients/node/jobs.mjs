@@ -1,4 +1,4 @@
-// What the jobs of all queues in Node.js do: see queues.go.
+// The job that all Node.js queues run: see queues.go.
 import Redis from 'ioredis';
 import { setTimeout as pause } from 'node:timers/promises';
 
@@ -11,7 +11,7 @@ const redis = new Redis(node);
 
 export async function job(name, n) {
   const first = (await redis.hincrby(`${name}:started`, n, 1)) === 1;
-  if (first && n % 7 === 0) throw new Error(`job ${n} fails at its first start`);
+  if (first && n % 7 === 0) throw new Error(`job ${n} fails on its first attempt`);
   await pause(5);
   await redis.hincrby(`${name}:done`, n, 1);
 }

@@ -144,8 +144,8 @@ await check('client-side cache', async () => {
   const other = await connect(3, otherNode);
   const key = 'noderedis:cached';
   const reads = (want) => until(async () => (await client.get(key)) === want);
-  // Reads until the cache has replied: a server may tell its clients at any time to forget more than
-  // what has changed.
+  // Reads until there is a cache hit: a server may at any time invalidate more keys than
+  // have changed.
   const readsFromCache = (want) =>
     until(async () => {
       const hits = cache.stats().hitCount;

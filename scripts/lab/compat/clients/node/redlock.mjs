@@ -1,4 +1,4 @@
-// node-redlock, the released version and the one that replaces it: no two holders.
+// Checks mutual exclusion with node-redlock, in its released version and its successor.
 import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 import Redlock4 from 'redlock';
@@ -14,13 +14,13 @@ const hasty = { retryCount: 0 };
 const clients = Array.from({ length: workers }, () => new Redis(node));
 const watching = new Redis(otherNode);
 
-// They try again whatever the server says, and tell of it beside: then it is over.
+// Both versions retry after any error and only emit it as an event, so treat that event as fatal.
 function refuse(err) {
   console.error(`FAILED the server's reply: ${err.stack}`);
   process.exit(1);
 }
 
-// What both versions can do, by the same names.
+// A common interface for both versions.
 const make = {
   4: (client, settings) => {
     const locks = new Redlock4([client], settings);

@@ -11,8 +11,8 @@ await check('scaleReads slave and all', async () => {
   await Promise.all(
     clients.map(async (client) => {
       const seen = []; // the values in their order
-      while (!seen.includes('enough')) { // set by the caller when replicas have answered
-        const got = await client.get('replicas:node'); // on another connection than that of the write
+      while (!seen.includes('enough')) { // set by replicas.go once replicas have served reads
+        const got = await client.get('replicas:node'); // on another connection than the write
         if (got !== seen.at(-1)) seen.push(got);
       }
       assert.deepEqual(seen.slice(-2), [value, 'enough']);

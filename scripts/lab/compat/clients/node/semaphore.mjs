@@ -1,4 +1,4 @@
-// redis-semaphore: its mutex and its semaphores, with no more holders than there may be.
+// redis-semaphore: its mutex and its semaphores, which must never exceed their limits.
 import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 import { Mutex, MultiSemaphore, RedlockMutex, Semaphore } from 'redis-semaphore';
@@ -21,7 +21,7 @@ await check('mutex: held, refreshed and released', async () => {
   await late.release();
 });
 
-await check('mutex: a holder hears that its lock is lost', async () => {
+await check('mutex: a holder is notified that its lock is lost', async () => {
   let lost;
   const mutex = new Mutex(clients[0], 'semaphore:lost', { ...options, refreshInterval: 20, onLockLost: (err) => (lost = err) });
   await mutex.acquire();
@@ -42,7 +42,7 @@ await check(`semaphore of 3: ${workers} workers, never four holders`, () =>
 await check(`semaphore of 5 by twos: ${workers} workers, never three holders`, () =>
   contend(new Witness(watching, 'semaphore:multi:witness', 2), workers, rounds, holding((client) => new MultiSemaphore(client, 'semaphore:multi', 5, 2, options))));
 
-// holding makes a worker's lock by make, for its client, each time it is to hold
+// holding returns a hold function for contend, which creates a new lock with make for each
 // one.
 function holding(make) {
   return async (worker, section) => {

@@ -21,7 +21,7 @@ $redis = new RedisManager($app, 'phpredis', ['default' => ['host' => $host, 'por
 $app->instance('redis', $redis);
 $app->instance('events', new Dispatcher($app));
 $manager = new Manager($app);
-$manager->setAsGlobal(); // what push and later go by
+$manager->setAsGlobal(); // used by push and later
 $manager->addConnection(['driver' => 'redis', 'connection' => 'default', 'queue' => 'default', 'retry_after' => 3]);
 
 // Work is one job.
@@ -34,7 +34,7 @@ class Work
         $n = $data['n'];
         $first = self::$redis->hincrby('laravel:started', $n, 1) == 1;
         if ($first && $n % 7 == 0) {
-            throw new RuntimeException("job $n fails at its first start");
+            throw new RuntimeException("job $n fails on its first attempt");
         }
         usleep(5000);
         self::$redis->hincrby('laravel:done', $n, 1);
@@ -43,7 +43,7 @@ class Work
 }
 Work::$redis = $redis;
 
-// Silent keeps quiet about the jobs that fail once.
+// Silent suppresses the errors of the jobs that fail once.
 class Silent implements ExceptionHandler
 {
     public function report(Throwable $e) {}

@@ -1,7 +1,7 @@
 <?php
-// What programs do through Predis, with its default options: several keys, pipelines, transactions, scripts, iterators and Pub/Sub.
+// Exercises Predis, with its default options: several keys, pipelines, transactions, scripts, iterators and Pub/Sub.
 //
-// Arguments: the nodes, HOST:PORT. The first one is used, the last is a second way in. Ends with a code above 0 at the first check that
+// Arguments: the nodes, HOST:PORT. The client uses the first, and cross-checks through the last. Exits non-zero at the first check that
 // fails.
 
 declare(strict_types=1);

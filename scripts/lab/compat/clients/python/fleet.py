@@ -1,4 +1,4 @@
-"""A process of a mixed fleet: takes a lock through redis-py over and over.
+"""Repeatedly acquires a lock with redis-py, contending with other clients: see mixedlock.go.
 
 Arguments: a node, HOST:PORT, the key, and for how many seconds. Says "enter TOKEN" and
 "leave" while it has the lock, and waits for a line after each.

@@ -1,4 +1,4 @@
-"""What the jobs of all Python queues do: see queues.go."""
+"""The job that all Python queues run: see queues.go."""
 
 import time
 
@@ -12,6 +12,6 @@ def job(address, name, n):
     with redis.Redis(host=host, port=int(port)) as rdb:
         first = rdb.hincrby(name + ":started", n, 1) == 1
         if first and n % 7 == 0:
-            raise RuntimeError("job %d fails at its first start" % n)
+            raise RuntimeError("job %d fails on its first attempt" % n)
         time.sleep(0.005)
         rdb.hincrby(name + ":done", n, 1)

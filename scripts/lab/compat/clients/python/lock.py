@@ -17,7 +17,7 @@ release = client.register_script(
 
 
 def persist(step):
-    """Does a step again until the server answers: it may be started again meanwhile."""
+    """Retries a step until the server answers, since it may be restarting."""
     while True:
         try:
             return step()

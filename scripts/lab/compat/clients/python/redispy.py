@@ -1,4 +1,4 @@
-"""What applications do through redis-py: locks, pipelines, scripts, Pub/Sub.
+"""Exercises redis-py: locks, pipelines, scripts, Pub/Sub.
 
 Arguments: the nodes, HOST:PORT. The first one is used, the last is a second way
 in. Ends with a code above 0 at the first check that fails.
@@ -12,7 +12,7 @@ import traceback
 import redis
 from redis.exceptions import LockError, LockNotOwnedError, ResponseError, WatchError
 
-PATIENCE = 20  # seconds that any one wait may take
+TIMEOUT = 20  # seconds that any one wait may take
 CHECKS = []
 
 
@@ -24,17 +24,17 @@ def check(run):
 
 def client(addr):
     host, port = addr.rsplit(":", 1)
-    return redis.Redis(host=host, port=int(port), decode_responses=True, socket_timeout=PATIENCE)
+    return redis.Redis(host=host, port=int(port), decode_responses=True, socket_timeout=TIMEOUT)
 
 
 def until(condition):
     """Waits for a condition and returns what it returned."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         if value := condition():
             return value
         time.sleep(0.005)
-    raise AssertionError("what was waited for did not come")
+    raise AssertionError("timed out waiting for a condition")
 
 
 def equal(got, want):
@@ -171,7 +171,7 @@ def lock_under_contention(r, other):
     r.set("py:counter", 0)
 
     def work(i):
-        mine = (r, other)[i % 2].lock("py:contended", timeout=10, sleep=0.01, blocking_timeout=PATIENCE)
+        mine = (r, other)[i % 2].lock("py:contended", timeout=10, sleep=0.01, blocking_timeout=TIMEOUT)
         for _ in range(rounds):
             assert mine.acquire(), "not acquired in time"
             inside.append(i)
@@ -211,16 +211,16 @@ def pubsub(r, other):
         r.publish("py:handled", "last")
         until(lambda: "last" in got)
         thread.stop()
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
 
 
 @check
 def blocking_pops(r, other):
     got = []
-    thread = threading.Thread(target=lambda: got.append(r.blpop(["py:{q}1", "py:{q}2"], timeout=PATIENCE)))
+    thread = threading.Thread(target=lambda: got.append(r.blpop(["py:{q}1", "py:{q}2"], timeout=TIMEOUT)))
     thread.start()
     other.rpush("py:{q}2", "job")
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     equal(got, [("py:{q}2", "job")])
     equal(r.brpop("py:{q}1", timeout=0.05), None)
 
@@ -259,7 +259,7 @@ def together(workers, work):
     for t in threads:
         t.start()
     for t in threads:
-        t.join(PATIENCE)
+        t.join(TIMEOUT)
     if errors:
         raise errors[0]
     assert not any(t.is_alive() for t in threads), "workers are not done"

@@ -9,22 +9,22 @@ import time
 
 from redis.cluster import RedisCluster
 
-PATIENCE = 20  # seconds until replicas have answered
+TIMEOUT = 20  # seconds until replicas have answered
 
 
 def main(addr):
     host, port = addr.rsplit(":", 1)
     r = RedisCluster(
-        host=host, port=int(port), decode_responses=True, socket_timeout=PATIENCE, read_from_replicas=True
+        host=host, port=int(port), decode_responses=True, socket_timeout=TIMEOUT, read_from_replicas=True
     )
     try:
         value = f"v{time.monotonic_ns()}"
         r.set("replicas:python", value)
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         seen = []  # the values in their order
-        while "enough" not in seen:  # set by the caller when replicas have answered
+        while "enough" not in seen:  # set by replicas.go once replicas have served reads
             assert time.monotonic() < deadline, f"replicas do not answer; values: {seen}"
-            got = r.get("replicas:python")  # on another connection than that of the write
+            got = r.get("replicas:python")  # on another connection than the write
             if got not in seen[-1:]:
                 seen.append(got)
         assert seen[-2:] == [value, "enough"], seen

@@ -18,5 +18,5 @@ if mode == "enqueue":
         queue = rq.Queue(QUEUES[n % 3], connection=connection)
         queue.enqueue(job, address, "rq", n, retry=rq.Retry(max=3))
 else:
-    logging.disable(logging.CRITICAL)  # of the jobs that fail once
+    logging.disable(logging.CRITICAL)  # hides the errors of the jobs that fail once
     rq.SimpleWorker(QUEUES, connection=connection).work()

@@ -15,9 +15,9 @@ import rq
 from rq.registry import FailedJobRegistry, StartedJobRegistry
 
 JOBS = 20
-PATIENCE = 30  # seconds that a worker may take for all jobs
+TIMEOUT = 30  # seconds that a worker may take for all jobs
 
-# RQ takes a job for abandoned 90 seconds after the last sign of life of its worker.
+# RQ considers a job abandoned 90 seconds after its worker's last heartbeat.
 ABANDONED = 100
 
 
@@ -38,7 +38,7 @@ def work(address):
     """Has a worker do all jobs that are due, and returns its exit code."""
     here = os.path.dirname(__file__)  # from where the worker imports its jobs
     command = ["/usr/bin/rq", "worker", "--burst", "--quiet", "--path", here, "--url", "redis://" + address]
-    return subprocess.run(command, timeout=PATIENCE).returncode
+    return subprocess.run(command, timeout=TIMEOUT).returncode
 
 
 def equal(got, want):

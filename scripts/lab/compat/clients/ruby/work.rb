@@ -1,4 +1,4 @@
-# What both sides of Sidekiq need to know: the server and the job.
+# The server address and the job class, shared by Sidekiq's client and worker.
 require 'sidekiq'
 
 server = { url: "redis://#{ARGV[1]}/0" }
@@ -16,7 +16,7 @@ class Work
 
   def perform(number)
     first = Sidekiq.redis { |redis| redis.hincrby('sidekiq:started', number, 1) } == 1
-    raise "job #{number} fails at its first start" if first && (number % 7).zero?
+    raise "job #{number} fails on its first attempt" if first && (number % 7).zero?
 
     sleep 0.005
     Sidekiq.redis { |redis| redis.hincrby('sidekiq:done', number, 1) }

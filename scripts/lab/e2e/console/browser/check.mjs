@@ -1,4 +1,4 @@
-// Opens every page of the console, does what an operator does there, and says what is wrong. The Go program beside it starts the cluster.
+// Opens every page of the console, tries its actions, and reports problems. ../console.go starts the cluster.
 import { accessSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { chromium } from 'playwright-core'
@@ -21,13 +21,13 @@ const browser = await chromium.launch({
   args: ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run'],
 })
 
-// visit opens pages as a user, and notes every error and every request to another host.
+// visit opens pages as a user, and records every error and every request to another host.
 async function visit(username, password, options, use) {
   const context = await browser.newContext({ httpCredentials: { username, password }, ...options })
   const page = await context.newPage()
   page.on('pageerror', e => fault(`${page.url()}: ${e.message}`))
   page.on('console', m => { if (m.type() === 'error') fault(`${page.url()} logs: ${m.text()}`) })
-  page.on('request', r => { if (!r.url().startsWith(CONSOLE) && !r.url().startsWith('data:')) fault(`${page.url()} asks ${r.url()}`) })
+  page.on('request', r => { if (!r.url().startsWith(CONSOLE) && !r.url().startsWith('data:')) fault(`${page.url()} requests ${r.url()}`) })
   const open = async path => { await page.goto(CONSOLE + path); return page.locator('main').innerText() }
   try {
     await use(page, open)
@@ -39,13 +39,13 @@ async function visit(username, password, options, use) {
 
 const check = (ok, text) => { if (!ok) fault(text) }
 
-// look measures a page: what is cut off, and text that is hard to read.
+// look checks a page for horizontal overflow, injected scripts, and text with too little contrast.
 async function look(page, name) {
   const found = await page.evaluate(() => {
     const wrong = []
     if (document.documentElement.scrollWidth > innerWidth) wrong.push(`it is ${document.documentElement.scrollWidth} pixels wide, the window ${innerWidth}`)
-    if (document.querySelectorAll('h1').length !== 1) wrong.push('it has not one heading')
-    if (window.hostile) wrong.push('text of a client was executed')
+    if (document.querySelectorAll('h1').length !== 1) wrong.push('it must have exactly one h1')
+    if (window.hostile) wrong.push('a script in a client-supplied name was executed')
     const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
     const rgb = (colour, below) => {
       canvas.fillStyle = below
@@ -92,11 +92,11 @@ for (const [width, colorScheme] of views) {
 await visit('default', PASSWORD, {}, async (page, open) => {
   const main = page.locator('main')
   await open('/')
-  await main.getByText(`node ${STOPPED} is`).waitFor({ timeout: 60000 }) // the page renews itself
+  await main.getByText(`node ${STOPPED} is`).waitFor({ timeout: 60000 }) // the page refreshes itself
   await main.getByRole('link', { name: 'east-2', exact: true }).first().focus()
   const before = await page.evaluate(() => { document.querySelector('main').dataset.same = 'yes'; window.renewed = 0; new MutationObserver(() => window.renewed++).observe(document.querySelector('main'), { childList: true }); return document.activeElement.textContent })
   await page.waitForFunction(() => window.renewed > 0, null, { timeout: 15000 })
-  check(await page.evaluate(() => document.activeElement.textContent) === before, 'the focus is lost when the page renews itself')
+  check(await page.evaluate(() => document.activeElement.textContent) === before, 'the focus is lost when the page refreshes itself')
 
   await open('/locks')
   await page.getByRole('link', { name: 'Most wanted' }).click()
@@ -149,12 +149,12 @@ await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open
 await visit('guest', GUEST, {}, async (page, open) => {
   for (const path of ['/locks', '/sessions', '/hour', '/group?name=east']) {
     const text = await open(path)
-    check(text.includes('NOPERM') && !text.includes('job:'), `a user without the right sees at ${path}: ${text.slice(0, 200)}`)
+    check(text.includes('NOPERM') && !text.includes('job:'), `want NOPERM at ${path} for a user without permission, got: ${text.slice(0, 200)}`)
   }
   const reply = await page.request.post(CONSOLE + '/lock', { form: { key: 'job:1', token: '1', reason: 'x' }, headers: { 'Sec-Fetch-Site': 'same-origin' }, maxRedirects: 0 })
-  check(decodeURIComponent(reply.headers().location || '').includes('Nothing+was+changed:+NOPERM'), 'a user without the right takes a lock: ' + reply.headers().location)
+  check(decodeURIComponent(reply.headers().location || '').includes('Nothing+was+changed:+NOPERM'), 'a user without permission force-released a lock: ' + reply.headers().location)
 })
 
 await browser.close()
-console.log(faults.length ? `${faults.length} faults` : `${Object.keys(pages).length} pages at ${views.length} widths, and what operators do there: all well`)
+console.log(faults.length ? `${faults.length} problems` : `${Object.keys(pages).length} pages at ${views.length} widths, and their actions: ok`)
 process.exitCode = faults.length ? 1 : 0

@@ -1,6 +1,6 @@
-// Command worker collects events in a cache of the Go client, as the manual describes. The package updates starts it and
-// documents its protocol. It is one file, and uses only the API of release b77a793, so that it builds with any client
-// since.
+// Command worker collects events in a cache of the Go client, as the manual describes. Package exactlyonce
+// starts it and documents its protocol. It is a single file that uses only the API of release b77a793, so that
+// it builds with any later client.
 package main
 
 import (
@@ -52,7 +52,7 @@ type worker struct {
 	backlog []update // accepted updates that a lost session has handed back
 
 	writes atomic.Int64
-	acks   sync.Map // of a channel for each write that is not acknowledged
+	acks   sync.Map // maps the ID of each unacknowledged write to a channel
 }
 
 func main() {
@@ -181,7 +181,7 @@ func (w *worker) recover(ctx context.Context) error {
 	return nil
 }
 
-// undecided reports whether the cache has updates with an unknown outcome. Released clients do not tell.
+// undecided reports whether the cache has updates of unknown outcome. Released clients cannot report them.
 func (w *worker) undecided() bool {
 	type teller interface {
 		Unknown() iter.Seq2[string, []string]

@@ -34,7 +34,7 @@ parser.add_argument("-asyncio", action="store_true", help="use the asyncio API")
 options = parser.parse_args()
 
 writes = itertools.count()
-acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # of the writes that are not acknowledged
+acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # by the ID of each unacknowledged write
 
 
 def say(*words: object) -> None:
@@ -64,7 +64,7 @@ class Events(phonond.Update):
             ack.get()
 
 
-# A cache executes the abandoned records of its class, so each cell needs a class of its own.
+# A cache executes the abandoned records of its class, so each experiment needs a class of its own.
 CellEvents = type(options.cell, (Events,), {})
 
 
@@ -114,7 +114,7 @@ def serve(client: phonond.Client) -> None:
         if number == signal.SIGUSR1:
             try:
                 cache.expire_all()
-            except (phonond.PhononError, RuntimeError) as error:  # the package may refuse a nested call
+            except (phonond.PhononError, RuntimeError) as error:  # the package may reject a nested call
                 logging.warning("%r", error)
         sys.exit(0)
 
