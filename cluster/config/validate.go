@@ -146,7 +146,7 @@ func overlap(a, b string) bool {
 // secured checks that ports on the network are protected.
 func (v *validator) secured() {
 	tls := v.Cluster.TLS
-	switch given := count3(tls.Cert, tls.Key, tls.CA); {
+	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
 	case given == 0 && !loopback(v.Cluster.Listen):
 		v.fail("cluster.tls", "is not set, and %s can be reached from other machines: set cert, key and ca, or listen on 127.0.0.1", v.Cluster.Listen)
 	case given != 0 && given != 3:
@@ -176,15 +176,6 @@ func (v *validator) secured() {
 	if _, err := v.GossipKeys(); err != nil {
 		v.fail("gossip.keys", "%v", err)
 	}
-}
-
-func count3(a, b, c string) (n int) {
-	for _, s := range []string{a, b, c} {
-		if s != "" {
-			n++
-		}
-	}
-	return n
 }
 
 // GossipKeys returns the decoded gossip keys. The first is for encrypting.

@@ -210,9 +210,9 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		return err
 	}
 	return a.out.view(r, nil, func() [][]string {
-		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", keys(r.Restored), (time.Duration(r.TookMs) * time.Millisecond).Round(time.Second/10))}}
+		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", several(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
 		if expired := r.Keys() - r.Restored; expired > 0 {
-			rows = append(rows, []string{"expired since", keys(expired)})
+			rows = append(rows, []string{"expired since", several(expired, "key")})
 		}
 		for _, g := range r.Groups {
 			rows = append(rows, []string{"as of", clock(g.TimeMs) + " in region " + g.Group.Group})

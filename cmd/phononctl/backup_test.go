@@ -65,21 +65,8 @@ func TestBackupWithBadInput(t *testing.T) {
 
 func (r *backupRig) start() {
 	r.Helper()
-	server, err := server()
-	if err != nil {
-		r.Fatal(err)
-	}
-	c, err := proctest.New(proctest.Options{Program: server, Dir: r.dir, Regions: []proctest.Region{{Name: "a", Nodes: 1}},
-		Password: backupPassword, Flags: []string{"--resp-password", backupPassword}})
-	if err != nil {
-		r.Fatal(err)
-	}
-	r.Cleanup(func() { c.Close() })
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
-	defer cancel()
-	if err := c.Start(ctx); err != nil {
-		r.Fatal(err, c.Logs())
-	}
+	c := startCluster(r.T, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}}, Password: backupPassword, Flags: []string{"--resp-password", backupPassword}})
+	var err error
 	r.addr = c.Nodes()[0].RESP
 	if r.conn, err = c.Nodes()[0].Dial(); err != nil {
 		r.Fatal(err)
@@ -91,9 +78,7 @@ func (r *backupRig) start() {
 func (r *backupRig) do(args ...string) (list []string) {
 	r.Helper()
 	v, err := r.conn.Must(args...)
-	if err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, err)
 	for _, e := range v.Elems {
 		list = append(list, e.Str)
 	}
@@ -116,9 +101,7 @@ func (r *backupRig) check(code int, says string, got int, stderr string, args []
 
 func (r *backupRig) write(name string, parts ...[]byte) {
 	r.Helper()
-	if err := os.WriteFile(name, bytes.Join(parts, nil), 0o600); err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, os.WriteFile(name, bytes.Join(parts, nil), 0o600))
 }
 
 func (r *backupRig) filesToRead() {
@@ -150,9 +133,7 @@ func (r *backupRig) filesToRead() {
 func (r *backupRig) socket(name string) {
 	r.Helper()
 	ln, err := net.Listen("unix", name)
-	if err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, err)
 	r.Cleanup(func() { ln.Close() })
 }
 
@@ -168,9 +149,7 @@ func (r *backupRig) filesToWrite() {
 	}
 
 	r.write("target", []byte("old"))
-	if err := os.Symlink("target", "link"); err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, os.Symlink("target", "link"))
 	r.full("backup", "link")
 	if b, err := os.ReadFile("target"); err != nil || string(b) != "old" {
 		r.Errorf("the old file has %.20q, %v", b, err)
@@ -179,9 +158,7 @@ func (r *backupRig) filesToWrite() {
 	r.ctl(exitOK, "", "backup", "verify", "target")
 
 	near, far, err := os.Pipe()
-	if err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, err)
 	near.Close()
 	defer far.Close()
 	r.program(far, "the program that reads it has ended too early", "exec \"$0\" \"$@\"", "backup", "-")
@@ -196,25 +173,14 @@ func (r *backupRig) full(args ...string) {
 // program runs phononctl as a process of its own, by a script, and checks that it fails and says something.
 func (r *backupRig) program(stdout *os.File, says, script string, args ...string) {
 	r.Helper()
-	phononctl := filepath.Join(r.dir, "phononctl")
-	if _, err := os.Lstat(phononctl); err != nil {
-		test, err := os.Executable()
-		if err == nil {
-			err = os.Symlink(test, phononctl) // TestMain runs phononctl under this name
-		}
-		if err != nil {
-			r.Fatal(err)
-		}
-	}
+	phononctl := linkPhononctl(r.T)
 	var stderr strings.Builder
 	cmd := exec.Command("sh", append([]string{"-c", script, phononctl, "--addr", r.addr}, args...)...)
 	cmd.Stderr = &stderr
 	if stdout != nil {
 		cmd.Stdout = stdout
 	}
-	if err := cmd.Start(); err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, cmd.Start())
 	r.check(exitFailed, says, code(cmd), stderr.String(), args)
 }
 
@@ -242,9 +208,7 @@ func (r *backupRig) during(word string, f func(cancel func()), args ...string) (
 	a := &app{stdout: &out, stderr: &complaints}
 	root := a.commands()
 	line, err := readLine(root, append([]string{"--addr", addr}, args...))
-	if err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, err)
 	a.line = line
 	root.SetArgs(line.args())
 	return a.report(root.ExecuteContext(ctx)), complaints.String()
@@ -254,9 +218,7 @@ func (r *backupRig) during(word string, f func(cancel func()), args ...string) (
 func (r *backupRig) proxy(see func(request []byte)) (addr string) {
 	r.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, err)
 	r.Cleanup(func() { ln.Close() })
 	go func() {
 		for {
@@ -359,9 +321,7 @@ func (r *backupRig) restoreInPlace() {
 func (r *backupRig) filesToKeep() {
 	r.write("older", []byte("another backup"))
 	r.write("linked", r.good)
-	if err := errors.Join(os.Symlink("linked", "soft"), os.Link("linked", "hard")); err != nil {
-		r.Fatal(err)
-	}
+	mustSucceed(r.T, errors.Join(os.Symlink("linked", "soft"), os.Link("linked", "hard")))
 	for _, name := range []string{"linked", "./linked", "soft", "hard"} {
 		r.ctl(exitFailed, "is the backup that is to be restored, and nothing was done", "restore", "--replace", "--save", name, "linked")
 	}

@@ -55,12 +55,10 @@ func (a *app) setTime() *cobra.Command {
 			return err
 		}
 		if len(wrong) == 0 || dry {
-			return a.out.view(wrong, nil, func() [][]string { return timeChanges(wrong) })
+			return a.out.message(wrong, timeChanges(wrong)...)
 		}
 		if !yes {
-			for _, row := range timeChanges(wrong) {
-				fmt.Fprintln(a.stderr, strings.Join(row, " "))
-			}
+			fmt.Fprintln(a.stderr, strings.Join(timeChanges(wrong), "\n"))
 			if err := a.confirm("Type yes to set the time: "); err != nil {
 				return err
 			}
@@ -69,7 +67,7 @@ func (a *app) setTime() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.out.view(done, nil, func() [][]string { return [][]string{{"The time of day is right in all groups."}} })
+		return a.out.message(done, "The time of day is right in all groups.")
 	})
 	return c
 }
@@ -84,11 +82,11 @@ func (a *app) correct(ctx context.Context, dry bool) (changes []client.TimeChang
 }
 
 // timeChanges says what a correction means for keys.
-func timeChanges(wrong []client.TimeChange) (rows [][]string) {
+func timeChanges(wrong []client.TimeChange) (texts []string) {
 	if len(wrong) == 0 {
-		return [][]string{{"The time of day is right in all groups: there is nothing to set."}}
+		return []string{"The time of day is right in all groups: there is nothing to set."}
 	}
-	say := func(format string, args ...any) { rows = append(rows, []string{fmt.Sprintf(format, args...)}) }
+	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
 	for _, g := range wrong {
 		by, way, ended := inMs(g.MovedMs).Round(time.Second/10), "ahead", "late"
 		if by < 0 {
@@ -101,5 +99,5 @@ func timeChanges(wrong []client.TimeChange) (rows [][]string) {
 		}
 	}
 	say("Entries of streams that consumers have not acknowledged seem to be idle for longer or shorter by as much. New ids of streams stay above the last ones.")
-	return rows
+	return texts
 }

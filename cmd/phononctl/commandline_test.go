@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -89,11 +90,8 @@ func TestCommandLinesOfRelease64484a1(t *testing.T) {
 			"LOCK.LIST": l{"0", l{}}, "LOCK.FORCE": 1, "LOCK.AUDIT": l{}, "SESSION.LIST": l{}, "SESSION.CLOSE": 1, "REF.PENDING": l{}, "REF.INFO": m{},
 			"PHONON.DIGEST": l{}, "PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
 		}
-		for _, more := range []map[string]any{cluster, mirrors} {
-			for name, reply := range more {
-				replies[name] = reply
-			}
-		}
+		maps.Copy(replies, cluster)
+		maps.Copy(replies, mirrors)
 		node := clienttest.Start(t, replies)
 		t.Setenv("PHONONCTL_ADDR", node.Addr)
 		code, stdout, stderr := run(strings.Fields(tt.args)...)

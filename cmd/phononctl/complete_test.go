@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -26,12 +27,8 @@ var named = map[string]any{
 }
 
 func TestCompletionAsksTheCluster(t *testing.T) {
-	replies := map[string]any{}
-	for _, more := range []map[string]any{cluster, named} {
-		for name, reply := range more {
-			replies[name] = reply
-		}
-	}
+	replies := maps.Clone(cluster)
+	maps.Copy(replies, named)
 	node := clienttest.Start(t, replies, clienttest.Password("secret"))
 	t.Setenv("PHONONCTL_PASSWORD", "secret")
 	for args, want := range map[string]string{

@@ -11,9 +11,7 @@ func TestDefaultsFromFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, defaultsFile)
 	write := func(text string) {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, os.WriteFile(path, []byte(text), 0o600))
 	}
 	write("# of prod\r\naddr = a:1,b:1\r\n\r\ncacert=/ca.crt\r\npassword-file=password\r\n")
 	defer func(old string) { nodeDefaults = old }(nodeDefaults)

@@ -22,9 +22,7 @@ func TestTablesFitTheTerminal(t *testing.T) {
 	defer screen.Close()
 	show := func(columns uint16, args ...string) string {
 		t.Helper()
-		if err := unix.IoctlSetWinsize(int(screen.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: columns}); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, unix.IoctlSetWinsize(int(screen.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: columns}))
 		var stderr strings.Builder
 		if code := Run(append([]string{"--addr", node.Addr}, args...), screen, &stderr); code != exitOK {
 			t.Fatalf("exit code %d, %s", code, stderr.String())
@@ -33,9 +31,7 @@ func TestTablesFitTheTerminal(t *testing.T) {
 		var text []byte
 		for b := make([]byte, 4096); !strings.HasSuffix(string(text), "\x00"); {
 			n, err := keys.Read(b)
-			if err != nil {
-				t.Fatal(err)
-			}
+			mustSucceed(t, err)
 			text = append(text, b[:n]...)
 		}
 		return strings.TrimSuffix(strings.ReplaceAll(string(text), "\r", ""), "\x00")

@@ -14,9 +14,7 @@ func TestPasswordFile(t *testing.T) {
 		"# rotated in May\n \n#old\nnew \n": "new", "#only\n": "",
 	} {
 		path := filepath.Join(t.TempDir(), "password")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, os.WriteFile(path, []byte(text), 0o600))
 		got, err := (&connection{passwordFile: path}).findPassword()
 		if got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q, %v", text, got, err)
@@ -37,9 +35,7 @@ func TestVariablesWithCarriageReturn(t *testing.T) {
 	}
 	t.Setenv(redisPassword, "sesame\r")
 	s, _, err := redisServer("redis://127.0.0.1:1", 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	c := s.Open(0, nil)
 	defer c.Close()
 	if got := c.Options().Password; got != "sesame" {

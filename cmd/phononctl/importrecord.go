@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -102,11 +101,11 @@ func (m *moving) importArgs() string {
 	} else {
 		from.User = nil
 	}
-	args := []string{"--from", shellWord(from.String())}
+	args := []string{"--from", forShell(from.String())}
 	add := func(flag string, values ...string) {
 		for _, v := range values {
 			if v != "" {
-				args = append(args, flag, shellWord(v))
+				args = append(args, flag, forShell(v))
 			}
 		}
 	}
@@ -128,16 +127,6 @@ func (m *moving) importArgs() string {
 		}
 	}
 	return strings.Join(args, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord quotes a word for a POSIX shell, unless it needs no quotes.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // cancelImports deletes the records of all imports.

@@ -30,16 +30,12 @@ func (r *lockRig) startFamily(start func(script string)) (pids []int) {
 	r.t.Helper()
 	script, list := filepath.Join(r.dir, "family.sh"), filepath.Join(r.dir, "pids")
 	os.Remove(list)
-	if err := os.WriteFile(script, []byte(family), 0o600); err != nil {
-		r.t.Fatal(err)
-	}
+	mustSucceed(r.t, os.WriteFile(script, []byte(family), 0o600))
 	start("DIR=" + r.dir + " " + r.program + " --addr " + r.addr + " lock family --ttl 6s --kill-after 500ms -- sh " + script)
 	r.until("the family", func() bool { return len(strings.Fields(r.said("pids"))) == 4 })
 	for _, word := range strings.Fields(r.said("pids")) {
 		pid, err := strconv.Atoi(word)
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		mustSucceed(r.t, err)
 		r.t.Cleanup(func() {
 			if alive(pid) {
 				syscall.Kill(pid, syscall.SIGKILL)
@@ -55,9 +51,7 @@ func (r *lockRig) shell(script string) {
 	r.t.Helper()
 	cmd := exec.Command("sh", "-c", script)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		r.t.Fatal(err)
-	}
+	mustSucceed(r.t, cmd.Start())
 	r.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
 }
 
@@ -65,17 +59,13 @@ func (r *lockRig) shell(script string) {
 func (r *lockRig) kill(name string) {
 	r.t.Helper()
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	mustSucceed(r.t, err)
 	for _, path := range lines {
 		line, _ := os.ReadFile(path)
 		words := strings.Split(string(line), "\x00")
 		if filepath.Base(words[0]) == name && strings.HasSuffix(string(line), "\x00"+filepath.Join(r.dir, "family.sh")+"\x00") {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-				r.t.Fatal(err)
-			}
+			mustSucceed(r.t, syscall.Kill(pid, syscall.SIGKILL))
 			return
 		}
 	}

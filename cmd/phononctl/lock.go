@@ -174,7 +174,7 @@ func (j *lockJob) holder() string {
 	h := l.Holders[0]
 	says := ": " + clean(h.Owner) + " has it"
 	if h.HeldMs >= 0 {
-		says = fmt.Sprintf(": %s has held it for %v", clean(h.Owner), (time.Duration(h.HeldMs) * time.Millisecond).Round(time.Second))
+		says = fmt.Sprintf(": %s has held it for %v", clean(h.Owner), inMs(h.HeldMs).Round(time.Second))
 	}
 	if h.Meta != "" {
 		says += " (" + clean(h.Meta) + ")"

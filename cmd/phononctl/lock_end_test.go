@@ -27,9 +27,7 @@ type wire struct {
 func newWire(t *testing.T, node string) *wire {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	w := &wire{ln, make(chan struct{})}
 	t.Cleanup(func() { ln.Close() })
 	go func() {
@@ -60,9 +58,7 @@ func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
 	log := filepath.Join(r.dir, "log")
 	first := exec.Command(r.program, "--addr", w.Addr().String(), "lock", "job", "--ttl", "9s", "--kill-after", "6s", "--", "sh", "-c",
 		`trap 'echo told >> `+log+`; sleep 1; echo clean >> `+log+`; exit' TERM; echo first >> `+log+`; while :; do sleep 0.05; done`)
-	if err := first.Start(); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, first.Start())
 	r.until("the first holder", func() bool { return r.said("log") == "first" })
 	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+log)
 	w.Close()
@@ -87,9 +83,7 @@ func TestALockIsHeldOn(t *testing.T) {
 	r.until("the holder", func() bool { return len(r.info("job").Holders) == 1 })
 	next := r.start("lock", "job", "--hold-at-least", "1h", "--", "sh", "-c", "kill -9 $$")
 	r.until("the next to wait", func() bool { return len(r.info("job").Queue) == 1 })
-	if err := os.WriteFile(more, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, os.WriteFile(more, nil, 0o600))
 	if got := code(holder); got != 3 {
 		t.Errorf("exit code %d, want the command's", got)
 	}
@@ -100,9 +94,7 @@ func TestALockIsHeldOn(t *testing.T) {
 	var says strings.Builder
 	another := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--try", "--", "true")
 	another.Stderr = &says
-	if err := another.Start(); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, another.Start())
 	if got := code(another); got != exitTimeout || !strings.Contains(says.String(), "the command has ended: --hold-at-least 1h") {
 		t.Errorf("another, a moment later: exit code %d, want %d; it says %q", got, exitTimeout, says.String())
 	}
@@ -122,12 +114,7 @@ func TestLockFailsClearly(t *testing.T) {
 		"SESSION.OPEN":   clienttest.Error("CLUSTERDOWN group a has no leader that can be reached, the request was not applied"),
 		"PHONON.REGIONS": l{m{"name", "a", "leader", ""}, m{"name", "b", "leader", "b1"}},
 	})
-	program := filepath.Join(t.TempDir(), "phononctl")
-	if self, err := os.Executable(); err != nil {
-		t.Fatal(err)
-	} else if err := os.Symlink(self, program); err != nil {
-		t.Fatal(err)
-	}
+	program := linkPhononctl(t)
 	for _, tt := range []struct {
 		args string // ~ stands for an empty word
 		says string
@@ -153,9 +140,7 @@ func TestLockFailsClearly(t *testing.T) {
 		cmd := exec.Command(program, args...)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, cmd.Start())
 		if got := code(cmd); got != exitOwn || !strings.Contains(stderr.String(), tt.says) {
 			t.Errorf("%s: exit code %d, %s", tt.args, got, stderr.String())
 		}
@@ -186,9 +171,7 @@ func TestTimesFollowEachOther(t *testing.T) {
 	} {
 		fs := pflag.NewFlagSet("lock", pflag.ContinueOnError)
 		f := newLockFlags(fs)
-		if err := fs.Parse(strings.Fields(args)); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, fs.Parse(strings.Fields(args)))
 		if err := f.checkTimes(); err != nil || f.ttl != want[0] || f.killAfter != want[1] {
 			t.Errorf("%s: --ttl %v --kill-after %v, %v", args, f.ttl, f.killAfter, err)
 		}

@@ -53,30 +53,9 @@ type lockRig struct {
 
 func newLockRig(t *testing.T) *lockRig {
 	t.Helper()
-	r := &lockRig{t: t, dir: t.TempDir()}
-	server, err := server()
-	if err != nil {
-		t.Fatal(err)
-	}
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.program = filepath.Join(r.dir, "phononctl")
-	if err := os.Symlink(program, r.program); err != nil {
-		t.Fatal(err)
-	}
-	c, err := proctest.New(proctest.Options{Program: server, Dir: r.dir, Regions: []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
-	defer cancel()
-	if err := c.Start(ctx); err != nil {
-		t.Fatal(err)
-	}
-	r.addr = c.Nodes()[1].RESP
+	c := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}}})
+	r := &lockRig{t: t, dir: t.TempDir(), program: linkPhononctl(t), addr: c.Nodes()[1].RESP}
+	var err error
 	if r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Timeout}); err != nil {
 		t.Fatal(err)
 	}
@@ -88,9 +67,7 @@ func newLockRig(t *testing.T) *lockRig {
 func (r *lockRig) start(args ...string) *exec.Cmd {
 	r.t.Helper()
 	cmd := exec.Command(r.program, append([]string{"--addr", r.addr}, args...)...)
-	if err := cmd.Start(); err != nil {
-		r.t.Fatal(err)
-	}
+	mustSucceed(r.t, cmd.Start())
 	r.t.Cleanup(func() { cmd.Process.Kill() })
 	return cmd
 }
@@ -184,9 +161,7 @@ func TestLockRunsACommand(t *testing.T) {
 		return err == nil && len(l.Queue) == 1
 	})
 	held, err := c.Admin().Lock(ctx, "job")
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	for session, want := range map[string]string{held.Holders[0].Session: "job  exclusive", held.Queue[0].Session: "job  waits, exclusive"} {
 		out, err := exec.Command(r.program, "--addr", r.addr, "locks", "--client", session).CombinedOutput()
 		if lines := strings.Split(strings.TrimSpace(string(out)), "\n"); err != nil || len(lines) != 2 || !strings.HasPrefix(lines[1], want) {
@@ -225,4 +200,31 @@ func TestLockRunsACommand(t *testing.T) {
 		sessions, err2 := c.Admin().Sessions(ctx)
 		return err == nil && err2 == nil && len(locks) == 0 && len(sessions) == 0
 	})
+}
+
+// linkPhononctl returns the path of a link to the test binary, which TestMain runs as phononctl.
+func linkPhononctl(t *testing.T) string {
+	self, err := os.Executable()
+	mustSucceed(t, err)
+	link := filepath.Join(t.TempDir(), "phononctl")
+	mustSucceed(t, os.Symlink(self, link))
+	return link
+}
+
+// startCluster runs a cluster of real processes until the test ends.
+func startCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
+	t.Helper()
+	var err error
+	o.Program, err = server()
+	mustSucceed(t, err)
+	o.Dir = t.TempDir()
+	c, err := proctest.New(o)
+	mustSucceed(t, err)
+	t.Cleanup(func() { c.Close() })
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
+	defer cancel()
+	if err := c.Start(ctx); err != nil {
+		t.Fatal(err, c.Logs())
+	}
+	return c
 }

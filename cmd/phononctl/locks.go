@@ -94,14 +94,14 @@ func ago(ms int64) string {
 	if ms < 0 {
 		return ""
 	}
-	return (time.Duration(ms) * time.Millisecond).String()
+	return inMs(ms).String()
 }
 
 // until formats the time after which a holder loses the lock.
 func until(ms int64, session string) string {
 	switch {
 	case ms >= 0:
-		return (time.Duration(ms) * time.Millisecond).String()
+		return inMs(ms).String()
 	case session != "":
 		return "session"
 	}
@@ -144,9 +144,7 @@ func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 	if !done {
 		return fmt.Errorf("nobody has %s with that token", key)
 	}
-	return a.out.view(map[string]any{"key": key, "token": n, "result": "taken"}, nil, func() [][]string {
-		return [][]string{{key + " is taken from its holder."}}
-	})
+	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" is taken from its holder.")
 }
 
 func lockAudit(ctx context.Context, a *app) error {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cmd/release"
 )
 
 // Exit codes.
@@ -230,4 +232,20 @@ func advice(err error) string {
 func pathOf(c *cobra.Command) string {
 	_, path, _ := strings.Cut(cmp.Or(c, &cobra.Command{}).CommandPath(), " ")
 	return path
+}
+
+// version is set by the linker. If it is not, [release.Version] finds another one.
+var version string
+
+func (a *app) version() *cobra.Command {
+	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows those of the nodes", Args: words(0, 0), RunE: a.timed(func(context.Context, []string) error {
+		v := struct {
+			Version string `json:"version"`
+			Commit  string `json:"commit"`
+			Go      string `json:"go"`
+		}{release.Version(version), release.Hash(), runtime.Version()}
+		return a.out.view(v, nil, func() [][]string {
+			return [][]string{{"version", v.Version}, {"commit", v.Commit}, {"go", v.Go}}
+		})
+	})}
 }

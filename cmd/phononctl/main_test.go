@@ -108,14 +108,10 @@ func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		mustSucceed(t, os.WriteFile(path, []byte(got), 0o644))
 	}
 	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	if got != string(want) {
 		t.Errorf("%s:\n%s\nwant:\n%s", name, got, want)
 	}
@@ -142,9 +138,7 @@ func TestAnUnhealthyClusterFails(t *testing.T) {
 
 func TestFailuresSayWhatToDo(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	nobody := ln.Addr().String()
 	ln.Close()
 	node := clienttest.Start(t, cluster).Addr
@@ -158,9 +152,7 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 	defer secured.Close()
 	tls := secured.Listener.Addr().String()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw}), 0o600))
 	narrow := clienttest.Start(t, map[string]any{"INFO": clienttest.Error("NOPERM this user has no permissions to run the 'info' command")}).Addr
 	for _, tt := range []struct {
 		args         string
@@ -307,5 +299,12 @@ func TestVersionNeedsNoNode(t *testing.T) {
 func TestSeveral(t *testing.T) {
 	if one, two := several(1, "region"), several(2, "region"); one != "1 region" || two != "2 regions" {
 		t.Errorf("%s, %s", one, two)
+	}
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -46,7 +46,11 @@ func (a *app) mayRestart() *cobra.Command {
 			if err != nil {
 				return exitCode{exitUnsure, err.Error()}
 			}
-			err = a.out.view(answer, nil, func() [][]string { return answer.lines() })
+			text := "yes: node " + answer.Node + " may be restarted"
+			if !answer.May {
+				text = "no: " + strings.Join(answer.Why, "; ")
+			}
+			err = a.out.message(answer, text)
 			if err == nil && !answer.May {
 				err = exitCode{code: exitFailed}
 			}
@@ -54,13 +58,6 @@ func (a *app) mayRestart() *cobra.Command {
 		})(c, args)
 	}
 	return c
-}
-
-func (r restartAnswer) lines() [][]string {
-	if r.May {
-		return [][]string{{"yes: node " + r.Node + " may be restarted"}}
-	}
-	return lines([]string{"no: " + strings.Join(r.Why, "; ")})
 }
 
 var (

@@ -58,16 +58,14 @@ func lastError(s client.MirrorStatus) string {
 	if s.ErrorMs < 0 {
 		return ""
 	}
-	return (time.Duration(s.ErrorMs) * time.Millisecond).Round(time.Second).String() + " ago: " + s.Error
+	return inMs(s.ErrorMs).Round(time.Second).String() + " ago: " + s.Error
 }
 
 func mirrorResync(ctx context.Context, a *app, region string) error {
 	if err := a.client.Admin().ResyncMirror(ctx, region); err != nil {
 		return err
 	}
-	return a.out.view(map[string]string{"region": region, "result": "started"}, nil, func() [][]string {
-		return [][]string{{"All is compared and sent anew; \"phononctl mirror status\" shows the state resync until that is done."}}
-	})
+	return a.out.message(map[string]string{"region": region, "result": "started"}, "All is compared and sent anew; \"phononctl mirror status\" shows the state resync until that is done.")
 }
 
 // The pace of mirror verify.
@@ -88,7 +86,11 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	}
 	defer a.progress("")
 	for {
-		list, err := comparisons(ctx, a, region)
+		var list []client.MirrorComparison
+		err := a.within(ctx, func(ctx context.Context) (err error) {
+			list, err = a.client.Admin().MirrorVerified(ctx, region)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -157,15 +159,6 @@ func reason(s client.MirrorStatus) string {
 		return ""
 	}
 	return ": " + clean(s.Error)
-}
-
-// comparisons returns the results of mirror verify in a region, or in all regions.
-func comparisons(ctx context.Context, a *app, region string) (list []client.MirrorComparison, err error) {
-	err = a.within(ctx, func(ctx context.Context) (err error) {
-		list, err = a.client.Admin().MirrorVerified(ctx, region)
-		return err
-	})
-	return list, err
 }
 
 func showComparisons(a *app, list []client.MirrorComparison) error {

@@ -80,15 +80,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
 	defer cancel()
-	program, err := server()
-	mustSucceed(t, err)
-	cluster, err := proctest.New(proctest.Options{Program: program, Dir: t.TempDir(), Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}}, Config: settings})
-	mustSucceed(t, err)
-	t.Cleanup(func() { cluster.Close() })
-	if err := cluster.Start(ctx); err != nil {
-		t.Fatal(err, cluster.Logs())
-	}
-	addr := cluster.Nodes()[0].RESP
+	addr := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}}, Config: settings}).Nodes()[0].RESP
 	for _, p := range payloads {
 		c, err := client.New(client.Config{Addrs: []string{addr}, DB: p.db, Timeout: proctest.Timeout})
 		mustSucceed(t, err)
@@ -126,11 +118,4 @@ func waitForCopy(t *testing.T, target string, db int, key string) {
 		}
 		return err
 	}))
-}
-
-func mustSucceed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -55,10 +55,7 @@ func TestMirrorVerifyFails(t *testing.T) {
 		{name: "no mirror", args: "us-west-1", err: "region us-west-1 has no mirror, only us-east-1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			replies := map[string]any{}
-			for name, reply := range mirrors {
-				replies[name] = reply
-			}
+			replies := maps.Clone(mirrors)
 			if tt.status != nil {
 				replies["PHONON.MIRROR STATUS"] = tt.status
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -14,8 +15,6 @@ type moves struct {
 	dry, force bool
 	announce   bool // show what changes before it is done, too
 }
-
-func (a *app) moves() *moves { return &moves{a: a} }
 
 func (m *moves) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&m.dry, "dry-run", false, "change nothing, only show which replicas would move")
@@ -46,7 +45,7 @@ func (m *moves) do(ctx context.Context, result moved, did string, command ...any
 		if err != nil {
 			return err
 		}
-		if err := m.a.out.view(nil, nil, func() [][]string { return lines(changes) }); err != nil {
+		if err := m.a.out.message(nil, changes...); err != nil {
 			return err
 		}
 	}
@@ -86,4 +85,33 @@ func lines(texts []string) (rows [][]string) {
 		rows = append(rows, []string{text})
 	}
 	return rows
+}
+
+func (a *app) region() *cobra.Command {
+	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", Short: "add or remove a region, or change what it is for", RunE: wrongUse}
+	for _, s := range []struct{ name, short, did string }{
+		{"add", "add a region, so that nodes can join there", "There is a region %s, and nodes can join there. If one is leaving it, \"phononctl node leave NODE --cancel\" lets it stay."},
+		{"remove", "have the nodes of a region leave, and give its keys another home", "Region %s is removed. If it has nodes, they end themselves when they have left; \"phononctl status\" shows what they wait for."},
+		{"primary", "make a region the home of the group system, and of the keys that no rule places", "Region %s is the primary region."},
+		{"witness", "have a region vote, without being the home of any key", "Region %s is a witness region."},
+	} {
+		m := &moves{a: a}
+		sub := &cobra.Command{Use: s.name + " REGION", Short: s.short, Args: words(1, 1), Annotations: changing, RunE: a.timed(func(ctx context.Context, args []string) error {
+			return m.do(ctx, moved{Region: args[0]}, strings.ReplaceAll(s.did, "%s", args[0]), "PHONON.REGION", strings.ToUpper(s.name), args[0])
+		})}
+		m.addFlags(sub)
+		c.AddCommand(sub)
+	}
+	return c
+}
+
+func (a *app) survive() *cobra.Command {
+	m := &moves{a: a}
+	c := &cobra.Command{Use: "survive node|region", Short: "change what may fail without stopping any group: any node, or any region", Args: words(1, 1), Annotations: changing}
+	c.RunE = a.timed(func(ctx context.Context, args []string) error {
+		goal := strings.ToLower(args[0])
+		return m.do(ctx, moved{Goal: goal}, "When its replicas have moved, the cluster survives the loss of any "+goal+". \"phononctl status\" shows what they wait for.", "PHONON.REGION", "SURVIVE", goal)
+	})
+	m.addFlags(c)
+	return c
 }

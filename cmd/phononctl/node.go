@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -10,7 +11,7 @@ import (
 func (a *app) node() *cobra.Command {
 	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "take a node out of the cluster, ask whether it may be restarted, or pause all changes of members", RunE: wrongUse}
 	var cancel bool
-	m := a.moves()
+	m := &moves{a: a}
 	sub := func(name, short string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
 		s := &cobra.Command{Use: name, Short: short, Args: words(least, most), Annotations: changing, RunE: a.timed(run)}
 		c.AddCommand(s)
@@ -41,15 +42,43 @@ func (a *app) node() *cobra.Command {
 		{"resume", "go on with the changes of the groups' members", "Replicas move again; \"phononctl status\" shows what they wait for."},
 	} {
 		sub(s.name, s.short, 0, 0, func(ctx context.Context, _ []string) error {
-			if _, err := a.client.Do(ctx, "PHONON.NODE", s.name); err != nil {
-				return err
-			}
-			paused := struct {
-				Paused bool `json:"paused"`
-			}{s.name == "pause"}
-			return a.out.view(paused, nil, func() [][]string { return [][]string{{s.done}} })
+			return a.setPaused(ctx, "PHONON.NODE", s.name, s.done)
 		})
 	}
 	c.AddCommand(a.mayRestart())
 	return c
+}
+
+func (a *app) transferLeader() *cobra.Command {
+	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "make another voter the leader of a group", Args: words(1, 2), Annotations: changing}
+	c.RunE = a.timed(func(ctx context.Context, args []string) error {
+		result := struct {
+			Group  string `json:"group"`
+			Node   string `json:"node"`
+			Result string `json:"result"`
+			Leader string `json:"leader"`
+		}{Group: args[0], Result: "accepted"}
+		if len(args) > 1 {
+			result.Node, result.Leader = args[1], args[1]
+		}
+		if err := a.client.Admin().TransferLeader(ctx, result.Group, result.Node); err != nil {
+			return err
+		}
+		if result.Node == "" {
+			result.Leader = a.leader(ctx, result.Group)
+		}
+		return a.out.message(result, "Node "+cmp.Or(result.Leader, "(see \"phononctl groups\")")+" leads group "+result.Group+".")
+	})
+	return c
+}
+
+// leader returns the node that leads a group, "" if that is not known.
+func (a *app) leader(ctx context.Context, group string) string {
+	groups, _ := a.client.Admin().Groups(ctx)
+	for _, g := range groups {
+		if g.Group == group {
+			return g.Leader
+		}
+	}
+	return ""
 }

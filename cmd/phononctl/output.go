@@ -23,6 +23,11 @@ func (p printer) view(v any, header []string, rows func() [][]string) error {
 	return p.table(header, rows())
 }
 
+// message writes v as JSON, or else the given lines.
+func (p printer) message(v any, texts ...string) error {
+	return p.view(v, nil, func() [][]string { return lines(texts) })
+}
+
 // gap is the number of spaces between columns.
 const gap = 2
 

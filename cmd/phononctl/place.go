@@ -19,7 +19,7 @@ type placing struct {
 
 func (a *app) place() *cobra.Command {
 	var p placing
-	m := a.moves()
+	m := &moves{a: a}
 	m.announce = true
 	c := &cobra.Command{
 		Use: "place PREFIX REGION|spread|default|everywhere|home", Short: "choose where the keys with a prefix live, and whether every region reads them", Args: words(0, 2), Annotations: changing,
@@ -51,9 +51,9 @@ func (a *app) place() *cobra.Command {
 		case p == placing{list: true}:
 			return a.listPlaces(ctx)
 		case p == placing{pause: true}:
-			return a.pauseMoves(ctx, "PAUSE", "No key moves until you type \"phononctl place --resume\". Until then, commands that need moved keys together with others fail.")
+			return a.setPaused(ctx, "PHONON.PLACE", "PAUSE", "No key moves until you type \"phononctl place --resume\". Until then, commands that need moved keys together with others fail.")
 		case p == placing{resume: true}:
-			return a.pauseMoves(ctx, "RESUME", "Keys move again; \"phononctl place --list\" says how far they are.")
+			return a.setPaused(ctx, "PHONON.PLACE", "RESUME", "Keys move again; \"phononctl place --list\" says how far they are.")
 		}
 		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --list, --pause, --resume and --cancel")}
 	})
@@ -101,12 +101,10 @@ func moveProgress(p client.Places) string {
 	return text
 }
 
-func (a *app) pauseMoves(ctx context.Context, verb, done string) error {
-	if _, err := a.client.Do(ctx, "PHONON.PLACE", verb); err != nil {
+// setPaused sends the subcommand verb, PAUSE or RESUME, of a command, and prints done.
+func (a *app) setPaused(ctx context.Context, command, verb, done string) error {
+	if _, err := a.client.Do(ctx, command, verb); err != nil {
 		return err
 	}
-	paused := struct {
-		Paused bool `json:"paused"`
-	}{verb == "PAUSE"}
-	return a.out.view(paused, nil, func() [][]string { return [][]string{{done}} })
+	return a.out.message(map[string]bool{"paused": strings.EqualFold(verb, "PAUSE")}, done)
 }

@@ -29,7 +29,7 @@ func (a *app) recoverGroup() *cobra.Command {
 			return err
 		}
 		if dry || !a.out.json {
-			if err := a.out.view(left, nil, func() [][]string { return remains(left) }); err != nil || dry {
+			if err := a.out.message(left, remains(left)...); err != nil || dry {
 				return err
 			}
 		}
@@ -38,9 +38,7 @@ func (a *app) recoverGroup() *cobra.Command {
 		}
 		if !yes {
 			if a.out.json { // the question needs the facts; standard output is for the program that reads it
-				for _, row := range remains(left) {
-					fmt.Fprintln(a.stderr, strings.Join(row, " "))
-				}
+				fmt.Fprintln(a.stderr, strings.Join(remains(left), "\n"))
 			}
 			if err := a.confirm("Type yes to go on with group " + left.Group + ": "); err != nil {
 				return err
@@ -52,7 +50,7 @@ func (a *app) recoverGroup() *cobra.Command {
 		if err := a.awaitLeader(ctx, left.Group); err != nil {
 			return err
 		}
-		return a.out.view(left, nil, func() [][]string { return [][]string{{"Group " + left.Group + " has a leader again."}} })
+		return a.out.message(left, "Group "+left.Group+" has a leader again.")
 	})
 	return c
 }
@@ -78,34 +76,33 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 }
 
 // remains describes what is left of a group, and what its recovery costs.
-func remains(left client.Remains) (rows [][]string) {
-	moment := func(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
+func remains(left client.Remains) (texts []string) {
 	for _, r := range left.Replicas {
 		made := "nothing was written to it"
 		if r.Wall > 0 {
-			made = "last written at " + moment(r.Wall)
+			made = "last written at " + clock(r.Wall)
 		}
-		rows = append(rows, []string{fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.", r.Node, r.Replica, r.Index, r.Term, made)})
+		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.", r.Node, r.Replica, r.Index, r.Term, made))
 	}
 	if len(left.Silent) > 0 {
-		rows = append(rows, []string{"These nodes do not answer: " + strings.Join(left.Silent, ", ") + ". If you can start them again, or restore their network, do that instead."},
-			[]string{"If they may be up behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the link is back, and then all their writes since the partition began are lost."})
+		texts = append(texts, "These nodes do not answer: "+strings.Join(left.Silent, ", ")+". If you can start them again, or restore their network, do that instead.",
+			"If they may be up behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the link is back, and then all their writes since the partition began are lost.")
 	}
 	since := ""
 	if left.Wall > 0 {
-		since = " after " + moment(left.Wall)
+		since = " after " + clock(left.Wall)
 	}
-	rows = append(rows, []string{fmt.Sprintf("The group would go on from replica %s. Writes that were acknowledged%s may be lost.", left.From, since)})
+	texts = append(texts, fmt.Sprintf("The group would go on from replica %s. Writes that were acknowledged%s may be lost.", left.From, since))
 	if left.Group != "system" {
-		rows = append(rows, []string{"Clients lose the locks that they have in this group, and are told."})
+		texts = append(texts, "Clients lose the locks that they have in this group, and are told.")
 	}
 	if left.Shortage != "" {
-		rows = append(rows, []string{"Some nodes cannot take a copy of the group (" + left.Shortage + "). Make room first, or the group may reject writes."})
+		texts = append(texts, "Some nodes cannot take a copy of the group ("+left.Shortage+"). Make room first, or the group may reject writes.")
 	}
 	if left.First != "" {
-		rows = append(rows, []string{"Recover the group " + left.First + " before it: phononctl recover " + left.First})
+		texts = append(texts, "Recover the group "+left.First+" before it: phononctl recover "+left.First)
 	}
-	return rows
+	return texts
 }
 
 // confirm asks the person at the terminal.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"phonond/cmd/phononctl/backup"
@@ -82,7 +81,11 @@ func (o replacing) undo(saved bool) string {
 	if !saved {
 		return ""
 	}
-	return fmt.Sprintf(". To go back afterwards: phononctl restore --replace %s%s", o.prefixFlag(), o.save)
+	command := "phononctl restore --replace "
+	if o.prefix != "" {
+		command += "--prefix " + forShell(o.prefix) + " "
+	}
+	return ". To undo it afterwards: " + command + o.save
 }
 
 // keepBackup returns an error if what the cluster has before would take the place of the backup that is restored.
@@ -143,13 +146,6 @@ func unchanged(ctx context.Context, j *backup.Job, err error) error {
 		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
 	return fmt.Errorf("the cluster is as it was: %v", err) // without %w: main's advice for an unknown outcome would be wrong
-}
-
-func (o replacing) prefixFlag() string {
-	if o.prefix == "" {
-		return ""
-	}
-	return "--prefix '" + strings.ReplaceAll(o.prefix, "'", `'\''`) + "' "
 }
 
 // replaced reports a restore in place.

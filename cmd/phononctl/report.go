@@ -17,7 +17,7 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		verb = "would copy"
 	}
 	took := time.Duration(r.TookMs) * time.Millisecond
-	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", keys(r.Copied), size(r.Bytes), took.Round(time.Second/10))})
+	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", several(r.Copied, "key"), size(r.Bytes), took.Round(time.Second/10))})
 	for _, l := range r.Libraries {
 		if l.Reason == "" {
 			rows = append(rows, []string{"functions", "library " + l.Name})
@@ -30,27 +30,19 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		keys int64
 	}{{"there already", r.Equal}, {"expired or deleted", r.Gone}, {"excluded", r.Excluded}} {
 		if row.keys > 0 {
-			rows = append(rows, []string{row.name, keys(row.keys)})
+			rows = append(rows, []string{row.name, several(row.keys, "key")})
 		}
 	}
 	for _, k := range r.Skipped {
-		rows = append(rows, []string{"not copied", fmt.Sprintf("%s: %s: %s", keys(k.Keys), k.Reason, strings.Join(k.Examples, ", "))})
+		rows = append(rows, []string{"not copied", fmt.Sprintf("%s: %s: %s", several(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
 	}
 	for _, k := range r.Differ {
-		rows = append(rows, []string{"differ", fmt.Sprintf("%s: %s: %s", keys(k.Keys), k.Reason, strings.Join(k.Examples, ", "))})
+		rows = append(rows, []string{"differ", fmt.Sprintf("%s: %s: %s", several(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
 	}
 	if r.Compared > 0 && len(r.Differ) == 0 {
-		rows = append(rows, []string{"compared", keys(r.Compared) + ": none differs"})
+		rows = append(rows, []string{"compared", several(r.Compared, "key") + ": none differs"})
 	}
 	return rows
-}
-
-// keys formats a number of keys.
-func keys(n int64) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", n)
 }
 
 // size formats a number of bytes.
@@ -88,9 +80,9 @@ func verdictOf(r transfer.Report, o transfer.Options) error {
 	case refused:
 		return errors.New("some functions cannot be copied: see above")
 	case left > 0:
-		return fmt.Errorf("%s cannot be copied: see above", keys(left))
+		return fmt.Errorf("%s cannot be copied: see above", several(left, "key"))
 	case differ > 0:
-		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", keys(differ))
+		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", several(differ, "key"))
 	}
 	return nil
 }

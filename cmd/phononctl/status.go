@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,9 +79,169 @@ func groupHealth(g client.GroupHealth) string {
 }
 
 // several returns a number of things with their name.
-func several(n int, thing string) string {
+func several[N int | int64](n N, thing string) string {
 	if n != 1 {
 		thing += "s"
 	}
 	return fmt.Sprintf("%d %s", n, thing)
+}
+
+func (a *app) members() *cobra.Command {
+	return &cobra.Command{Use: "members", Short: "list the nodes, and which seem to be alive", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+		members, err := a.client.Admin().Members(ctx)
+		if err != nil {
+			return err
+		}
+		slices.SortFunc(members, func(x, y client.Member) int { return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID)) })
+		header := []string{"NODE", "REGION", "STATUS", "CLUSTER", "RESP", "GOSSIP", "VERSION"}
+		return a.out.view(members, header, func() (rows [][]string) {
+			for _, m := range members {
+				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, m.Status, m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
+			}
+			return rows
+		})
+	})}
+}
+
+// mark adds a star to the name of the node that answered, or of a leader.
+func mark(name string, yes bool) string {
+	if yes {
+		return name + "*"
+	}
+	return name
+}
+
+func (a *app) groups() *cobra.Command {
+	return &cobra.Command{Use: "groups", Short: "list the groups and their replicas; a star marks the leader", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+		groups, err := a.client.Admin().Groups(ctx)
+		if err != nil {
+			return err
+		}
+		header := []string{"GROUP", "HOME", "TERM", "NODE", "REGION", "SUFFRAGE", "STATE", "APPLIED", "LAG", "CONTACT"}
+		return a.out.view(groups, header, func() (rows [][]string) {
+			for _, g := range groups {
+				term := strconv.FormatUint(g.Term, 10)
+				if len(g.Replicas) == 0 {
+					rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
+				}
+				for _, r := range g.Replicas {
+					rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, replicaCells(r, r.Node == g.Leader)...))
+				}
+			}
+			return rows
+		})
+	})}
+}
+
+func replicaCells(r client.Replica, leads bool) []string {
+	lag, contact := "", ""
+	if r.Lag >= 0 {
+		lag = strconv.FormatInt(r.Lag, 10)
+	}
+	if r.LastContact >= 0 && !leads {
+		contact = strconv.FormatInt(r.LastContact, 10) + "ms"
+	}
+	return []string{mark(r.Node, leads), r.Region, r.Suffrage, r.State, strconv.FormatUint(r.Applied, 10), lag, contact}
+}
+
+func (a *app) regions() *cobra.Command {
+	return &cobra.Command{Use: "regions", Short: "list the regions, who leads their groups, and how far they are apart", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+		regions, err := a.client.Admin().Regions(ctx)
+		if err != nil {
+			return err
+		}
+		header := []string{"REGION", "GOAL", "EPOCH", "SLOTS", "LEADER", "NODES", "HOME", "FROM AFAR", "READ NEAR", "ROUND TRIPS"}
+		return a.out.view(regions, header, func() (rows [][]string) {
+			for _, r := range regions {
+				epoch, home := strconv.FormatUint(r.Epoch, 10), r.Home
+				if r.Witness {
+					epoch, home = "", "(witness)"
+				}
+				rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, readNear(r), r.RoundTrips})
+			}
+			for _, r := range regions {
+				for _, prefix := range strings.Fields(r.Wanted) {
+					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are used mostly from %s: phononctl place %s %s", prefix, r.Name, forShell(prefix), r.Name)})
+				}
+				for _, prefix := range strings.Fields(r.WantedEverywhere) {
+					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are read from other regions far more often than written: phononctl place %s everywhere", prefix, forShell(prefix))})
+				}
+			}
+			return rows
+		})
+	})}
+}
+
+// readNear says how many reads were answered near the clients, and how old the replies were.
+func readNear(r client.Region) string {
+	var list []string
+	if r.EverywhereReads > 0 {
+		list = append(list, fmt.Sprint(r.EverywhereReads))
+	}
+	if r.NearReads > 0 {
+		list = append(list, fmt.Sprintf("%d, %s old", r.NearReads, r.NearAge))
+	}
+	return strings.Join(list, " + ")
+}
+
+// forShell quotes a word that clients have chosen, so that a shell takes it as one.
+func forShell(word string) string {
+	if word != "" && isPlain(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// isPlain reports whether a word means nothing else to a shell.
+func isPlain(word string) bool {
+	return strings.IndexFunc(word, func(r rune) bool {
+		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("_-.:/@%+=,", r))
+	}) < 0
+}
+
+// errDiverged is returned when replicas that must be equal are not.
+var errDiverged = errors.New("replicas differ")
+
+func (a *app) digest() *cobra.Command {
+	short := "compare the checksums of the replicas; fails if two differ at the same index"
+	return &cobra.Command{Use: "digest [GROUP]", Short: short, Args: words(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+		group := ""
+		if len(args) > 0 {
+			group = args[0]
+		}
+		digests, err := a.client.Admin().Digest(ctx, group)
+		if err != nil {
+			return err
+		}
+		header := []string{"GROUP", "NODE", "INDEX", "DIGEST"}
+		err = a.out.view(digests, header, func() (rows [][]string) {
+			for _, d := range digests {
+				rows = append(rows, []string{d.Group, d.Node, strconv.FormatUint(d.Index, 10), d.Digest})
+			}
+			return rows
+		})
+		return errors.Join(err, compare(digests))
+	})}
+}
+
+// compare returns an error if replicas of a group differ after the same entry.
+func compare(digests []client.Digest) error {
+	type point struct {
+		group string
+		index uint64
+	}
+	first := map[point]client.Digest{}
+	var found []error
+	for _, d := range digests {
+		at := point{d.Group, d.Index}
+		f, seen := first[at]
+		switch {
+		case !seen:
+			first[at] = d
+		case f.Digest != d.Digest:
+			found = append(found, fmt.Errorf("%w: group %s at index %d: %s has %s, %s has %s; stop the one that is in the minority and give it a new disk and id",
+				errDiverged, d.Group, d.Index, f.Node, f.Digest, d.Node, d.Digest))
+		}
+	}
+	return errors.Join(found...)
 }

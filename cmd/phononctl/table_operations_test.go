@@ -194,9 +194,7 @@ func prepareImport(s *scene) {
 	s.source.StartAll()
 	fill(s.source, sourceNode, "b", 4, 9)
 	imported, err := readKeys(s.source, sourceNode)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	mustSucceed(s.t, err)
 	s.after = maps.Clone(s.before)
 	maps.Copy(s.after, imported)
 	s.t.Setenv(redisPassword, clustertest.Password) // the advice of status has no password

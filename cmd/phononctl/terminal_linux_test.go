@@ -26,20 +26,14 @@ type terminal struct {
 func newTerminal(t *testing.T) (keys, screen *os.File) {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	number, err := unix.IoctlGetInt(int(keys.Fd()), unix.TIOCGPTN)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	screen, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err)
 	return keys, screen
 }
 
@@ -52,9 +46,7 @@ func (r *lockRig) openTerminal() *terminal {
 	shell.Env = append(os.Environ(), "PS1=ready> ", "ENV=", "P="+r.program, "PHONONCTL_ADDR="+r.addr)
 	shell.Dir, shell.Stdin, shell.Stdout, shell.Stderr = r.dir, screen, screen, screen
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	if err := shell.Start(); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, shell.Start())
 	screen.Close()
 	term := &terminal{r: r, keys: keys}
 	over := make(chan struct{})

@@ -20,7 +20,7 @@ func (a *app) upgrade() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.out.view(u, nil, func() [][]string { return lines(progressOf(u)) })
+			return a.out.message(u, progressOf(u)...)
 		})
 	}
 	c := &cobra.Command{Use: "upgrade [hold|finish]", Short: "show how far an upgrade is, keep the way back open, or end it", Args: words(0, 0), RunE: do("STATUS")}
