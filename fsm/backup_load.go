@@ -131,13 +131,34 @@ func (b Block) Only(want func(BackupItem) bool) (Block, int, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	some, n := Block{BackupVersion}, 0
+	items = slices.DeleteFunc(items, func(i BackupItem) bool { return !want(i) })
+	return BlockOf(items), len(items), nil
+}
+
+// BlockOf returns a block that contains the items.
+func BlockOf(items []BackupItem) Block {
+	b := appendItems(Block{BackupVersion}, items)
+	return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
+}
+
+func appendItems(b []byte, items []BackupItem) []byte {
 	for _, i := range items {
-		if want(i) {
-			some, n = append(some, i.Raw...), n+1
+		b = append(b, i.Raw...)
+	}
+	return b
+}
+
+// SplitNodelists separates node lists from other keys. A restore stores node lists last: storing one ends its
+// generation, which needs the payload.
+func SplitNodelists(items []BackupItem) (keys, nodelists []BackupItem) {
+	for _, i := range items {
+		if i.Nodelist() {
+			nodelists = append(nodelists, i)
+		} else {
+			keys = append(keys, i)
 		}
 	}
-	return binary.BigEndian.AppendUint64(some, xxhash.Sum64(some)), n, nil
+	return keys, nodelists
 }
 
 // countItems returns the number of encoded items in items.

@@ -135,16 +135,12 @@ func restoreStageCmd(t *Tx, s *stagedRestore, args [][]byte) resp.Value {
 	if err != nil || damaged != nil {
 		return errBackupItem
 	}
-	var keys, nodelists []byte
+	keyItems, nodelistItems := SplitNodelists(items)
+	keys, nodelists := appendItems(nil, keyItems), appendItems(nil, nodelistItems)
 	count := 0
 	for _, i := range items {
 		if !i.More {
 			count++
-		}
-		if i.Nodelist() {
-			nodelists = append(nodelists, i.Raw...)
-		} else {
-			keys = append(keys, i.Raw...)
 		}
 	}
 	for _, err := range backupItems(slices.Concat(keys, nodelists), t.m.hasher()) {

@@ -220,14 +220,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if metadata.CheckFeatureLevel(c.State.Load(), system.FeatureMerge) != nil {
 		return c.sendItems(items, fsm.LoadBackup)
 	}
-	var keys, nodelists []fsm.BackupItem
-	for _, i := range items {
-		if i.Nodelist() {
-			nodelists = append(nodelists, i)
-		} else {
-			keys = append(keys, i)
-		}
-	}
+	keys, nodelists := fsm.SplitNodelists(items)
 	loaded := c.sendItems(keys, fsm.LoadBackup)
 	if loaded.IsError() {
 		return loaded

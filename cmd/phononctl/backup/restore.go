@@ -123,13 +123,12 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 	}
 	var last []fsm.Block
 	functions, err = eachBlock(file, func(b fsm.Block) error {
-		nodelists, n, err := b.Only(func(i fsm.BackupItem) bool { return i.Nodelist() })
-		if err == nil && n > 0 {
-			last = append(last, nodelists)
-			b, _, err = b.Only(func(i fsm.BackupItem) bool { return !i.Nodelist() })
-		}
+		items, err := b.Items()
 		if err != nil {
 			return err
+		}
+		if keys, nodelists := fsm.SplitNodelists(items); len(nodelists) > 0 {
+			b, last = fsm.BlockOf(keys), append(last, fsm.BlockOf(nodelists))
 		}
 		return send(b)
 	})
