@@ -115,14 +115,9 @@ func (c *Config) plan() (placement.Placement, error) {
 
 // listeners checks that the ports do not conflict, and that other nodes can reach this one.
 func (v *validator) listeners() {
-	listen := []struct{ key, addr string }{
+	listen := []struct{ key, addr string }{ // an empty address, or Off, overlaps with none
 		{"resp.listen", v.RESP.Listen}, {"cluster.listen", v.Cluster.Listen}, {"gossip.listen", v.Gossip.Listen},
-	}
-	if v.RESP.ReplicaListen != "" {
-		listen = append(listen, struct{ key, addr string }{"resp.replica_listen", v.RESP.ReplicaListen})
-	}
-	if v.HTTP.Listen != Off {
-		listen = append(listen, struct{ key, addr string }{"http.listen", v.HTTP.Listen})
+		{"resp.replica_listen", v.RESP.ReplicaListen}, {"http.listen", v.HTTP.Listen},
 	}
 	for i, a := range listen {
 		for _, b := range listen[:i] {

@@ -32,15 +32,14 @@ func readOverview(ctx context.Context, admin *user, _ url.Values) (any, error) {
 		return o, err
 	}
 	var reading sync.WaitGroup
-	errs := make([]error, 6)
-	read := func(i int, f func() error) { reading.Go(func() { errs[i] = f() }) }
-	read(0, func() (err error) { o.Members, err = admin.Members(ctx); return err })
-	read(1, func() (err error) { o.Groups, err = admin.Groups(ctx); return err })
-	read(2, func() (err error) { o.Regions, err = admin.Regions(ctx); return err })
-	read(3, func() error { o.Mirrors, _ = admin.Mirror(ctx, ""); return nil }) // it fails if no region has a mirror
-	read(4, func() (err error) { o.Places, err = admin.Places(ctx); return err })
-	read(5, func() (err error) { o.Pending, err = admin.Pending(ctx); return err })
-	reading.Go(func() { o.History, _ = admin.lastHour(ctx) }) // nodes of older releases do not know it
+	errs := make([]error, 5)
+	reading.Go(func() { o.Members, errs[0] = admin.Members(ctx) })
+	reading.Go(func() { o.Groups, errs[1] = admin.Groups(ctx) })
+	reading.Go(func() { o.Regions, errs[2] = admin.Regions(ctx) })
+	reading.Go(func() { o.Places, errs[3] = admin.Places(ctx) })
+	reading.Go(func() { o.Pending, errs[4] = admin.Pending(ctx) })
+	reading.Go(func() { o.Mirrors, _ = admin.Mirror(ctx, "") }) // fails if no region has a mirror
+	reading.Go(func() { o.History, _ = admin.lastHour(ctx) })   // older releases lack PHONON.HISTORY
 	reading.Wait()
 	o.Slow = slowNow(o.History)
 	return o, errors.Join(errs...)
@@ -178,4 +177,48 @@ func shareOf(g client.Group, r client.Replica) share {
 		s.Says += fmt.Sprintf(", lacks %d", r.Lag)
 	}
 	return s
+}
+
+// verdict is a text with the class that gives it its colour.
+type verdict struct{ Class, Text string }
+
+// Headline says how the cluster is, by the judgement of the node.
+func (o overview) Headline() verdict {
+	v := verdict{"good", "all groups are served"}
+	for _, g := range o.Status.Health {
+		voters := 0
+		for _, r := range g.Replicas {
+			if r.Voter {
+				voters++
+			}
+		}
+		switch {
+		case !g.Readable:
+			return verdict{"bad", "group " + g.Group + " is not served"}
+		case !g.Writable:
+			v = verdict{"bad", "group " + g.Group + " cannot be written"}
+		case g.Spare == 0 && voters > 2 && v.Class == "good":
+			v = verdict{"warn", "all groups are served, but one has no voter to spare"}
+		}
+	}
+	if !o.Status.Healthy && v.Class != "bad" {
+		v = verdict{"bad", "not healthy"}
+	}
+	return v
+}
+
+// Served says what a group can do.
+func (o overview) Served(group string) verdict {
+	for _, g := range o.Status.Health {
+		switch {
+		case g.Group != group:
+		case g.Writable:
+			return verdict{"good", "read and written"}
+		case g.Readable:
+			return verdict{"bad", "only read"}
+		default:
+			return verdict{"bad", "neither read nor written"}
+		}
+	}
+	return verdict{}
 }

@@ -3,8 +3,12 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"phonond/cmd/release"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestCutHidden(t *testing.T) {
@@ -38,5 +42,44 @@ func TestProfileIsWritten(t *testing.T) {
 	}
 	if _, err := profile(filepath.Join(file, "below a file")); err == nil {
 		t.Error("a profile in a directory that cannot be")
+	}
+}
+
+func TestWallIsMovedByItsFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "wall")
+	synctest.Test(t, func(t *testing.T) {
+		clock := wall(file)
+		for _, step := range []struct {
+			text string
+			want time.Duration
+		}{
+			{"", 0}, // the file does not exist
+			{"+1h\n", time.Hour},
+			{"-90m", -90 * time.Minute},
+			{"nonsense", -90 * time.Minute},
+			{"0s", 0},
+		} {
+			if step.text != "" {
+				if err := os.WriteFile(file, []byte(step.text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(wallEvery)
+			if off := time.Until(clock()); off != step.want {
+				t.Errorf("%q: the clock is off by %v, not %v", step.text, off, step.want)
+			}
+		}
+	})
+	if off := time.Until(wall("")()); off > time.Second || off < -time.Second {
+		t.Errorf("without a file the clock is off by %v", off)
+	}
+}
+
+func TestVersion(t *testing.T) {
+	for _, flag := range []string{"version", "--version"} {
+		var out strings.Builder
+		if code := run(t.Context(), []string{flag}, nil, &out, &out); code != 0 || out.String() != "phonond "+release.Version("")+"\n" {
+			t.Errorf("phonond %s ends with %d and prints %q", flag, code, out.String())
+		}
 	}
 }

@@ -98,10 +98,6 @@ func (w *writer) group(g Group) error {
 	return w.json(g)
 }
 
-func (w *writer) block(b fsm.Block) error { return w.part(partBlock, b) }
-
-func (w *writer) functions(dump []byte) error { return w.part(partFunctions, dump) }
-
 func (w *writer) part(kind byte, b []byte) error {
 	if err := w.write([]byte{kind}); err != nil {
 		return err

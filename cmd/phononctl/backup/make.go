@@ -142,7 +142,7 @@ func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err er
 	case len(codes) == 0:
 		return 0, nil
 	}
-	return len(codes), out.functions([]byte(dump))
+	return len(codes), out.part(partFunctions, []byte(dump))
 }
 
 // Done tells the cluster that a backup is complete and stored.
@@ -161,7 +161,7 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 			return fmt.Errorf("region %s: %w", name, err)
 		}
 		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys, Bytes: out.n})
-		return out.block(b)
+		return out.part(partBlock, b)
 	})
 	return s, err
 }

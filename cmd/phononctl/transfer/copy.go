@@ -204,12 +204,8 @@ func (c *Copier) settle(ctx context.Context, db int, items []item, t *Tally) err
 
 // rehearse counts the keys that would be copied.
 func (c *Copier) rehearse(ctx context.Context, db int, items []item, t *Tally) error {
-	p := c.to.db(c.target(db)).Pipeline()
-	there := make([]*redis.IntCmd, len(items))
-	for i, it := range items {
-		there[i] = p.Exists(ctx, it.key)
-	}
-	if err := send(ctx, p); err != nil {
+	there, err := c.exists(ctx, db, items)
+	if err != nil {
 		return err
 	}
 	var busy []item
@@ -227,4 +223,13 @@ func (c *Copier) rehearse(ctx context.Context, db int, items []item, t *Tally) e
 		}
 	}
 	return c.settle(ctx, db, busy, t)
+}
+
+// exists sends EXISTS for each item to the target, in one pipeline.
+func (c *Copier) exists(ctx context.Context, db int, items []item) (replies []*redis.IntCmd, err error) {
+	p := c.to.db(c.target(db)).Pipeline()
+	for _, it := range items {
+		replies = append(replies, p.Exists(ctx, it.key))
+	}
+	return replies, send(ctx, p)
 }

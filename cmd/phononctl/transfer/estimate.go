@@ -3,8 +3,6 @@ package transfer
 import (
 	"context"
 	"slices"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Growth is a sampled key that the target lacks. Bytes is the size of all keys that it stands for.
@@ -29,12 +27,8 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 		if err != nil {
 			return nil, err
 		}
-		p := c.to.db(c.target(db)).Pipeline()
-		exists := make([]*redis.IntCmd, len(items))
-		for i, it := range items {
-			exists[i] = p.Exists(ctx, it.key)
-		}
-		if err := send(ctx, p); err != nil {
+		exists, err := c.exists(ctx, db, items)
+		if err != nil {
 			return nil, err
 		}
 		for i, it := range items {
