@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestCert makes the files of a cluster, and has "config check" accept them where the manual puts them.
-func TestCert(t *testing.T) {
+// TestCertCreatesAndRenewsValidFiles makes the files of a cluster, and has "config check" accept them where the manual puts them.
+func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 	dir := t.TempDir()
 	cert := func(args ...string) (code int, errors string) {
 		var out strings.Builder
@@ -81,8 +81,8 @@ func TestCert(t *testing.T) {
 	}
 }
 
-// TestCertOfOddNames: what is made can be used, and names that no certificate can have are refused before anything is written.
-func TestCertOfOddNames(t *testing.T) {
+// TestCertValidatesClusterName: what is made can be used, and names that no certificate can have are refused before anything is written.
+func TestCertValidatesClusterName(t *testing.T) {
 	for cluster, ok := range map[string]bool{
 		"prod": true, "prod.eu": true, "-_-": true, strings.Repeat("x", 63): true,
 		"prod.": false, ".prod": false, "prod..eu": false, strings.Repeat("x", 64): false,
@@ -111,8 +111,8 @@ func TestCertOfOddNames(t *testing.T) {
 	}
 }
 
-// TestCertKeepsGoodCertificates: a second run with a part of the arguments renews, and one that contradicts the first is refused.
-func TestCertKeepsGoodCertificates(t *testing.T) {
+// TestCertRejectsRerunThatConflictsWithExistingFiles: a second run with a part of the arguments renews, and one that contradicts the first is refused.
+func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 	dir := t.TempDir()
 	cert := func(args string) (int, string) {
 		var out strings.Builder

@@ -37,8 +37,8 @@ const (
 	httpPorts    = 8379 - 6379
 )
 
-// electionTrips is the least number of round trips in an election timeout.
-const electionTrips = 7
+// electionRoundTrips is the least number of round trips in an election timeout.
+const electionRoundTrips = 7
 
 // maxDevNodes is the greatest number of nodes in one process.
 const maxDevNodes = 64
@@ -266,7 +266,7 @@ func (d *devCluster) configs(dir string) []*config.Config {
 			c.SurvivalGoal, c.DefaultPlacement, c.PlacementRules = placement.Goal(d.goal), placement.Default(strings.ToLower(d.keys)), d.rules
 			c.Cluster.Name, c.Reads = "dev", strings.ToLower(d.reads)
 			for _, rtt := range d.latency {
-				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionTrips*rtt)
+				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionRoundTrips*rtt)
 			}
 			c.RESP.Listen = loopback(d.port + at)
 			c.Cluster.Listen = loopback(d.port + at + clusterPorts)

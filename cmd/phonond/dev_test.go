@@ -20,8 +20,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// TestDevEndsQuietly: when all nodes stop at the same time, their messages about each other are not logged.
-func TestDevEndsQuietly(t *testing.T) {
+// TestDevDiscardsLogsDuringShutdown: when all nodes stop at the same time, their messages about each other are not logged.
+func TestDevDiscardsLogsDuringShutdown(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	var log strings.Builder
 	w := untilDone{ctx, &log}

@@ -15,18 +15,18 @@ import (
 )
 
 // Environment variables that select what this program does when a test starts it: call die with a data directory, or
-// call hangUp.
+// call closeSockets.
 const (
-	dieIn      = "PHONOND_TEST_DIE_IN"
-	hangUpHere = "PHONOND_TEST_HANG_UP"
+	dieEnv          = "PHONOND_TEST_DIE_IN"
+	closeSocketsEnv = "PHONOND_TEST_HANG_UP"
 )
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(dieIn); dir != "" {
+	if dir := os.Getenv(dieEnv); dir != "" {
 		die(slog.New(slog.NewTextHandler(os.Stderr, nil)), dir, errors.New("the disk does not answer"))
 	}
-	if os.Getenv(hangUpHere) != "" {
-		if err := hangUpAndTry(); err != nil {
+	if os.Getenv(closeSocketsEnv) != "" {
+		if err := checkCloseSockets(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -42,9 +42,9 @@ func child(env, value string) *exec.Cmd {
 	return cmd
 }
 
-func TestDieKeepsTheReason(t *testing.T) {
+func TestFatalErrorIsLoggedAndWrittenToFile(t *testing.T) {
 	dir := t.TempDir()
-	cmd := child(dieIn, dir)
+	cmd := child(dieEnv, dir)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 1 {
@@ -58,8 +58,8 @@ func TestDieKeepsTheReason(t *testing.T) {
 	}
 }
 
-// TestDieDoesNotWaitForTheDisk: the process ends although writes to the file and the log hang.
-func TestDieDoesNotWaitForTheDisk(t *testing.T) {
+// TestFatalErrorExitsDespiteBlockedWrites: the process ends although writes to the file and the log hang.
+func TestFatalErrorExitsDespiteBlockedWrites(t *testing.T) {
 	for name, hang := range map[string]func(t *testing.T, dir string, cmd *exec.Cmd){
 		"data directory": func(t *testing.T, dir string, cmd *exec.Cmd) {
 			// Opening a pipe without a reader hangs.
@@ -82,7 +82,7 @@ func TestDieDoesNotWaitForTheDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			cmd := child(dieIn, dir)
+			cmd := child(dieEnv, dir)
 			hang(t, dir, cmd)
 			ended := make(chan error, 1)
 			if err := cmd.Start(); err != nil {
@@ -102,16 +102,16 @@ func TestDieDoesNotWaitForTheDisk(t *testing.T) {
 	}
 }
 
-// TestHangUpEndsConnections: hangUp ends connections, but not the output of the log.
-func TestHangUpEndsConnections(t *testing.T) {
-	out, err := child(hangUpHere, "yes").CombinedOutput()
+// TestCloseSocketsClosesConnectionsButNotStdout: closeSockets ends connections, but not the output of the log.
+func TestCloseSocketsClosesConnectionsButNotStdout(t *testing.T) {
+	out, err := child(closeSocketsEnv, "yes").CombinedOutput()
 	if err != nil || string(out) != "said after all\n" {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// hangUpAndTry calls hangUp and returns an error if a connection still works.
-func hangUpAndTry() error {
+// checkCloseSockets calls closeSockets and returns an error if a connection still works.
+func checkCloseSockets() error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func hangUpAndTry() error {
 	if err != nil {
 		return err
 	}
-	hangUp()
+	closeSockets()
 	client.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := client.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("a connection is still there: %v", err)

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// cutHidden removes --NAME FILE from the arguments and returns FILE. It is for flags that are no settings of a node and
+// cutHiddenFlag removes --NAME FILE from the arguments and returns FILE. It is for flags that are no settings of a node and
 // that --help does not list, such as --cpuprofile.
-func cutHidden(args []string, name string) (rest []string, file string) {
+func cutHiddenFlag(args []string, name string) (rest []string, file string) {
 	for i := 0; i < len(args); i++ {
 		flag, value, inOne := strings.Cut(args[i], "=")
 		switch {
@@ -45,8 +45,8 @@ func profile(file string) (stop func() error, err error) {
 	}, nil
 }
 
-// wallEvery is how often the file of --wall-file is read again.
-const wallEvery = time.Second
+// wallFileInterval is how often the file of --wall-file is read again.
+const wallFileInterval = time.Second
 
 // wall returns a wall clock that is shifted by the duration in the file, such as +1h. The file is read once a second.
 // While it cannot be read or has no valid duration, the last shift stays. An empty name stands for the real clock.
@@ -64,7 +64,7 @@ func wall(file string) func() time.Time {
 		mu.Lock()
 		defer mu.Unlock()
 		now := time.Now()
-		if read.IsZero() || now.Sub(read) >= wallEvery {
+		if read.IsZero() || now.Sub(read) >= wallFileInterval {
 			read = now
 			if b, err := os.ReadFile(file); err == nil {
 				if d, err := time.ParseDuration(strings.TrimSpace(string(b))); err == nil {

@@ -13,9 +13,9 @@ import (
 	"phonond/scripts/harness/kubemanifest"
 )
 
-// TestKubernetes: each pod of the manifest has a valid configuration, with the secrets that the manifest gives it, and phononctl
+// TestKubernetesManifestPassesConfigCheck: each pod of the manifest has a valid configuration, with the secrets that the manifest gives it, and phononctl
 // finds its own there. A node has the time that it needs to stop.
-func TestKubernetes(t *testing.T) {
+func TestKubernetesManifestPassesConfigCheck(t *testing.T) {
 	files, secrets := filepath.Join("../..", kubemanifest.Dir), t.TempDir()
 	set, err := kubemanifest.Read(files)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestCutHidden(t *testing.T) {
+func TestCutHiddenFlagRemovesFlagAndValue(t *testing.T) {
 	for _, test := range []struct {
 		args, rest []string
 		file       string
@@ -21,14 +21,14 @@ func TestCutHidden(t *testing.T) {
 		{[]string{"--cpuprofile=p", "--config=f"}, []string{"--config=f"}, "p"},
 		{[]string{"-cpuprofile", "p"}, nil, "p"},
 	} {
-		rest, file := cutHidden(test.args, "cpuprofile")
+		rest, file := cutHiddenFlag(test.args, "cpuprofile")
 		if !slices.Equal(rest, test.rest) || file != test.file {
 			t.Errorf("%q: %q and %q", test.args, rest, file)
 		}
 	}
 }
 
-func TestProfileIsWritten(t *testing.T) {
+func TestCPUProfileIsWrittenToFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "cpu.pprof")
 	stop, err := profile(file)
 	if err != nil {
@@ -45,7 +45,7 @@ func TestProfileIsWritten(t *testing.T) {
 	}
 }
 
-func TestWallIsMovedByItsFile(t *testing.T) {
+func TestWallFileShiftsWallClock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "wall")
 	synctest.Test(t, func(t *testing.T) {
 		clock := wall(file)
@@ -64,7 +64,7 @@ func TestWallIsMovedByItsFile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(wallEvery)
+			time.Sleep(wallFileInterval)
 			if off := time.Until(clock()); off != step.want {
 				t.Errorf("%q: the clock is off by %v, not %v", step.text, off, step.want)
 			}
@@ -75,7 +75,7 @@ func TestWallIsMovedByItsFile(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionCommandPrintsVersion(t *testing.T) {
 	for _, flag := range []string{"version", "--version"} {
 		var out strings.Builder
 		if code := run(t.Context(), []string{flag}, nil, &out, &out); code != 0 || out.String() != "phonond "+release.Version("")+"\n" {

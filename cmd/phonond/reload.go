@@ -12,11 +12,11 @@ import (
 	"phonond/cluster/config"
 )
 
-// renewEvery is how often a node looks for changed certificates and secrets.
-const renewEvery = 5 * time.Second
+// reloadInterval is how often a node looks for changed certificates and secrets.
+const reloadInterval = 5 * time.Second
 
-// renewal has what [renewal.run] needs of the node.
-type renewal struct {
+// reloader has what [reloader.run] needs of the node.
+type reloader struct {
 	log   *slog.Logger
 	load  func() (*config.Config, error)
 	apply func(*config.Config) error
@@ -24,23 +24,23 @@ type renewal struct {
 
 // run reads the configuration again on SIGHUP, and when a file with certificates or secrets has changed, until ctx ends. Of
 // its other settings, only log.level takes effect.
-func (r renewal) run(ctx context.Context, conf *config.Config) {
-	hangUp := make(chan os.Signal, 1)
-	signal.Notify(hangUp, syscall.SIGHUP)
-	defer signal.Stop(hangUp)
-	tick := time.NewTicker(renewEvery)
+func (r reloader) run(ctx context.Context, conf *config.Config) {
+	closeSockets := make(chan os.Signal, 1)
+	signal.Notify(closeSockets, syscall.SIGHUP)
+	defer signal.Stop(closeSockets)
+	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	used, failure := fingerprint(conf), ""
 	for last := used; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-hangUp:
+		case <-closeSockets:
 		case <-tick.C:
 			now := fingerprint(conf)
-			settled := now == last // else files are being replaced: a certificate may not fit to its key yet
+			stable := now == last // else files are being replaced: a certificate may not fit to its key yet
 			last = now
-			if now == used || !settled {
+			if now == used || !stable {
 				continue
 			}
 		}

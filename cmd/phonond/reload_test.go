@@ -18,8 +18,8 @@ import (
 	"phonond/cluster/transport/pki"
 )
 
-// TestSecretsAreRenewed changes the certificate and the password for clients while one is connected.
-func TestSecretsAreRenewed(t *testing.T) {
+// TestServerReloadsCertificateAndPassword changes the certificate and the password for clients while one is connected.
+func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	dir, port := t.TempDir(), freeDevPort(t)
 	file := func(name string) string { return filepath.Join(dir, name) }
 	put := func(name, text string) {

@@ -12,38 +12,38 @@ import (
 // minutes, and returns the memory to the system two or three collections later. So a node does both when many clients
 // have disconnected.
 const (
-	// tidyEvery is the interval at which a node counts its clients.
-	tidyEvery = 10 * time.Second
-	// tidyRest is the least time between two returns of memory, since clients that come back need the memory again.
-	tidyRest = 5 * time.Minute
-	// crowd is the least number of clients that must have disconnected.
-	crowd = 500
+	// scavengeInterval is the interval at which a node counts its clients.
+	scavengeInterval = 10 * time.Second
+	// scavengeCooldown is the least time between two returns of memory, since clients that come back need the memory again.
+	scavengeCooldown = 5 * time.Minute
+	// minDisconnects is the least number of clients that must have disconnected.
+	minDisconnects = 500
 )
 
-// tidier decides when to return memory.
-type tidier struct {
-	most   int       // greatest number of clients since memory was returned
-	fewer  bool      // at the last count, too, there were much fewer
-	rested time.Time // return no memory before
+// scavenger decides when to return memory.
+type scavenger struct {
+	peak      int       // greatest number of clients since memory was returned
+	wasLow    bool      // at the last count, too, there were much fewer
+	notBefore time.Time // return no memory before
 }
 
 // due reports whether to return memory now. It is called with the number of clients.
-func (t *tidier) due(now time.Time, clients int) bool {
-	t.most = max(t.most, clients)
-	before := t.fewer
-	t.fewer = clients < t.most/2 && t.most-clients >= crowd
-	if !before || !t.fewer || now.Before(t.rested) {
+func (t *scavenger) due(now time.Time, clients int) bool {
+	t.peak = max(t.peak, clients)
+	before := t.wasLow
+	t.wasLow = clients < t.peak/2 && t.peak-clients >= minDisconnects
+	if !before || !t.wasLow || now.Before(t.notBefore) {
 		return false
 	}
-	*t = tidier{most: clients, rested: now.Add(tidyRest)}
+	*t = scavenger{peak: clients, notBefore: now.Add(scavengeCooldown)}
 	return true
 }
 
-// tidy returns unused memory to the system until ctx ends.
-func tidy(ctx context.Context, log *slog.Logger, clients func() int) {
-	tick := time.NewTicker(tidyEvery)
+// scavenge returns unused memory to the system until ctx ends.
+func scavenge(ctx context.Context, log *slog.Logger, clients func() int) {
+	tick := time.NewTicker(scavengeInterval)
 	defer tick.Stop()
-	for t := (tidier{}); ; {
+	for t := (scavenger{}); ; {
 		select {
 		case <-ctx.Done():
 			return

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestMemoryIsGivenBackWhenACrowdHasGone: once after many clients have disconnected, and not after a few.
-func TestMemoryIsGivenBackWhenACrowdHasGone(t *testing.T) {
+// TestScavengerRunsAfterMassDisconnect: once after many clients have disconnected, and not after a few.
+func TestScavengerRunsAfterMassDisconnect(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		clients []int // at each count
@@ -21,9 +21,9 @@ func TestMemoryIsGivenBackWhenACrowdHasGone(t *testing.T) {
 		{"a part", []int{6000, 4000, 4000, 4000}, -1},
 	} {
 		now := time.Now()
-		x, due := tidier{}, -1
+		x, due := scavenger{}, -1
 		for i, n := range tt.clients {
-			if x.due(now.Add(time.Duration(i)*tidyEvery), n) {
+			if x.due(now.Add(time.Duration(i)*scavengeInterval), n) {
 				if due >= 0 {
 					t.Errorf("%s: again at look %d", tt.name, i)
 				}
@@ -34,13 +34,13 @@ func TestMemoryIsGivenBackWhenACrowdHasGone(t *testing.T) {
 			t.Errorf("%s: at look %d, not %d", tt.name, due, tt.due)
 		}
 	}
-	x, now, n := tidier{}, time.Now(), 0
+	x, now, n := scavenger{}, time.Now(), 0
 	for i := range 6 * 60 { // an hour with many clients in every second minute
-		if x.due(now.Add(time.Duration(i)*tidyEvery), 100+6000*(i/6%2)) {
+		if x.due(now.Add(time.Duration(i)*scavengeInterval), 100+6000*(i/6%2)) {
 			n++
 		}
 	}
-	if most := int(time.Hour / tidyRest); n < most/2 || n > most {
+	if most := int(time.Hour / scavengeCooldown); n < most/2 || n > most {
 		t.Errorf("%d times in an hour", n)
 	}
 }

@@ -37,25 +37,25 @@ const killTimeout = stopTimeout + 500*time.Millisecond
 // additional memory.
 const gcPercent = 200
 
-// heapShare sets the default of GOMEMLIMIT, as a part of the memory of the machine, container or service. Near that
+// memoryLimitRatio sets the default of GOMEMLIMIT, as a part of the memory of the machine, container or service. Near that
 // limit garbage is collected sooner, so that the system does not kill the process because of garbage.
-const heapShare = 0.75
+const memoryLimitRatio = 0.75
 
-// setCollector configures the garbage collector.
-func setCollector(log *slog.Logger) {
+// configureGC configures the garbage collector.
+func configureGC(log *slog.Logger) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
 	memory := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)
-	if _, err := memlimit.Set(memlimit.WithRatio(heapShare), memlimit.WithProvider(memory)); err != nil {
+	if _, err := memlimit.Set(memlimit.WithRatio(memoryLimitRatio), memlimit.WithProvider(memory)); err != nil {
 		log.Warn("cannot find out the size of the memory: the heap has no limit (set GOMEMLIMIT)", "error", err)
 	}
 }
 
 // runServer runs one node.
 func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
-	args, profileFile := cutHidden(args, "cpuprofile")
-	args, wallFile := cutHidden(args, "wall-file")
+	args, profileFile := cutHiddenFlag(args, "cpuprofile")
+	args, wallFile := cutHiddenFlag(args, "wall-file")
 	conf, err := config.Load(args, environ)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(stdout, "Usage: phonond server --config FILE [flags]\n\n")
@@ -69,7 +69,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		return 1
 	}
 	log := logger(conf.Log, stderr)
-	setCollector(log)
+	configureGC(log)
 	for _, w := range conf.Warnings() {
 		log.Warn(w)
 	}
@@ -116,7 +116,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	supervisor := newSupervisor(log)
 	// Send READY before the node is ready: "systemctl start" waits for it, and the first nodes of a new cluster wait
 	// for the others.
-	supervisor.tell("READY=1", "STATUS=waiting for the cluster")
+	supervisor.notify("READY=1", "STATUS=waiting for the cluster")
 	go supervisor.watch(func() error {
 		if ctx.Err() != nil {
 			return nil // while the node stops, killTimeout is the limit
@@ -124,18 +124,18 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		return node.Alive()
 	})
 	go func() {
-		if err := untilReady(ctx, node.Ready, log); err == nil {
+		if err := awaitReady(ctx, node.Ready, log); err == nil {
 			log.Info("ready", "node", node.ID(), "resp", node.RESPAddr())
-			supervisor.tell("STATUS=ready")
+			supervisor.notify("STATUS=ready")
 			fmt.Fprintln(stdout, "ready")
 		}
 	}()
-	go tidy(ctx, log, node.Clients)
-	go renewal{log, func() (*config.Config, error) { return config.Load(args, environ) }, node.Renew}.run(ctx, conf)
+	go scavenge(ctx, log, node.Clients)
+	go reloader{log, func() (*config.Config, error) { return config.Load(args, environ) }, node.Renew}.run(ctx, conf)
 	<-ctx.Done()
 	log.Info("stopping")
 	node.Retire()
-	supervisor.tell("STOPPING=1")
+	supervisor.notify("STOPPING=1")
 	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	defer time.AfterFunc(killTimeout, func() {
@@ -145,19 +145,19 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	node.Stop(stopping)
 	if err := context.Cause(ctx); errors.Is(err, membership.ErrLeft) {
 		log.Info("the process ends", "reason", err)
-		keepReason(log, conf.DataDir, err)
+		writeFatalReason(log, conf.DataDir, err)
 		return 1
 	}
 	return 0
 }
 
-// waitingEvery is how often a node that is not ready logs what it waits for.
-const waitingEvery = 10 * time.Second
+// notReadyLogInterval is how often a node that is not ready logs what it waits for.
+const notReadyLogInterval = 10 * time.Second
 
-// untilReady calls ready, which waits until the node is ready, and logs from time to time what is missing.
-func untilReady(ctx context.Context, ready func(context.Context) error, log *slog.Logger) error {
+// awaitReady calls ready, which waits until the node is ready, and logs from time to time what is missing.
+func awaitReady(ctx context.Context, ready func(context.Context) error, log *slog.Logger) error {
 	for {
-		part, cancel := context.WithTimeout(ctx, waitingEvery)
+		part, cancel := context.WithTimeout(ctx, notReadyLogInterval)
 		err := ready(part)
 		late := part.Err()
 		cancel()
@@ -195,29 +195,29 @@ const dieTimeout = time.Second
 // reason to the data directory, if that is still possible.
 func die(log *slog.Logger, dir string, err error) {
 	time.AfterFunc(dieTimeout, func() { os.Exit(1) })
-	logLevel.Set(slog.LevelError) // warnings about the connections that hangUp closes would hide the reason
+	logLevel.Set(slog.LevelError) // warnings about the connections that closeSockets closes would hide the reason
 	var report sync.WaitGroup
-	report.Go(func() { // beside hangUp: each of the two may take long
+	report.Go(func() { // beside closeSockets: each of the two may take long
 		log.Error("fatal: the process ends", "error", err)
-		keepReason(log, dir, err)
+		writeFatalReason(log, dir, err)
 	})
-	hangUp()
+	closeSockets()
 	report.Wait()
 	os.Exit(1)
 }
 
-// keepReason writes the reason for which the process ends to the data directory.
-func keepReason(log *slog.Logger, dir string, err error) {
+// writeFatalReason writes the reason for which the process ends to the data directory.
+func writeFatalReason(log *slog.Logger, dir string, err error) {
 	reason := fmt.Sprintf("%s %v\n", time.Now().UTC().Format(time.RFC3339), err)
 	if err := os.WriteFile(filepath.Join(dir, "fatal.txt"), []byte(reason), 0o600); err != nil {
 		log.Error("cannot write the reason to fatal.txt", "error", err)
 	}
 }
 
-// hangUp closes all connections and listeners of the process. The system does that only after all threads have ended.
+// closeSockets closes all connections and listeners of the process. The system does that only after all threads have ended.
 // If a thread hangs in a system call, at a disk that does not answer, clients and other nodes would wait for as long.
 // Descriptors that are no sockets are not affected.
-func hangUp() {
+func closeSockets() {
 	for _, fd := range openFiles() {
 		if fd > 2 { // the log may be written to a socket, too
 			syscall.Shutdown(fd, syscall.SHUT_RDWR)

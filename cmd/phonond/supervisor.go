@@ -13,13 +13,13 @@ import (
 // Unix socket that NOTIFY_SOCKET names. Without that variable it sends nothing.
 type supervisor struct {
 	socket string
-	// every is the interval of the watchdog messages, 0 for none.
-	every time.Duration
-	log   *slog.Logger
+	// interval is the interval of the watchdog messages, 0 for none.
+	interval time.Duration
+	log      *slog.Logger
 }
 
-// signsOfLife is the number of watchdog messages in the time after which the supervisor assumes that the process hangs.
-const signsOfLife = 4
+// watchdogPings is the number of watchdog messages in the time after which the supervisor assumes that the process hangs.
+const watchdogPings = 4
 
 func newSupervisor(log *slog.Logger) supervisor {
 	s := supervisor{socket: os.Getenv("NOTIFY_SOCKET"), log: log}
@@ -27,13 +27,13 @@ func newSupervisor(log *slog.Logger) supervisor {
 		return s // the watchdog is for another process
 	}
 	if limit, err := strconv.ParseInt(os.Getenv("WATCHDOG_USEC"), 10, 64); err == nil && limit > 0 {
-		s.every = time.Duration(limit) * time.Microsecond / signsOfLife
+		s.interval = time.Duration(limit) * time.Microsecond / watchdogPings
 	}
 	return s
 }
 
-// tell sends lines such as READY=1.
-func (s supervisor) tell(lines ...string) {
+// notify sends lines such as READY=1.
+func (s supervisor) notify(lines ...string) {
 	if s.socket == "" {
 		return
 	}
@@ -51,14 +51,14 @@ func (s supervisor) tell(lines ...string) {
 // watch sends a watchdog message whenever alive returns nil. If alive hangs or goes on failing, the messages stop, and
 // the supervisor restarts the process. watch never returns.
 func (s supervisor) watch(alive func() error) {
-	if s.socket == "" || s.every == 0 {
+	if s.socket == "" || s.interval == 0 {
 		return
 	}
-	for range time.Tick(s.every) {
+	for range time.Tick(s.interval) {
 		if err := alive(); err != nil {
 			s.log.Warn("the node does not answer itself", "error", err)
 			continue
 		}
-		s.tell("WATCHDOG=1")
+		s.notify("WATCHDOG=1")
 	}
 }

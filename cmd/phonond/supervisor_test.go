@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// notified listens like a supervisor, and sets the environment variables for it.
-func notified(t *testing.T) (next func() string, say func(string)) {
+// fakeSupervisor listens like a supervisor, and sets the environment variables for it.
+func fakeSupervisor(t *testing.T) (next func() string, say func(string)) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenPacket("unixgram", path)
@@ -29,12 +29,12 @@ func notified(t *testing.T) (next func() string, say func(string)) {
 		}
 		return string(b[:n])
 	}
-	return next, func(text string) { supervisor{socket: path, log: slog.Default()}.tell(text) }
+	return next, func(text string) { supervisor{socket: path, log: slog.Default()}.notify(text) }
 }
 
-// TestSignsOfLifeEndWithAProcessThatHangs: watchdog messages are sent only while the node answers.
-func TestSignsOfLifeEndWithAProcessThatHangs(t *testing.T) {
-	next, say := notified(t)
+// TestWatchdogPingsStopWhenNodeHangs: watchdog messages are sent only while the node answers.
+func TestWatchdogPingsStopWhenNodeHangs(t *testing.T) {
+	next, say := fakeSupervisor(t)
 	t.Setenv("WATCHDOG_USEC", "4000")
 	asked, hangs := 0, make(chan struct{})
 	go newSupervisor(slog.Default()).watch(func() error {
@@ -53,12 +53,12 @@ func TestSignsOfLifeEndWithAProcessThatHangs(t *testing.T) {
 	}
 }
 
-// TestWhoIsNotWatchedSendsNoSigns: without a supervisor or a time limit, or if the watchdog is for another process.
-func TestWhoIsNotWatchedSendsNoSigns(t *testing.T) {
+// TestNoWatchdogPingsUnlessRequested: without a supervisor or a time limit, or if the watchdog is for another process.
+func TestNoWatchdogPingsUnlessRequested(t *testing.T) {
 	never := func() error { t.Error("the node is asked"); return nil }
 	newSupervisor(slog.Default()).watch(never)
-	newSupervisor(slog.Default()).tell("READY=1")
-	notified(t)
+	newSupervisor(slog.Default()).notify("READY=1")
+	fakeSupervisor(t)
 	newSupervisor(slog.Default()).watch(never)
 	t.Setenv("WATCHDOG_USEC", "1000")
 	t.Setenv("WATCHDOG_PID", strconv.Itoa(1))
