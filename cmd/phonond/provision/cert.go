@@ -29,8 +29,8 @@ and the hosts of the one that it replaces. "phonond init" does the same, and als
 `
 
 const (
-	day           = 24 * time.Hour
-	authorityLife = 10 * 365 * day
+	day        = 24 * time.Hour
+	caValidity = 10 * 365 * day
 
 	defaultCluster = "phonond"
 	defaultClient  = "client"
@@ -45,14 +45,14 @@ var localHosts = []string{"localhost", "127.0.0.1", "::1"}
 // maxLabel is how long a part of a host's name may be. In the certificates of nodes, the cluster stands in the place of a host.
 const maxLabel = 63
 
-// installed is where a node has its files.
-const installed = "/etc/phonond"
+// installDir is where a node has its files.
+const installDir = "/etc/phonond"
 
 // sharedFiles are made once for a cluster. A key stands before its certificate, which marks the pair as complete.
 var sharedFiles = []string{"cluster-ca.key", "cluster-ca.crt", "clients-ca.key", "clients-ca.crt", "gossip.keys", "password"}
 
-// certMaker makes the certificates and secrets of a cluster.
-type certMaker struct {
+// certGenerator makes the certificates and secrets of a cluster.
+type certGenerator struct {
 	dir, cluster   string
 	days           int
 	clients        []string
@@ -70,7 +70,7 @@ type node struct {
 
 // Cert runs "phonond cert", and returns its exit code.
 func Cert(args []string, stdout, stderr io.Writer) int {
-	var m certMaker
+	var m certGenerator
 	flags := newFlags("cert", certUsage, stderr)
 	flags.StringVar(&m.dir, "dir", "phonond-certs", "`directory` for the files")
 	flags.StringVar(&m.cluster, "cluster", "", "the cluster's `name`, as in cluster.name (default: that in the directory's certificates, or phonond)")
@@ -86,12 +86,12 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		if err := m.prepare(nodes, stdout); err != nil {
 			return err
 		}
-		end, err := m.make(nodes)
+		end, err := m.generate(nodes)
 		if err != nil {
 			return err
 		}
 		for _, n := range nodes {
-			fmt.Fprintf(stdout, "%s: copy its files to %s of node %s\n", m.nodeDir(n.ID), installed, n.ID)
+			fmt.Fprintf(stdout, "%s: copy its files to %s of node %s\n", m.nodeDir(n.ID), installDir, n.ID)
 		}
 		for _, name := range m.clients {
 			fmt.Fprintf(stdout, "%s: for a client\n", m.clientDir(name))
@@ -121,7 +121,7 @@ func parseCertNodes(args []string) (nodes []node, err error) {
 }
 
 // checkOptions returns an error for options with which no certificate can be made.
-func (m *certMaker) checkOptions() error {
+func (m *certGenerator) checkOptions() error {
 	if m.days < 1 || m.days > 3650 {
 		return errors.New("--days must be from 1 to 3650")
 	}
@@ -136,15 +136,15 @@ func (m *certMaker) checkOptions() error {
 	return nil
 }
 
-func (m *certMaker) nodeDir(id string) string     { return filepath.Join(m.dir, "nodes", id) }
-func (m *certMaker) clientDir(name string) string { return filepath.Join(m.dir, "clients", name) }
+func (m *certGenerator) nodeDir(id string) string     { return filepath.Join(m.dir, "nodes", id) }
+func (m *certGenerator) clientDir(name string) string { return filepath.Join(m.dir, "clients", name) }
 
-func (m *certMaker) identity(n node) transport.Identity {
+func (m *certGenerator) identity(n node) transport.Identity {
 	return transport.Identity{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
 }
 
-// make writes the files, after [certMaker.prepare]. It returns when the certificates expire.
-func (m *certMaker) make(nodes []node) (end time.Time, err error) {
+// generate writes the files, after [certGenerator.prepare]. It returns when the certificates expire.
+func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return end, err
 	}
@@ -155,14 +155,14 @@ func (m *certMaker) make(nodes []node) (end time.Time, err error) {
 		return end, err
 	}
 	for name, secret := range map[string]func() string{"gossip.keys": gossipKey, "password": rand.Text} {
-		if err := keep(filepath.Join(m.dir, name), secret); err != nil {
+		if err := writeSecretOnce(filepath.Join(m.dir, name), secret); err != nil {
 			return end, err
 		}
 	}
 	valid := pki.For(time.Duration(m.days) * day)
 	for _, n := range nodes {
 		dir := m.nodeDir(n.ID)
-		if err := m.fill(dir, "cluster-ca.crt", "clients-ca.crt", "gossip.keys", "password"); err != nil {
+		if err := m.copyShared(dir, "cluster-ca.crt", "clients-ca.crt", "gossip.keys", "password"); err != nil {
 			return end, err
 		}
 		if err := m.nodes.Node(filepath.Join(dir, "node"), m.identity(n), valid); err != nil {
@@ -174,7 +174,7 @@ func (m *certMaker) make(nodes []node) (end time.Time, err error) {
 	}
 	for _, name := range m.clients {
 		dir := m.clientDir(name)
-		if err := m.fill(dir, "clients-ca.crt", "password"); err != nil {
+		if err := m.copyShared(dir, "clients-ca.crt", "password"); err != nil {
 			return end, err
 		}
 		if err := m.servers.Client(filepath.Join(dir, "client"), name, valid); err != nil {
@@ -184,8 +184,8 @@ func (m *certMaker) make(nodes []node) (end time.Time, err error) {
 	return valid.To, nil
 }
 
-func (m *certMaker) signer(file, name string) (*pki.Authority, error) {
-	a, _, err := pki.Open(filepath.Join(m.dir, file), name, pki.For(authorityLife))
+func (m *certGenerator) signer(file, name string) (*pki.Authority, error) {
+	a, _, err := pki.Open(filepath.Join(m.dir, file), name, pki.For(caValidity))
 	return a, err
 }
 
@@ -195,8 +195,8 @@ func gossipKey() string {
 	return base64.StdEncoding.EncodeToString(key)
 }
 
-// keep writes a secret to a file, unless the file exists.
-func keep(path string, secret func() string) error {
+// writeSecretOnce writes a secret to a file, unless the file exists.
+func writeSecretOnce(path string, secret func() string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -208,8 +208,8 @@ func keep(path string, secret func() string) error {
 	return errors.Join(err, f.Close())
 }
 
-// fill makes a directory and copies files of the cluster to it.
-func (m *certMaker) fill(dir string, files ...string) error {
+// copyShared makes a directory and copies files of the cluster to it.
+func (m *certGenerator) copyShared(dir string, files ...string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 
 // prepare compares what is to be made with the certificates that the directory has, so that none is replaced by one that
 // its node or its clients would refuse. It completes the cluster's name and the hosts of the nodes, and writes no file.
-func (m *certMaker) prepare(nodes []node, notes io.Writer) error {
+func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	issued, err := m.issued()
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (m *certMaker) prepare(nodes []node, notes io.Writer) error {
 }
 
 // issued returns the identities in the certificates of the directory, by node.
-func (m *certMaker) issued() (map[string]transport.Identity, error) {
+func (m *certGenerator) issued() (map[string]transport.Identity, error) {
 	entries, err := os.ReadDir(filepath.Join(m.dir, "nodes"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -89,7 +89,7 @@ func (m *certMaker) issued() (map[string]transport.Identity, error) {
 }
 
 // keepHosts adds the hosts of a node's present certificate to those that are named: clients may still use them.
-func (m *certMaker) keepHosts(n *node, notes io.Writer) error {
+func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 	cert, err := readCertificate(filepath.Join(m.nodeDir(n.ID), "resp.crt"))
 	if err != nil {
 		return err

@@ -58,8 +58,8 @@ type staging struct {
 	lock        *os.File
 }
 
-// replaced is the prefix of a directory that has been moved aside for its successor.
-const replaced = ".replaced-"
+// replacedPrefix is the prefix of a directory that has been moved aside for its successor.
+const replacedPrefix = ".replaced-"
 
 // stage opens an empty staging directory. It repairs what an interrupted commit has left.
 func stage(parent string) (s *staging, err error) {
@@ -83,7 +83,7 @@ func stage(parent string) (s *staging, err error) {
 func (s *staging) clean() error {
 	entries, err := os.ReadDir(s.parent)
 	for _, e := range entries {
-		name, aside := strings.CutPrefix(e.Name(), replaced)
+		name, aside := strings.CutPrefix(e.Name(), replacedPrefix)
 		switch old, path := filepath.Join(s.parent, e.Name()), filepath.Join(s.parent, name); {
 		case !aside:
 		case exists(path):
@@ -116,7 +116,7 @@ func (s *staging) commit(names ...string) error {
 	for _, name := range names {
 		path := filepath.Join(s.parent, name)
 		if info, err := os.Lstat(path); err == nil && info.IsDir() {
-			if err := os.Rename(path, filepath.Join(s.parent, replaced+name)); err != nil {
+			if err := os.Rename(path, filepath.Join(s.parent, replacedPrefix+name)); err != nil {
 				return err
 			}
 		}

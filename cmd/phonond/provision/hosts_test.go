@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestFormsOfHosts(t *testing.T) {
+func TestParseNodesAcceptsAllFormats(t *testing.T) {
 	const want = "[{ west [a.example.com] 0} { west [10.0.0.2] 6380} { east [fd00::1] 0}]"
 	for _, text := range []string{
 		`west=a.example.com,10.0.0.2:6380;east=fd00::1`,
@@ -29,7 +29,7 @@ func TestFormsOfHosts(t *testing.T) {
 	}
 }
 
-func TestMistakesInHosts(t *testing.T) {
+func TestParseNodesReportsSyntaxErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"east=":                            "is not REGION=HOST",
 		"east/=a":                          "is not REGION=HOST",

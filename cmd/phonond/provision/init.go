@@ -86,7 +86,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err := o.apply(p, report); err != nil {
 		return usageError{err}
 	}
-	m := certMaker{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force}
+	m := certGenerator{dir: o.dir, cluster: p.Cluster, days: p.Days, clients: p.Clients, force: o.force}
 	certified := slices.Clone(p.Nodes)
 	if err := m.prepare(certified, report); err != nil {
 		return err
@@ -164,13 +164,13 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 }
 
 // write writes all files to m's directory. It returns when the certificates expire.
-func (o *initOptions) write(p *plan, m *certMaker, certified []node) (end time.Time, err error) {
+func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end time.Time, err error) {
 	for _, n := range p.Nodes {
 		if err := copyTree(m.nodeDir(n.ID), filepath.Join(o.dir, extraDir)); err != nil {
 			return end, err
 		}
 	}
-	if end, err = m.make(certified); err != nil {
+	if end, err = m.generate(certified); err != nil {
 		return end, err
 	}
 	files := map[string][]byte{filepath.Join(m.dir, planFile): p.encode()}
@@ -192,7 +192,7 @@ func (o *initOptions) write(p *plan, m *certMaker, certified []node) (end time.T
 }
 
 // checkNodes checks the directory of each node, and returns each warning once.
-func checkNodes(p *plan, m *certMaker) (all []string, err error) {
+func checkNodes(p *plan, m *certGenerator) (all []string, err error) {
 	for _, n := range p.Nodes {
 		warnings, err := checkNodeDir(m.nodeDir(n.ID), nil)
 		if err != nil {
@@ -208,7 +208,7 @@ func checkNodes(p *plan, m *certMaker) (all []string, err error) {
 }
 
 // summarize says what was written, and what to do next. known and oldRegions are those of the run before.
-func summarize(w io.Writer, p *plan, m *certMaker, known []node, oldRegions []string, end time.Time) {
+func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions []string, end time.Time) {
 	for _, n := range p.Nodes {
 		state := "new"
 		if slices.ContainsFunc(known, func(o node) bool { return o.ID == n.ID }) {

@@ -61,7 +61,7 @@ func load(t *testing.T, dir, id string) *config.Config {
 	t.Helper()
 	dir = filepath.Join(dir, "nodes", id)
 	path := filepath.Join(t.TempDir(), configFile)
-	write(t, path, strings.ReplaceAll(tree(t, dir)[configFile], installed, dir))
+	write(t, path, strings.ReplaceAll(tree(t, dir)[configFile], installDir, dir))
 	c, err := config.Load([]string{"--config", path}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func load(t *testing.T, dir, id string) *config.Config {
 	return c
 }
 
-func TestInitWritesReadyDirectories(t *testing.T) {
+func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	files := mustInit(t, dir, fourNodes+" --set max-memory=2Gi")
 	c := load(t, dir, "10-0-0-4")
@@ -98,8 +98,8 @@ func TestInitWritesReadyDirectories(t *testing.T) {
 	}
 }
 
-// TestPlanGolden: the file of version 1 is written as it always was, and is all that a later run needs.
-func TestPlanGolden(t *testing.T) {
+// TestInitPlanFileMatchesVersion1Format: the file of version 1 is written as it always was, and is all that a later run needs.
+func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
 	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb")
 	if files[planFile] != golden["cluster-v1.json"] {
@@ -118,7 +118,7 @@ func TestPlanGolden(t *testing.T) {
 	}
 }
 
-func TestInitAgainRenewsAddsAndRemoves(t *testing.T) {
+func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
 	dir := t.TempDir()
 	first := mustInit(t, dir, fourNodes)
 	for _, args := range []string{"", fourNodes} {
@@ -154,7 +154,7 @@ func TestInitAgainRenewsAddsAndRemoves(t *testing.T) {
 	}
 }
 
-func TestRefusedInitChangesNothing(t *testing.T) {
+func TestFailedInitChangesNoFiles(t *testing.T) {
 	dir := t.TempDir()
 	before := mustInit(t, dir, fourNodes)
 	refused := func(args, want string) {
@@ -200,15 +200,15 @@ func TestRefusedInitChangesNothing(t *testing.T) {
 	}
 }
 
-// TestInitAfterCrash: a run was killed between moving the old directories aside and moving the new ones in.
-func TestInitAfterCrash(t *testing.T) {
+// TestInitRecoversFromInterruptedCommit: a run was killed between moving the old directories aside and moving the new ones in.
+func TestInitRecoversFromInterruptedCommit(t *testing.T) {
 	dir := t.TempDir()
 	mustInit(t, dir, fourNodes)
 	write(t, filepath.Join(dir, "nodes/a/notes"), "mine")
 	before := tree(t, dir)
 	write(t, filepath.Join(dir, ".staging/nodes/a/node.key"), "half")
-	write(t, filepath.Join(dir, replaced+"clients/client/password"), "old")
-	if err := os.Rename(filepath.Join(dir, "nodes"), filepath.Join(dir, replaced+"nodes")); err != nil {
+	write(t, filepath.Join(dir, replacedPrefix+"clients/client/password"), "old")
+	if err := os.Rename(filepath.Join(dir, "nodes"), filepath.Join(dir, replacedPrefix+"nodes")); err != nil {
 		t.Fatal(err)
 	}
 	if after := mustInit(t, dir, ""); len(after) != len(before) || after["nodes/a/notes"] != "mine" || after["nodes/a/password"] != before["password"] {
@@ -216,7 +216,7 @@ func TestInitAfterCrash(t *testing.T) {
 	}
 }
 
-func TestInitAdoptsDirectoryOfCert(t *testing.T) {
+func TestInitReusesFilesFromCertCommand(t *testing.T) {
 	dir := t.TempDir()
 	var out strings.Builder
 	if Cert([]string{"--dir", dir, "--cluster", "prod", "east/a=a.example.com,redis.example.com"}, &out, &out) != 0 {

@@ -38,7 +38,7 @@ type installer struct {
 
 // Install runs "phonond install", and returns its exit code.
 func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
-	in := installer{to: installed, existing: existing}
+	in := installer{to: installDir, existing: existing}
 	flags := newFlags("install", installUsage, stderr)
 	flags.BoolVar(&in.force, "force", false, "replace the files of another node or authority, newer ones, and an edited configuration")
 	noStart := flags.Bool("no-start", false, "only copy the files, for another supervisor than systemd")
@@ -86,7 +86,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	old, err := os.ReadFile(filepath.Join(in.to, configFile))
 	changed := err == nil && !bytes.Equal(old, text)
 	if !in.force {
-		if err := in.checkSuccessor(from); err != nil {
+		if err := in.checkRenewal(from); err != nil {
 			return fmt.Errorf("%w. Nothing was changed; --force installs %s all the same", err, from)
 		}
 		if changed && edited(old) {
@@ -111,7 +111,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	if err != nil {
 		return fmt.Errorf("nothing was changed, because the node would not start:\n%w", err)
 	}
-	if err := errors.Join(filepath.WalkDir(s.dir, in.share), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
+	if err := errors.Join(filepath.WalkDir(s.dir, in.grantGroupRead), os.Chown(in.to, -1, in.group), os.Chmod(in.to, 0o750)); err != nil {
 		return err
 	}
 	if err := s.commit(names...); err != nil {
@@ -127,8 +127,8 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	return nil
 }
 
-// share lets the group read a file or a directory, and nobody else.
-func (in installer) share(path string, d fs.DirEntry, err error) error {
+// grantGroupRead lets the group read a file or a directory, and nobody else.
+func (in installer) grantGroupRead(path string, d fs.DirEntry, err error) error {
 	if err != nil {
 		return err
 	}
@@ -139,8 +139,8 @@ func (in installer) share(path string, d fs.DirEntry, err error) error {
 	return errors.Join(os.Chown(path, -1, in.group), os.Chmod(path, mode))
 }
 
-// checkSuccessor returns an error if the certificate in a directory is no renewal of the installed one.
-func (in installer) checkSuccessor(from string) error {
+// checkRenewal returns an error if the certificate in a directory is no renewal of the installed one.
+func (in installer) checkRenewal(from string) error {
 	old, err := readCertificate(filepath.Join(in.to, "node.crt"))
 	if old == nil {
 		return err

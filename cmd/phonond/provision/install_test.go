@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/transport/pki"
 )
 
-func TestInstallAcceptsOnlyARenewal(t *testing.T) {
+func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 	ours, theirs := t.TempDir(), t.TempDir()
 	mustInit(t, ours, fourNodes)
 	mustInit(t, theirs, fourNodes)

@@ -79,7 +79,7 @@ func (p *plan) check() error {
 		}
 		host := n.Hosts[0]
 		if hosts[host] {
-			return twice(host)
+			return errDuplicateHost(host)
 		}
 		if len(p.Nodes) > 1 && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
 			return fmt.Errorf(`other nodes cannot reach %s: name each machine as the others know it. "phonond dev" runs a cluster on one machine`, host)
@@ -89,7 +89,7 @@ func (p *plan) check() error {
 	return nil
 }
 
-func twice(host string) error {
+func errDuplicateHost(host string) error {
 	return fmt.Errorf(`%s is listed twice, but a machine runs one node. "phonond dev" runs a cluster on one machine`, host)
 }
 
@@ -99,7 +99,7 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 	for i, n := range nodes {
 		host := n.Hosts[0]
 		if slices.ContainsFunc(nodes[:i], func(o node) bool { return o.Hosts[0] == host }) {
-			return twice(host)
+			return errDuplicateHost(host)
 		}
 		if n.ID != "" && slices.ContainsFunc(nodes[:i], func(o node) bool { return o.ID == n.ID }) {
 			return fmt.Errorf("node %s is named twice", n.ID)
@@ -159,8 +159,8 @@ func (p *plan) remove(id string) error {
 	return nil
 }
 
-// ownSettings follow from the other arguments of init, or are secrets, which do not belong in a command line.
-var ownSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.advertise", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
+// reservedSettings follow from the other arguments of init, or are secrets, which do not belong in a command line.
+var reservedSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.advertise", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
 
 // set applies SETTING=VALUE. An empty value removes the setting.
 func (p *plan) set(assignment string) error {
@@ -174,7 +174,7 @@ func (p *plan) set(assignment string) error {
 		return fmt.Errorf("--set: there is no setting %s; docs/configuration.md lists them", name)
 	}
 	key := all[at].Key
-	if slices.ContainsFunc(ownSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
+	if slices.ContainsFunc(reservedSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
 		return fmt.Errorf("--set: init chooses %s itself", key)
 	}
 	if p.Settings == nil {

@@ -26,17 +26,17 @@ func (p *plan) nodeConfig(n node) []byte {
 	settings := map[string]string{
 		"data_dir":           "/var/lib/phonond",
 		"resp.listen":        n.addressOn("0.0.0.0"),
-		"resp.password_file": installed + "/password",
-		"resp.tls.cert":      installed + "/resp.crt",
-		"resp.tls.key":       installed + "/resp.key",
+		"resp.password_file": installDir + "/password",
+		"resp.tls.cert":      installDir + "/resp.crt",
+		"resp.tls.key":       installDir + "/resp.key",
 		"cluster.name":       p.Cluster,
 		"cluster.listen":     "0.0.0.0:" + config.ClusterPort,
 		"cluster.advertise":  n.Hosts[0],
-		"cluster.tls.cert":   installed + "/node.crt",
-		"cluster.tls.key":    installed + "/node.key",
-		"cluster.tls.ca":     installed + "/cluster-ca.crt",
+		"cluster.tls.cert":   installDir + "/node.crt",
+		"cluster.tls.key":    installDir + "/node.key",
+		"cluster.tls.ca":     installDir + "/cluster-ca.crt",
 		"gossip.listen":      "0.0.0.0:7946",
-		"gossip.keys_file":   installed + "/gossip.keys",
+		"gossip.keys_file":   installDir + "/gossip.keys",
 		"http.listen":        "0.0.0.0:8379",
 	}
 	maps.Copy(settings, p.Settings)
@@ -113,11 +113,11 @@ func checkNodeDir(dir string, existing config.DataCheck) (warnings []string, err
 	}
 	moved := path + ".check"
 	quoted := strconv.Quote(dir + "/") // as the paths in the file are
-	if err := os.WriteFile(moved, bytes.ReplaceAll(text, []byte(installed+"/"), []byte(quoted[1:len(quoted)-1])), 0o600); err != nil {
+	if err := os.WriteFile(moved, bytes.ReplaceAll(text, []byte(installDir+"/"), []byte(quoted[1:len(quoted)-1])), 0o600); err != nil {
 		return nil, err
 	}
 	warnings, err = config.Check([]string{"--config", moved}, nil, existing)
-	names := strings.NewReplacer(moved, configFile, dir, installed)
+	names := strings.NewReplacer(moved, configFile, dir, installDir)
 	for i, w := range warnings {
 		warnings[i] = names.Replace(w)
 	}
