@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestChangelog: the changelog has all releases in order, and the last one is [Last].
-func TestChangelog(t *testing.T) {
+// TestChangelogListsReleasesNewestFirst: the changelog has all releases in order, and the last one is [Last].
+func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestChangelog(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionIsDerivedFromBuildInfo(t *testing.T) {
 	if v := Version("1.0.0-rc1"); v != "1.0.0-rc1" {
 		t.Errorf("the linker has set 1.0.0-rc1, and the version is %s", v)
 	}
@@ -87,8 +87,8 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestArchive: "git archive" writes the commit into archive.txt.
-func TestArchive(t *testing.T) {
+// TestGitArchiveEmbedsVersion: "git archive" writes the commit into archive.txt.
+func TestGitArchiveEmbedsVersion(t *testing.T) {
 	if strings.Fields(archive)[0] != "$Format:%H" {
 		t.Skip("this is a source archive: archive.txt has no placeholder to expand")
 	}
