@@ -142,7 +142,7 @@ func (w *worker) run(ctx context.Context, input string) error {
 				}
 			}
 			if batch%w.every == 0 {
-				if err := w.note(ctx, batch); err != nil {
+				if err := w.checkpoint(ctx, batch); err != nil {
 					return err
 				}
 			}
@@ -175,12 +175,12 @@ func (w *worker) run(ctx context.Context, input string) error {
 	if err := flush(); err != nil {
 		return err
 	}
-	return w.note(ctx, batch-1)
+	return w.checkpoint(ctx, batch-1)
 }
 
-// note merges all sums of this process into the records of the cluster, and then stores the position. In this order a
+// checkpoint merges all sums of this process into the records of the cluster, and then stores the position. In this order a
 // crash between the two steps loses nothing: the batches are read again.
-func (w *worker) note(ctx context.Context, batch int) error {
+func (w *worker) checkpoint(ctx context.Context, batch int) error {
 	if err := w.cache.ExpireAll(ctx); err != nil {
 		return err
 	}

@@ -22,9 +22,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestTotalsAreTheInputs checks that the total of each user is the sum of the user's amounts in the input. Of eight
+// TestTotalsAreExactDespiteWorkerCrashes checks that the total of each user is the sum of the user's amounts in the input. Of eight
 // workers, two are killed and started again, and another one is suspended until its session has ended.
-func TestTotalsAreTheInputs(t *testing.T) {
+func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 	const workers, lines, users = 8, 24_000, 60
 	dir := t.TempDir()
 	server, err := proctest.Build(t.Context(), dir)
@@ -84,7 +84,7 @@ func TestTotalsAreTheInputs(t *testing.T) {
 	}
 	defer cl.Close()
 	// far waits until the stored position of a part is at least the given batch.
-	far := func(part, batch int) {
+	awaitBatch := func(part, batch int) {
 		t.Helper()
 		if err := proctest.Until(ctx, func() error {
 			n, err := cl.Redis().Get(ctx, fmt.Sprintf("worker:%d/%d", part, workers)).Int()
@@ -101,7 +101,7 @@ func TestTotalsAreTheInputs(t *testing.T) {
 		running = append(running, start(part))
 	}
 	for i, part := range []int{2, 5} {
-		far(part, 8*(i+1))
+		awaitBatch(part, 8*(i+1))
 		running[part].Process.Kill()
 		running[part].Wait()
 		running[part] = start(part)
