@@ -7,17 +7,17 @@ import (
 	"unicode"
 )
 
-// maxOdd is how many odd characters of a file are reported.
-const maxOdd = 5
+// maxConfusables is how many odd characters of a file are reported.
+const maxConfusables = 5
 
 // lookalikes has characters that web pages and word processors put in the place of others.
 var lookalikes = map[rune]string{
 	'“': `"`, '”': `"`, '„': `"`, '‘': "'", '’': "'", '–': "-", '—': "-", '−': "-", '‐': "-", '‑': "-", '。': ".", '、': ",",
 }
 
-// oddCharacters finds characters in a file that look like others. Such a character may be part of a value, so the caller reports
+// findConfusables finds characters in a file that look like others. Such a character may be part of a value, so the caller reports
 // them only if the file has a mistake.
-func oddCharacters(data []byte) (found Problems) {
+func findConfusables(data []byte) (found Problems) {
 	number := 0
 	for line := range bytes.Lines(data) {
 		number++
@@ -35,7 +35,7 @@ func oddCharacters(data []byte) (found Problems) {
 		for _, r := range text {
 			column++
 			indented = indented && unicode.IsSpace(r)
-			if what := oddCharacter(r, indented); what != "" && len(found) < maxOdd {
+			if what := describeConfusable(r, indented); what != "" && len(found) < maxConfusables {
 				found = append(found, Problem{line: number, Text: fmt.Sprintf("character %d of the line is %s", column, what)})
 			}
 		}
@@ -49,8 +49,8 @@ func secretLine(text string) bool {
 	return strings.Contains(text, "password") || strings.Contains(text, "keys") || !strings.ContainsAny(text, ":：")
 }
 
-// oddCharacter says what is wrong with a character, "" for nothing.
-func oddCharacter(r rune, indented bool) string {
+// describeConfusable says what is wrong with a character, "" for nothing.
+func describeConfusable(r rune, indented bool) string {
 	like, known := lookalikes[r]
 	switch {
 	case r == '\t' && indented:
@@ -69,8 +69,8 @@ func oddCharacter(r rune, indented bool) string {
 	return ""
 }
 
-// withoutStop adds to the error of a value that the value ends with a full stop, as the end of a sentence.
-func withoutStop(value string, err error) error {
+// hintTrailingPeriod adds to the error of a value that the value ends with a full stop, as the end of a sentence.
+func hintTrailingPeriod(value string, err error) error {
 	if err == nil || !strings.HasSuffix(value, ".") {
 		return err
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestOddCharacters: files that were copied from web pages and word processors. The error names each character and its place.
-func TestOddCharacters(t *testing.T) {
+// TestLoadReportsConfusableCharacters: files that were copied from web pages and word processors. The error names each character and its place.
+func TestLoadReportsConfusableCharacters(t *testing.T) {
 	const whole = "node: a\nregion: east\ndata_dir: /tmp/a\nregions:\n  east: [127.0.0.1]\nresp:\n  listen: 127.0.0.1:6379\n"
 	for name, tt := range map[string]struct {
 		old, new string // what is replaced in the file

@@ -59,7 +59,7 @@ func Check(args, environ []string, existing DataCheck) (warnings []string, err e
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(c.Warnings(), c.planned(), c.ending(time.Now()), ignored), nil
+	return slices.Concat(c.Warnings(), c.topologyWarnings(), c.expiryWarnings(time.Now()), ignored), nil
 }
 
 // checkFiles checks the certificates and keys by loading them.
@@ -79,8 +79,8 @@ func (c *Config) checkFiles() (problems Problems) {
 	return problems
 }
 
-// ending returns a warning for each certificate that should be replaced. The files have been checked.
-func (c *Config) ending(now time.Time) (warnings []string) {
+// expiryWarnings returns a warning for each certificate that should be replaced. The files have been checked.
+func (c *Config) expiryWarnings(now time.Time) (warnings []string) {
 	nodes, _ := c.ClusterTLS()
 	clients, _ := c.RESPTLS()
 	for _, t := range []struct {

@@ -61,7 +61,7 @@ type Config struct {
 	Disk     Disk
 	Log      Log
 
-	ambiguous []string // warnings about variables and files with secrets, found by Load
+	loadWarnings []string // warnings about variables and files with secrets, found by Load
 }
 
 // RESP configures the port for clients.
@@ -237,12 +237,12 @@ func (c *Config) ClusterAddr() string {
 
 // RESPAddr returns the address by which clients reach this node: RESP.Advertise if that is set, else
 // RESP.Listen. If the node listens on all addresses, it is the host that other nodes use.
-func (c *Config) RESPAddr() string { return c.reachable(c.RESP.Advertise, c.RESP.Listen) }
+func (c *Config) RESPAddr() string { return c.advertisedAddr(c.RESP.Advertise, c.RESP.Listen) }
 
 // GossipAddr returns the address for gossip. The rules are those of [Config.RESPAddr].
-func (c *Config) GossipAddr() string { return c.reachable(c.Gossip.Advertise, c.Gossip.Listen) }
+func (c *Config) GossipAddr() string { return c.advertisedAddr(c.Gossip.Advertise, c.Gossip.Listen) }
 
-func (c *Config) reachable(advertise, listen string) string {
+func (c *Config) advertisedAddr(advertise, listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return listen

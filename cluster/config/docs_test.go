@@ -120,7 +120,7 @@ func row(b *strings.Builder, s Setting, names string) {
 	fmt.Fprintf(b, "| %s | %s | %s | %s |\n", names, s.Kind(), def, s.Help)
 }
 
-func TestManualIsWhatTheTableSays(t *testing.T) {
+func TestConfigurationPageIsUpToDate(t *testing.T) {
 	path := filepath.Join(docs, "configuration.md")
 	if *update {
 		if err := os.WriteFile(path, []byte(manual()), 0o644); err != nil {
@@ -136,9 +136,9 @@ func TestManualIsWhatTheTableSays(t *testing.T) {
 	}
 }
 
-// TestExampleFile: the example file is valid and has every setting. The settings that are commented out
+// TestExampleFileIsValidAndComplete: the example file is valid and has every setting. The settings that are commented out
 // are valid, too, and show the right defaults.
-func TestExampleFile(t *testing.T) {
+func TestExampleFileIsValidAndComplete(t *testing.T) {
 	raw, err := os.ReadFile(filepath.Join(docs, "phonond.example.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -198,9 +198,9 @@ func TestExampleFile(t *testing.T) {
 	compare(mirror.settings(), none, none)
 }
 
-// TestEveryFieldIsASetting: every field of Config has a row in the table, and every row sets its own
+// TestEveryConfigFieldHasASetting: every field of Config has a row in the table, and every row sets its own
 // field. The comment of a field has the default of the row.
-func TestEveryFieldIsASetting(t *testing.T) {
+func TestEveryConfigFieldHasASetting(t *testing.T) {
 	c, m := new(Config), new(Mirror)
 	everyFieldIsASetting(t, reflect.ValueOf(c).Elem(), c.settings())
 	everyFieldIsASetting(t, reflect.ValueOf(m).Elem(), m.settings())
@@ -284,7 +284,7 @@ func fieldComments(t *testing.T) map[string]string {
 	return comments
 }
 
-func TestNamesAreUniqueAndNoneOfKubernetes(t *testing.T) {
+func TestSettingNamesAreUniqueAndAvoidKubernetesVariables(t *testing.T) {
 	seen := map[string]bool{"config": true, "PHONOND_CONFIG": true}
 	for _, s := range Settings() {
 		for _, n := range []string{s.Flag(), s.Env()} {

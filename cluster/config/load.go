@@ -50,8 +50,8 @@ func (ps Problems) errOrNil() error {
 	return ps
 }
 
-// under adds a prefix to the names of the settings.
-func (ps Problems) under(key string) Problems {
+// withPrefix adds a prefix to the names of the settings.
+func (ps Problems) withPrefix(key string) Problems {
 	for i := range ps {
 		ps[i].Key = strings.Trim(key+"."+ps[i].Key, ".")
 	}
@@ -73,7 +73,7 @@ func problemsOf(key string, err error) Problems {
 			found[i].line = whole.line
 		}
 	}
-	return found.under(key)
+	return found.withPrefix(key)
 }
 
 // Load reads and checks the configuration of a node. A flag in args takes precedence over a PHONOND_
@@ -100,16 +100,16 @@ func Load(args, environ []string) (*Config, error) {
 			return nil, Problems{{Where: "--config", Text: err.Error()}}
 		}
 		if !l.file(path, data) { // nothing in it could be read: do not call that missing
-			return nil, append(l.odd, l.problems...)
+			return nil, append(l.confusables, l.problems...)
 		}
 	}
 	for _, given := range env {
 		if given.text == "" && l.settings[given.key].value.String() != "" {
-			c.ambiguous = append(c.ambiguous, fmt.Sprintf("%s is empty, which clears %s of %s: unset the variable, or remove the setting", given.where, given.key, path))
+			c.loadWarnings = append(c.loadWarnings, fmt.Sprintf("%s is empty, which clears %s of %s: unset the variable, or remove the setting", given.where, given.key, path))
 		}
 	}
 	for _, given := range slices.Concat(env, flags) {
-		l.keep(given.key, given.where, withoutStop(given.text, l.settings[given.key].value.Set(given.text)))
+		l.record(given.key, given.where, hintTrailingPeriod(given.text, l.settings[given.key].value.Set(given.text)))
 	}
 	l.c.Normalize()
 	l.problems = append(l.problems, l.c.readSecrets()...)
@@ -122,24 +122,24 @@ func Load(args, environ []string) (*Config, error) {
 		}
 	}
 	if len(l.problems) > 0 {
-		l.problems = append(l.odd, l.problems...)
+		l.problems = append(l.confusables, l.problems...)
 	}
 	return l.c, l.problems.errOrNil()
 }
 
 type loader struct {
-	c        *Config
-	settings table
-	problems Problems
-	odd      Problems // characters of the file that look like others
+	c           *Config
+	settings    table
+	problems    Problems
+	confusables Problems // characters of the file that look like others
 }
 
 // given is the text of a setting in a flag or variable.
 type given struct{ key, where, text string }
 
-// keep stores the problems of a setting. Mistakes in the file are reported even if a flag replaces the
+// record stores the problems of a setting. Mistakes in the file are reported even if a flag replaces the
 // setting.
-func (l *loader) keep(key, where string, err error) {
+func (l *loader) record(key, where string, err error) {
 	for _, p := range problemsOf(key, err) {
 		p.Where = where
 		l.problems = append(l.problems, p)
@@ -185,7 +185,7 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 		case variable == envPrefix+"CONFIG":
 			path = text
 		case strings.HasPrefix(variable, envPrefix) && !fromKubernetes(variable):
-			l.c.ambiguous = append(l.c.ambiguous, variable+" names no setting and is ignored")
+			l.c.loadWarnings = append(l.c.loadWarnings, variable+" names no setting and is ignored")
 		}
 	}
 	return found, path

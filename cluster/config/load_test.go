@@ -44,7 +44,7 @@ func loadText(t *testing.T, text string, args ...string) (*Config, error) {
 	return Load(append([]string{"--config", path}, args...), nil)
 }
 
-func TestFlagBeforeVariableBeforeFileBeforeDefault(t *testing.T) {
+func TestPrecedenceIsFlagEnvFileDefault(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "p.yaml"), minimal+`
 cluster: {name: file}
 log: {level: warn}
@@ -64,9 +64,9 @@ raft: {election_timeout: 3s}
 	}
 }
 
-// TestEverySettingHasThreeWays: each setting can be set by a flag, a variable and the file, with the
+// TestEverySettingWorksAsFlagEnvAndFileKey: each setting can be set by a flag, a variable and the file, with the
 // same result.
-func TestEverySettingHasThreeWays(t *testing.T) {
+func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 	samples := map[string]string{
 		"regions": "east=127.0.0.1:7379,h2:7379;west=h3:7379", "region": "east", "survival_goal": "node",
 		"witness_regions": "west", "placement_rules": "eu:=east;x=y:=east",
@@ -108,7 +108,7 @@ func TestEverySettingHasThreeWays(t *testing.T) {
 	}
 }
 
-func TestListsAndMappingsInTheFile(t *testing.T) {
+func TestLoadParsesYAMLListsAndMappings(t *testing.T) {
 	inFile, err := loadText(t, `
 region: east
 data_dir: /data
@@ -138,8 +138,8 @@ gossip: {keys: [`+testKey+`]}
 	}
 }
 
-// TestMistakesInTheFile: all mistakes are reported, each with its line.
-func TestMistakesInTheFile(t *testing.T) {
+// TestLoadReportsEveryErrorWithItsLine: all mistakes are reported, each with its line.
+func TestLoadReportsEveryErrorWithItsLine(t *testing.T) {
 	_, err := loadText(t, `region: east
 data_dir: /data
 regions:
@@ -192,8 +192,8 @@ witness_regions: {a: b}
 	}
 }
 
-func TestFilesThatAreNoConfiguration(t *testing.T) {
-	for text, says := range map[string]string{
+func TestLoadRejectsMalformedFiles(t *testing.T) {
+	for text, wantText := range map[string]string{
 		"a: [":                              "yaml: line 1",
 		"# Redis\nport 6379\r\nsave \"\"\n": "a configuration file of Redis",
 		"- a\n- b":                          "settings were expected here",
@@ -206,8 +206,8 @@ func TestFilesThatAreNoConfiguration(t *testing.T) {
 		"regions: {a: h1}":                  "a list was expected",
 		"<<: {region: a}":                   "there is no such setting",
 	} {
-		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: got %v, want it to say %q", text, err, says)
+		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%q: got %v, want it to say %q", text, err, wantText)
 		}
 	}
 	if _, err := Load([]string{"--config", filepath.Join(t.TempDir(), "none")}, nil); err == nil || !strings.Contains(err.Error(), "no such file") {
@@ -222,16 +222,16 @@ func TestFilesThatAreNoConfiguration(t *testing.T) {
 	}
 }
 
-func TestCommandLineMistakes(t *testing.T) {
-	for _, tt := range []struct{ args, says string }{
+func TestLoadRejectsInvalidFlags(t *testing.T) {
+	for _, tt := range []struct{ args, wantText string }{
 		{"--lisen x", "flag provided but not defined: -lisen"},
 		{"server", `"server" is not a flag`},
 		{"--request-timeout soon", `--request-timeout: request_timeout: "soon" is not a duration`},
 		{"--regions east", `"east" is not REGION=HOST,HOST`},
 		{"--placement-rules east", `"east" is not PREFIX=REGION`},
 	} {
-		if _, err := Load(strings.Fields(tt.args), nil); err == nil || !strings.Contains(err.Error(), tt.says) {
-			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.says)
+		if _, err := Load(strings.Fields(tt.args), nil); err == nil || !strings.Contains(err.Error(), tt.wantText) {
+			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.wantText)
 		}
 	}
 	if _, err := Load([]string{"--help"}, nil); !errors.Is(err, flag.ErrHelp) {
@@ -242,7 +242,7 @@ func TestCommandLineMistakes(t *testing.T) {
 	}
 }
 
-func TestUnknownVariablesAreToldNotRefused(t *testing.T) {
+func TestUnknownEnvVariablesOnlyWarn(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "p.yaml"), minimal, 0o644)
 	c, err := Load([]string{"--config", path}, []string{
 		"PHONOND_REGON=x", "PHONOND_SERVICE_HOST=10.0.0.1", "PHONOND_SERVICE_PORT_RESP=6379",
@@ -261,7 +261,7 @@ func TestUnknownVariablesAreToldNotRefused(t *testing.T) {
 	}
 }
 
-func TestSecretsFromFiles(t *testing.T) {
+func TestLoadReadsSecretsFromFiles(t *testing.T) {
 	dir := t.TempDir()
 	password := writeFile(t, filepath.Join(dir, "password"), "pass word\r\n", 0o600)
 	keys := writeFile(t, filepath.Join(dir, "keys"), testKey+"\n"+testKey+"\n", 0o440)
@@ -275,7 +275,7 @@ func TestSecretsFromFiles(t *testing.T) {
 	if c.RESP.Password.Reveal() != "pass word" || len(c.Gossip.Keys) != 2 {
 		t.Errorf("password %q, %d keys", c.RESP.Password.Reveal(), len(c.Gossip.Keys))
 	}
-	for _, tt := range []struct{ args, says string }{
+	for _, tt := range []struct{ args, wantText string }{
 		{"--resp-password-file " + open, "resp.password_file: " + open + " is open to everybody (mode 0644): run chmod o="},
 		{"--resp-password-file " + empty, "is empty"},
 		{"--gossip-keys-file " + empty, "is empty"},
@@ -283,8 +283,8 @@ func TestSecretsFromFiles(t *testing.T) {
 		{"--resp-password x --resp-password-file " + password, "is set beside resp.password: keep one of the two"},
 		{"--gossip-keys x --gossip-keys-file " + keys, "is set beside gossip.keys: keep one"},
 	} {
-		if _, err := loadText(t, minimal, strings.Fields(tt.args)...); err == nil || !strings.Contains(err.Error(), tt.says) {
-			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.says)
+		if _, err := loadText(t, minimal, strings.Fields(tt.args)...); err == nil || !strings.Contains(err.Error(), tt.wantText) {
+			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.wantText)
 		}
 	}
 }
@@ -305,7 +305,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestSizeParsingAndFormatting(t *testing.T) {
 	for text, want := range map[string]Size{"0": 0, "512": 512, "512b": 512, "64kb": 65536, "32MB": 32 << 20, "1 mb": 1 << 20, "2 GiB": 2 << 30, "1gb": 1 << 30, "2G": 2e9, "0.25Gi": 1 << 28} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("%s: %d, %v", text, got, err)
@@ -323,7 +323,7 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-func TestDefaultIsValidButForThePlace(t *testing.T) {
+func TestDefaultConfigLacksOnlyRequiredSettings(t *testing.T) {
 	var problems Problems
 	if err := Default().Validate(); !errors.As(err, &problems) || len(problems) != 3 {
 		t.Fatalf("got %v, want data_dir, region and regions", err)
@@ -333,8 +333,8 @@ func TestDefaultIsValidButForThePlace(t *testing.T) {
 	}
 }
 
-// TestOrdinaryVariants: values and files as people and their editors write them.
-func TestOrdinaryVariants(t *testing.T) {
+// TestLoadAcceptsCommonEncodingsAndSpellings: values and files as people and their editors write them.
+func TestLoadAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	secret := filepath.Join(home, "password")
@@ -362,8 +362,8 @@ func TestOrdinaryVariants(t *testing.T) {
 	}
 }
 
-// TestUnreadableFile: of a file that is not YAML, only that is reported.
-func TestUnreadableFile(t *testing.T) {
+// TestInvalidYAMLYieldsSingleError: of a file that is not YAML, only that is reported.
+func TestInvalidYAMLYieldsSingleError(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "p.yaml")
 	if err := os.WriteFile(file, []byte("node: a\n\tregion: b\n"), 0o600); err != nil {
 		t.Fatal(err)

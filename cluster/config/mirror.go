@@ -69,7 +69,7 @@ func (m *Mirror) settings() []Setting {
 		{"username", "", "The user of the Redis. Default: its default user.", text(&m.Username)},
 		{"password", "", "The user's password.", secret(&m.Password)},
 		{"password_file", "", "A file with the password, instead of password. Only nodes of the region read it. Other users must not be able to read it.", text(&m.PasswordFile)},
-		{"tls.enabled", "false", "Whether to connect with TLS.", truth(&m.TLS.Enabled)},
+		{"tls.enabled", "false", "Whether to connect with TLS.", boolean(&m.TLS.Enabled)},
 		{"tls.ca", "", "The authorities that sign the Redis's certificate, a PEM file. Default: those that the system trusts.", text(&m.TLS.CA)},
 		{"tls.cert", "", "A client certificate, a PEM file.", text(&m.TLS.Cert)},
 		{"tls.key", "", "The client certificate's key, a PEM file. Other users must not be able to read it.", text(&m.TLS.Key)},
@@ -121,11 +121,11 @@ func (m *Mirror) check() (wrong Problems) {
 	return wrong
 }
 
-// clashes reports whether the mirrors of two regions would delete each other's keys. Mirrors with equal
+// conflictsWith reports whether the mirrors of two regions would delete each other's keys. Mirrors with equal
 // settings do not clash: they are one copy, which one node writes.
-func (m *Mirror) clashes(o *Mirror) bool {
-	if !common(m.hosts(), o.hosts()) ||
-		m.Databases != nil && o.Databases != nil && !common(slices.Collect(maps.Values(m.Databases)), slices.Collect(maps.Values(o.Databases))) {
+func (m *Mirror) conflictsWith(o *Mirror) bool {
+	if !intersects(m.hosts(), o.hosts()) ||
+		m.Databases != nil && o.Databases != nil && !intersects(slices.Collect(maps.Values(m.Databases)), slices.Collect(maps.Values(o.Databases))) {
 		return false
 	}
 	if m.Prefix == o.Prefix {
@@ -134,7 +134,7 @@ func (m *Mirror) clashes(o *Mirror) bool {
 	return strings.HasPrefix(m.Prefix, o.Prefix) || strings.HasPrefix(o.Prefix, m.Prefix)
 }
 
-func common[T comparable](a, b []T) bool {
+func intersects[T comparable](a, b []T) bool {
 	return slices.ContainsFunc(a, func(x T) bool { return slices.Contains(b, x) })
 }
 
@@ -211,7 +211,7 @@ func (v mirrorsValue) setYAML(n *yaml.Node) error {
 			return at(k, fmt.Errorf("region %s is listed twice", k.Value))
 		}
 		m := newMirror()
-		wrong = append(wrong, tableOf(m.settings()).read(settings, "").under(k.Value)...)
+		wrong = append(wrong, tableOf(m.settings()).read(settings, "").withPrefix(k.Value)...)
 		all[k.Value] = *m
 		return nil
 	})
@@ -245,9 +245,9 @@ func (v mirrorsValue) check() error {
 	regions := v.p.Regions()
 	for i, region := range regions {
 		m := (*v.p)[region]
-		wrong = append(wrong, m.check().under(region)...)
+		wrong = append(wrong, m.check().withPrefix(region)...)
 		for _, other := range regions[:i] {
-			if o := (*v.p)[other]; m.clashes(&o) {
+			if o := (*v.p)[other]; m.conflictsWith(&o) {
 				wrong = append(wrong, Problem{Key: region + ".prefix", Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: " +
 					"give them other databases, prefixes of which neither begins with the other, or the same settings"})
 			}

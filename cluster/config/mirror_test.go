@@ -17,7 +17,7 @@ regions:
   west: [h3, h4]
 `
 
-func TestMirrorOfTheOwnRegion(t *testing.T) {
+func TestOwnMirrorReturnsLocalRegionSettings(t *testing.T) {
 	password := writeFile(t, filepath.Join(t.TempDir(), "password"), "hunter2\n", 0o600)
 	c, err := loadText(t, twoRegions+`
 mirror:
@@ -49,13 +49,13 @@ mirror:
 	}
 }
 
-// TestMirrorMistakes: all mistakes in the file or a flag are reported, each with its region and
+// TestLoadRejectsInvalidMirrorSettings: all mistakes in the file or a flag are reported, each with its region and
 // setting.
-func TestMirrorMistakes(t *testing.T) {
+func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 	dir := t.TempDir()
 	open := writeFile(t, filepath.Join(dir, "open"), "hunter2", 0o644)
 	closed := writeFile(t, filepath.Join(dir, "closed"), "hunter2", 0o600)
-	for _, tt := range []struct{ mirror, says string }{
+	for _, tt := range []struct{ mirror, wantText string }{
 		{"{south: {addresses: [h]}}", "mirror.south: south is none of the regions that own keys: [east west]"},
 		{"{east: {}}", "mirror.east.addresses: is not set"},
 		{"{east: }", "mirror.east: settings were expected here"},
@@ -93,8 +93,8 @@ func TestMirrorMistakes(t *testing.T) {
 		_, byFlag := loadText(t, twoRegions, "--mirror", tt.mirror)
 		for where, err := range map[string]error{"file": inFile, "flag": byFlag} {
 			switch {
-			case err == nil || !strings.Contains(err.Error(), tt.says):
-				t.Errorf("%s: %s: got %v, want it to say %q", where, tt.mirror, err, tt.says)
+			case err == nil || !strings.Contains(err.Error(), tt.wantText):
+				t.Errorf("%s: %s: got %v, want it to say %q", where, tt.mirror, err, tt.wantText)
 			case strings.Contains(err.Error(), "hunter2"):
 				t.Errorf("%s: %s: a password is printed: %v", where, tt.mirror, err)
 			}
@@ -107,19 +107,19 @@ func TestMirrorMistakes(t *testing.T) {
   west:
     include: [""]
 `)
-	for _, says := range []string{
+	for _, wantText := range []string{
 		"p.yaml:9: mirror.east.adresses: there is no such setting",
 		`p.yaml:10: mirror.east.rate_limit: "many" is not a number`,
 		"\nmirror.east.addresses: is not set",
 		"p.yaml:12: mirror.west.include: has an empty item",
 	} {
-		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q is missing in:\n%v", says, err)
+		if err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%q is missing in:\n%v", wantText, err)
 		}
 	}
 }
 
-func TestMirrorsInOneRedis(t *testing.T) {
+func TestMirrorsSharingARedisMustNotOverlap(t *testing.T) {
 	for _, tt := range []struct {
 		east, west string
 		clash      bool
@@ -141,8 +141,8 @@ func TestMirrorsInOneRedis(t *testing.T) {
 	}
 }
 
-// TestMirrorAsText: the text of a mirror setting can be parsed again, except for the password.
-func TestMirrorAsText(t *testing.T) {
+// TestMirrorSettingsRoundTripAsText: the text of a mirror setting can be parsed again, except for the password.
+func TestMirrorSettingsRoundTripAsText(t *testing.T) {
 	text := `{east: {addresses: [h1, 'h2:7000'], tls: {enabled: true}, databases: {1: 0, 2: 1}, prefix: '"<é>'}, west: {addresses: [h3]}}`
 	c, err := loadText(t, twoRegions, "--mirror", text)
 	if err != nil {
@@ -160,8 +160,8 @@ func TestMirrorAsText(t *testing.T) {
 	}
 }
 
-func TestMirrorWarnings(t *testing.T) {
-	for mirror, says := range map[string]string{
+func TestMirrorPasswordWithoutTLSWarns(t *testing.T) {
+	for mirror, wantText := range map[string]string{
 		"{west: {addresses: ['127.0.0.1:1', h1], password: hunter2}}":                       "mirror.west has a password, which crosses the network to h1:6379 in the clear",
 		"{west: {addresses: [h1], password_file: /only/in/west}}":                           "in the clear",
 		"{west: {addresses: [h1], password: hunter2, tls: {enabled: true}}}":                "",
@@ -173,13 +173,13 @@ func TestMirrorWarnings(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := strings.Join(c.Warnings(), "\n")
-		if (got == "") != (says == "") || !strings.Contains(got, says) || strings.Contains(got, "hunter2") {
-			t.Errorf("%s: %q, want %q", mirror, got, says)
+		if (got == "") != (wantText == "") || !strings.Contains(got, wantText) || strings.Contains(got, "hunter2") {
+			t.Errorf("%s: %q, want %q", mirror, got, wantText)
 		}
 	}
 }
 
-func TestMirrorByTLS(t *testing.T) {
+func TestOwnMirrorLoadsTLSFiles(t *testing.T) {
 	ca := newAuthority(t)
 	cert, key := ca.sign(t, "", nil)
 	c := Default()
@@ -189,16 +189,16 @@ func TestMirrorByTLS(t *testing.T) {
 	if err != nil || conf.ServerName != "redis" || len(conf.Certificates) != 1 || conf.RootCAs == nil {
 		t.Errorf("got %+v, %v", conf, err)
 	}
-	for says, files := range map[string]MirrorTLS{
+	for wantText, files := range map[string]MirrorTLS{
 		"mirror.east.tls.ca: " + key + " holds no certificate": {Enabled: true, CA: key},
 		"mirror.east.tls: open /none":                          {Enabled: true, Cert: "/none", Key: key},
 	} {
 		c.Mirror["east"] = Mirror{Addresses: []string{"h"}, TLS: files}
-		if _, _, err := c.OwnMirror(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("got %v, want it to say %q", err, says)
+		if _, _, err := c.OwnMirror(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("got %v, want it to say %q", err, wantText)
 		}
-		if err := c.checkFiles(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("phonond config check: got %v, want it to say %q", err, says)
+		if err := c.checkFiles(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("phonond config check: got %v, want it to say %q", err, wantText)
 		}
 	}
 }

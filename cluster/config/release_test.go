@@ -10,9 +10,9 @@ import (
 	"phonond/cluster/placement"
 )
 
-// TestFilesOfTheRelease: configuration files for the released version have the same meaning in this
+// TestReleasedConfigFilesKeepTheirMeaning: configuration files for the released version have the same meaning in this
 // one.
-func TestFilesOfTheRelease(t *testing.T) {
+func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 	mirror := Mirror{
 		Addresses: []string{"redis.east.example.com", "10.0.0.9:6380"}, Username: "phonond", Password: "m1", PasswordFile: "mirror-password",
 		TLS:       MirrorTLS{Enabled: true, CA: "redis-ca.crt", Cert: "mirror.crt", Key: "mirror.key", ServerName: "redis.example.com"},

@@ -126,15 +126,15 @@ func TrapIn(prefix string) string {
 // Normalize corrects the letter case of region names, resolves the word spread in rules, and gives up the HTTP port for one that
 // has the same address by its own setting. [Load] calls it. Code that fills in a Config without Load has to call it before [Config.Validate].
 func (c *Config) Normalize() {
-	c.Region = c.spelled(c.Region)
+	c.Region = c.canonicalRegion(c.Region)
 	c.WitnessRegions = slices.Clone(c.WitnessRegions)
 	for i, w := range c.WitnessRegions {
-		c.WitnessRegions[i] = c.spelled(w)
+		c.WitnessRegions[i] = c.canonicalRegion(w)
 	}
 	c.PlacementRules = slices.Clone(c.PlacementRules)
 	for i := range c.PlacementRules {
 		r := &c.PlacementRules[i]
-		r.Region = c.spelled(r.Region)
+		r.Region = c.canonicalRegion(r.Region)
 		if strings.EqualFold(r.Region, placement.Everywhere) && !slices.Contains(c.Regions.Names(), r.Region) {
 			r.Region = placement.Everywhere
 		}
@@ -150,9 +150,9 @@ func (c *Config) Normalize() {
 	}
 }
 
-// spelled returns the name of the region that differs from name only by letter case and spaces around
+// canonicalRegion returns the name of the region that differs from name only by letter case and spaces around
 // it. If there is not exactly one such region, it returns name.
-func (c *Config) spelled(name string) string {
+func (c *Config) canonicalRegion(name string) string {
 	name = strings.TrimSpace(name)
 	var like []string
 	for _, r := range c.Regions.Names() {

@@ -20,7 +20,7 @@ regions:
 witness_regions: [witness]
 `
 
-func TestWhereKeysLive(t *testing.T) {
+func TestLoadNormalizesPlacementSettings(t *testing.T) {
 	rules := func(pairs ...string) (rs Rules) {
 		for i := 0; i < len(pairs); i += 2 {
 			rs = append(rs, placement.Rule{Prefix: pairs[i], Region: pairs[i+1]})
@@ -54,16 +54,16 @@ func TestWhereKeysLive(t *testing.T) {
 	}
 }
 
-// TestRegionCalledSpread: if a region has the name spread, the word in a rule means that region, as in
+// TestRegionNamedSpreadShadowsKeyword: if a region has the name spread, the word in a rule means that region, as in
 // releases without the other meaning.
-func TestRegionCalledSpread(t *testing.T) {
+func TestRegionNamedSpreadShadowsKeyword(t *testing.T) {
 	c, err := loadText(t, strings.ReplaceAll(threeRegions, "eu-west-1", "spread")+`placement_rules: {"eu:": spread}`)
 	if err != nil || c.PlacementRules[0].Region != "spread" {
 		t.Errorf("%v, %v", c.PlacementRules, err)
 	}
 }
 
-func TestMistakesInPlacementNameTheCure(t *testing.T) {
+func TestPlacementErrorsSuggestAFix(t *testing.T) {
 	many := strings.Repeat("x", placement.MaxRules+1)
 	var all []string
 	for i := range many {

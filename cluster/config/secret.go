@@ -127,7 +127,7 @@ func (c *Config) readSecrets() (problems Problems) {
 	}
 	passwords := func(path string, data []byte, most int) ([]input.Secret, error) {
 		lines, warnings, err := input.Secrets(path, data)
-		c.ambiguous = append(c.ambiguous, warnings...)
+		c.loadWarnings = append(c.loadWarnings, warnings...)
 		if len(lines) > most {
 			return nil, fmt.Errorf("%s:%d: the file has %d lines with passwords, at most %d can be used here", path, lines[most].Line, len(lines), most)
 		}

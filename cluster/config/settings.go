@@ -122,7 +122,7 @@ func (c *Config) settings() []Setting {
 			"each 256 bytes of its name. Above the limit, clients are told to read some keys again. 0 means no limit.", count(&c.RESP.MaxTracked, 0, 1_000_000_000)},
 		{"resp.debug", "no", "Which clients may use DEBUG: none, those on this machine, or all.", synonyms(choice(&c.RESP.Debug, "no", "local", "yes"), YesNo)},
 		{"resp.cluster_enabled", "false", "Whether the node presents itself as a Redis Cluster instead of a single Redis: INFO has cluster_enabled:1, and CLUSTER NODES and " +
-			"CLUSTER INFO describe the cluster. Some programs do not start without that. Every node accepts every command in either case.", truth(&c.RESP.ClusterEnabled)},
+			"CLUSTER INFO describe the cluster. Some programs do not start without that. Every node accepts every command in either case.", boolean(&c.RESP.ClusterEnabled)},
 
 		{"scripts.time", "8s", "How long a script or function may run, with the commands that it calls. If it runs longer than request_timeout, its client gets the " +
 			"error TIMEOUT. All limits are those of the leader of its keys' group.", duration(&c.Scripts.Time, 10*time.Millisecond, time.Minute)},

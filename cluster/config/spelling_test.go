@@ -15,11 +15,11 @@ func secretFile(t *testing.T, text string) string {
 
 func warnings(c *Config) string { return strings.Join(c.Warnings(), "\n") }
 
-func TestPasswordFileLines(t *testing.T) {
+func TestPasswordFileSkipsCommentsAndWarnsOnAmbiguity(t *testing.T) {
 	for _, tt := range []struct {
-		text string
-		want []string // nil if the file is refused
-		says string   // in the error or in a warning, after the file's name
+		text     string
+		want     []string // nil if the file is refused
+		wantText string   // in the error or in a warning, after the file's name
 	}{
 		{"# rotated in May\nhunter2\n", []string{"hunter2"}, ""},
 		{"\n \n\t\nhunter2\n\n  # old\n#\n", []string{"hunter2"}, ""},
@@ -46,13 +46,13 @@ func TestPasswordFileLines(t *testing.T) {
 		if !slices.Equal(got, tt.want) || (err != nil) != (tt.want == nil) {
 			t.Errorf("%q: passwords %q, error %v; want %q", tt.text, got, err, tt.want)
 		}
-		if (said == "") != (tt.says == "") || said != "" && !strings.Contains(said, path+tt.says) || strings.Contains(said, "hunter") {
-			t.Errorf("%q: message %q, want %q and no secret", tt.text, said, tt.says)
+		if (said == "") != (tt.wantText == "") || said != "" && !strings.Contains(said, path+tt.wantText) || strings.Contains(said, "hunter") {
+			t.Errorf("%q: message %q, want %q and no secret", tt.text, said, tt.wantText)
 		}
 	}
 }
 
-func TestCommentsInOtherSecretFiles(t *testing.T) {
+func TestMirrorAndGossipSecretFilesAllowComments(t *testing.T) {
 	c, err := loadText(t, minimal+"mirror: {east: {addresses: [127.0.0.2], password_file: "+secretFile(t, "# of the Redis\nhunter2\n \n")+"}}",
 		"--gossip-keys-file", secretFile(t, "# since May\r\n"+testKey+" # new\r\n#"+testKey+"\r\n"))
 	if err != nil {
@@ -67,8 +67,8 @@ func TestCommentsInOtherSecretFiles(t *testing.T) {
 	}
 }
 
-// TestYAMLSyntaxInPassword: a password that YAML takes for syntax is refused with its line, and is not shown.
-func TestYAMLSyntaxInPassword(t *testing.T) {
+// TestPasswordWithYAMLSyntaxIsRejectedWithoutLeaking: a password that YAML takes for syntax is refused with its line, and is not shown.
+func TestPasswordWithYAMLSyntaxIsRejectedWithoutLeaking(t *testing.T) {
 	for _, value := range []string{
 		"!hunter2", "!!hunter2", "!hunter 2", "!!hunter 2", "!<hunter2>", "!", "!!str", "&hunter2", "&hunter 2", "*hunter2", "#hunter2", "|", ">", ">-", "|2", ">hunter2",
 		"~", "null", "@hunter2", "%hunter2", "`hunter2", "[hunter2]", "{hunter2}", "hunter: 2", `"\n"`, `" "`,
@@ -98,7 +98,7 @@ func TestYAMLSyntaxInPassword(t *testing.T) {
 	}
 }
 
-func TestOrdinarySpellings(t *testing.T) {
+func TestSettingsAcceptSynonyms(t *testing.T) {
 	for key, spellings := range map[string]map[string]string{
 		"resp.cluster_enabled": {"True": "true", "FALSE": "false", "1": "true", "0": "false", "yes": "true", "Off": "false"},
 		"resp.debug":           {"True": "yes", "0": "no", "LOCAL": "local"},
@@ -127,14 +127,14 @@ func TestOrdinarySpellings(t *testing.T) {
 	}
 }
 
-func TestVariablesFromWindowsFile(t *testing.T) {
+func TestEnvVariablesDropTrailingCarriageReturn(t *testing.T) {
 	c, err := Load(nil, []string{"PHONOND_CONFIG=" + secretFile(t, minimal) + "\r", "PHONOND_RESP_PASSWORD=hunter2\r"})
 	if err != nil || !slices.Equal(c.RESP.Passwords(), []string{"hunter2"}) {
 		t.Errorf("the carriage return stays: %v", err)
 	}
 }
 
-func TestEmptyVariables(t *testing.T) {
+func TestEmptyEnvVariableClearsOnlyOptionalSettings(t *testing.T) {
 	env := []string{"PHONOND_CONFIG=" + secretFile(t, minimal+"log: {level: warn}\nresp: {password: hunter2}\n")}
 	for _, s := range Settings() {
 		env = append(env, s.Env()+"=")

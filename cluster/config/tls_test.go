@@ -110,9 +110,9 @@ func (a *authority) node(t *testing.T, n, uri string, change func(*x509.Certific
 	return c
 }
 
-// TestNodesOfAClusterMeet: package mux can connect nodes with the loaded certificates. The tests of
+// TestClusterTLSConnectsTwoNodes: package mux can connect nodes with the loaded certificates. The tests of
 // that package cover what it refuses.
-func TestNodesOfAClusterMeet(t *testing.T) {
+func TestClusterTLSConnectsTwoNodes(t *testing.T) {
 	ca := newAuthority(t)
 	open := func(node string) *transport.Mux {
 		conf, err := ca.node(t, node, "phonond://phonond/east/"+node, nil).ClusterTLS()
@@ -152,14 +152,14 @@ func TestNodesOfAClusterMeet(t *testing.T) {
 	}
 }
 
-func TestClusterTLSRefusesAtStart(t *testing.T) {
+func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 	ca := newAuthority(t)
 	const uri = "phonond://phonond/east/n1"
 	for name, tt := range map[string]struct {
-		uri    string
-		change func(*x509.Certificate)
-		config func(*Config)
-		says   string
+		uri      string
+		change   func(*x509.Certificate)
+		config   func(*Config)
+		wantText string
 	}{
 		"another node's":     {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
 		"another region's":   {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
@@ -182,8 +182,8 @@ func TestClusterTLSRefusesAtStart(t *testing.T) {
 		if tt.config != nil {
 			tt.config(c)
 		}
-		if _, err := c.ClusterTLS(); err == nil || !strings.Contains(err.Error(), tt.says) {
-			t.Errorf("a certificate %s: got %v, want it to say %q", name, err, tt.says)
+		if _, err := c.ClusterTLS(); err == nil || !strings.Contains(err.Error(), tt.wantText) {
+			t.Errorf("a certificate %s: got %v, want it to say %q", name, err, tt.wantText)
 		}
 	}
 	c := ca.node(t, "n1", "phonond://phonond/east/n2", nil)
@@ -232,7 +232,7 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 	return clientErr, <-done
 }
 
-func TestRESPTLS(t *testing.T) {
+func TestRESPTLSRequiresClientCertificateOnlyWithCA(t *testing.T) {
 	ca := newAuthority(t)
 	c := Default()
 	if conf, err := c.RESPTLS(); conf != nil || err != nil {
@@ -259,7 +259,7 @@ func TestRESPTLS(t *testing.T) {
 	}
 }
 
-func TestCheckCommand(t *testing.T) {
+func TestConfigCheckOutputAndExitCodes(t *testing.T) {
 	ca := newAuthority(t)
 	dir := t.TempDir()
 	cert, key := ca.sign(t, "phonond://phonond/east/n1", nil)

@@ -20,13 +20,13 @@ const maxGossipKeys = 8
 func (c *Config) Validate() error {
 	v := validator{Config: c}
 	for _, s := range c.settings() {
-		for _, p := range problemsOf(s.Key, withoutStop(s.value.String(), s.value.check())) {
+		for _, p := range problemsOf(s.Key, hintTrailingPeriod(s.value.String(), s.value.check())) {
 			v.fail(p.Key, "%s", p.Text)
 		}
 	}
-	v.place()
+	v.topology()
 	v.listeners()
-	v.secured()
+	v.security()
 	return v.problems.errOrNil()
 }
 
@@ -42,8 +42,8 @@ func (v *validator) fail(key, format string, args ...any) {
 	}
 }
 
-// place checks the regions, this node's place in them, and that the nodes can meet the survival goal.
-func (v *validator) place() {
+// topology checks the regions, this node's place in them, and that the nodes can meet the survival goal.
+func (v *validator) topology() {
 	if v.DataDir == "" {
 		v.fail("data_dir", "is not set: name the directory for this node's data")
 	}
@@ -138,8 +138,8 @@ func overlap(a, b string) bool {
 	return errA == nil && errB == nil && portA == portB && (hostA == hostB || anyHost(hostA) || anyHost(hostB))
 }
 
-// secured checks that ports on the network are protected.
-func (v *validator) secured() {
+// security checks that ports on the network are protected.
+func (v *validator) security() {
 	tls := v.Cluster.TLS
 	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
 	case given == 0 && !loopback(v.Cluster.Listen):
@@ -201,7 +201,7 @@ func gossipKey(s string) ([]byte, error) {
 // Warnings returns sentences for operators about settings that are valid but may not do what is
 // expected. The configuration must be valid.
 func (c *Config) Warnings() []string {
-	warnings := slices.Clone(c.ambiguous)
+	warnings := slices.Clone(c.loadWarnings)
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	for _, w := range []string{c.MaxMemory.UnitWarning("max_memory"), c.RESP.MaxBuffers.UnitWarning("resp.max_buffers"), c.Disk.Low.UnitWarning("disk.low")} {
 		if w != "" {
@@ -236,9 +236,9 @@ func (c *Config) Warnings() []string {
 	return warnings
 }
 
-// planned returns what a cluster would not survive that is made of the nodes in regions. These may be only some nodes
+// topologyWarnings returns what a cluster would not survive that is made of the nodes in regions. These may be only some nodes
 // of a cluster that exists.
-func (c *Config) planned() (warnings []string) {
+func (c *Config) topologyWarnings() (warnings []string) {
 	p, err := c.plan()
 	if err != nil {
 		return nil // Validate has reported it

@@ -18,7 +18,7 @@ func valid(t *testing.T, change func(*Config)) *Config {
 	return c
 }
 
-func TestValidate(t *testing.T) {
+func TestValidateRejectsInconsistentSettings(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Config)
@@ -94,7 +94,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-func TestValidateFindsEverything(t *testing.T) {
+func TestValidateReportsAllErrorsTogether(t *testing.T) {
 	c := valid(t, func(c *Config) {
 		c.Region, c.DataDir, c.Log.Level = "", "", "loud"
 		c.Cluster.Listen, c.Gossip.Listen, c.RESP.MaxClients = "0.0.0.0:7379", "0.0.0.0:7946", 0
@@ -107,7 +107,7 @@ func TestValidateFindsEverything(t *testing.T) {
 	}
 }
 
-func TestReachableAddresses(t *testing.T) {
+func TestAdvertisedAddressesDefaultToListenAddresses(t *testing.T) {
 	for _, tt := range []struct {
 		cluster, clusterAd, resp, respAd, gossip, gossipAd string
 		want                                               [3]string
@@ -127,7 +127,7 @@ func TestReachableAddresses(t *testing.T) {
 	}
 }
 
-func TestWarnings(t *testing.T) {
+func TestRiskySettingsProduceWarnings(t *testing.T) {
 	twoByTwo := func(c *Config) {
 		c.Regions = Regions{{"east", []string{"127.0.0.1:7379", "b"}}, {"west", []string{"c", "d"}}}
 	}
@@ -150,7 +150,7 @@ func TestWarnings(t *testing.T) {
 		if err := c.Validate(); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
-		got := slices.Concat(c.Warnings(), c.planned())
+		got := slices.Concat(c.Warnings(), c.topologyWarnings())
 		if len(got) != len(tt.want) {
 			t.Errorf("%s: %q", tt.name, got)
 			continue
@@ -163,7 +163,7 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-func TestGossipKeys(t *testing.T) {
+func TestGossipKeysAreDecodedFromBase64(t *testing.T) {
 	c := valid(t, func(c *Config) { c.Gossip.Keys = Secrets{testKey, "AAAAAAAAAAAAAAAAAAAAAA=="} })
 	keys, err := c.GossipKeys()
 	if err != nil || len(keys) != 2 || len(keys[0]) != 32 || keys[0][31] != 31 || !reflect.DeepEqual(keys[1], make([]byte, 16)) {

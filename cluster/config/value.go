@@ -46,7 +46,7 @@ func (v scalar[T]) check() error   { return v.valid(*v.p) }
 func (v scalar[T]) kind() string   { return v.what }
 
 func verbatim(s string) (string, error) { return s, nil }
-func fine[T any](T) error               { return nil }
+func alwaysValid[T any](T) error        { return nil }
 
 // path is a file or a directory. As in a shell, ~/ stands for the home directory.
 func path(p *string) value {
@@ -61,11 +61,11 @@ func path(p *string) value {
 		}
 		return filepath.Join(dir, rest), nil
 	}
-	return scalar[string]{p, parse, strings.Clone, fine[string], "text"}
+	return scalar[string]{p, parse, strings.Clone, alwaysValid[string], "text"}
 }
 
 func text(p *string) value {
-	return scalar[string]{p, verbatim, strings.Clone, fine[string], "text"}
+	return scalar[string]{p, verbatim, strings.Clone, alwaysValid[string], "text"}
 }
 
 // MaxName is the highest length of a node's id, and of the name of a region or cluster. They are used
@@ -250,7 +250,7 @@ func (s Size) UnitWarning(setting string) string {
 	return fmt.Sprintf("%s is only %d bytes: if you mean more, write a unit, as in 512mb", setting, int64(s))
 }
 
-func truth(p *bool) value {
+func boolean(p *bool) value {
 	parse := func(s string) (bool, error) {
 		b, ok := input.Bool(s)
 		if !ok {
@@ -258,7 +258,7 @@ func truth(p *bool) value {
 		}
 		return b, nil
 	}
-	return scalar[bool]{p, parse, strconv.FormatBool, fine[bool], "true or false"}
+	return scalar[bool]{p, parse, strconv.FormatBool, alwaysValid[bool], "true or false"}
 }
 
 // YesNo returns yes or no for any spelling of a boolean, and other texts as they are.
@@ -295,9 +295,11 @@ type items struct {
 	what   string
 }
 
-func list(p *[]string) value { return items{p, false, fine[string], "list of texts"} }
+func list(p *[]string) value { return items{p, false, alwaysValid[string], "list of texts"} }
 
-func secrets(p *Secrets) value { return items{(*[]string)(p), true, fine[string], "list of texts"} }
+func secrets(p *Secrets) value {
+	return items{(*[]string)(p), true, alwaysValid[string], "list of texts"}
+}
 
 func (v items) Set(s string) error {
 	*v.p = nil

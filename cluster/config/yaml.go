@@ -32,8 +32,8 @@ func at(n *yaml.Node, err error) error {
 	return &lineError{n.Line, err}
 }
 
-// ofRedis matches a line that nearly every redis.conf has, and no YAML with settings.
-var ofRedis = regexp.MustCompile(`(?m)^(port|bind|protected-mode|daemonize|appendonly|databases|save|requirepass|maxmemory) +[^:#\s]`)
+// redisConfLine matches a line that nearly every redis.conf has, and no YAML with settings.
+var redisConfLine = regexp.MustCompile(`(?m)^(port|bind|protected-mode|daemonize|appendonly|databases|save|requirepass|maxmemory) +[^:#\s]`)
 
 // parseYAML returns the root of a document, or nil if that has only comments.
 func parseYAML(data []byte) (*yaml.Node, error) {
@@ -67,7 +67,7 @@ func aliasLine(data []byte) int {
 
 // file applies a configuration file. It returns false if the file is not YAML.
 func (l *loader) file(path string, data []byte) bool {
-	if ofRedis.Match(data) {
+	if redisConfLine.Match(data) {
 		l.problems = append(l.problems, Problem{Where: path, Text: "this is a configuration file of Redis. phonond has its own settings, such as resp.listen for the port: see docs/configuration.md"})
 		return false
 	}
@@ -76,11 +76,11 @@ func (l *loader) file(path string, data []byte) bool {
 	if root != nil {
 		found = l.settings.read(root, "")
 	}
-	odd := oddCharacters(data)
+	odd := findConfusables(data)
 	if err != nil && len(odd) > 0 { // what the library says of them helps nobody
 		found = nil
 	}
-	l.odd = inFile(path, odd)
+	l.confusables = inFile(path, odd)
 	l.problems = append(l.problems, inFile(path, found)...)
 	return err == nil
 }
@@ -161,7 +161,7 @@ func (t table) suggest(key string) string {
 	last := key[strings.LastIndexByte(key, '.')+1:]
 	var near []string
 	for s := range t {
-		if edits(s, key) <= 2 || strings.HasSuffix(s, "."+last) {
+		if editDistance(s, key) <= 2 || strings.HasSuffix(s, "."+last) {
 			near = append(near, s)
 		}
 	}
@@ -172,8 +172,8 @@ func (t table) suggest(key string) string {
 	return "; perhaps " + strings.Join(near, " or ")
 }
 
-// edits returns how many letters have to be inserted, deleted or replaced to turn a into b.
-func edits(a, b string) int {
+// editDistance returns how many letters have to be inserted, deleted or replaced to turn a into b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -204,7 +204,7 @@ func setYAML(v value, n *yaml.Node) error {
 		err = errors.New("YAML does not read this as a text: write the password in single quotes")
 	}
 	if err == nil {
-		err = withoutStop(s, v.Set(s))
+		err = hintTrailingPeriod(s, v.Set(s))
 	}
 	if err != nil {
 		return &lineError{n.Line, err}
