@@ -62,29 +62,29 @@ type Console struct {
 	mux  http.ServeMux
 
 	mu    sync.Mutex
-	users map[string]*user     // by name
-	shown map[string]shownPage // by user and address
+	users map[string]*user      // by name
+	cache map[string]cachedPage // by user and address
 }
 
-// shownPage is a page that others who look at the same get, too, until it is too old. Each page asks all nodes.
-type shownPage struct {
+// cachedPage is a page that others who look at the same get, too, until it is too old. Each page asks all nodes.
+type cachedPage struct {
 	until time.Time
 	body  []byte
 }
 
 // A page is shown for fresh, or if the nodes took long for it, for some times as long: they have other work, too.
 const (
-	fresh = time.Second
-	times = 5
+	minCacheTTL    = time.Second
+	cacheTTLFactor = 5
 )
 
 // New returns a console for a node. dial connects to it as a user, without a password. addr is that of the browser if the
 // connection is for an action, and "" if it is for pages.
 func New(dial func(user, addr string) (net.Conn, error)) *Console {
-	s := &Console{dial: dial, users: map[string]*user{}, shown: map[string]shownPage{}}
+	s := &Console{dial: dial, users: map[string]*user{}, cache: map[string]cachedPage{}}
 	s.mux.HandleFunc("GET /{$}", s.page("overview", readOverview))
 	s.mux.HandleFunc("GET /hour", s.page("hour", readHour))
-	s.mux.HandleFunc("GET /hour.json", s.curves)
+	s.mux.HandleFunc("GET /hour.json", s.serveHistoryJSON)
 	s.mux.HandleFunc("GET /locks", s.page("locks", readLocks))
 	s.mux.HandleFunc("GET /lock", s.page("lock", readLock))
 	s.mux.HandleFunc("GET /holder", s.page("holder", readHolder))
@@ -96,8 +96,8 @@ func New(dial func(user, addr string) (net.Conn, error)) *Console {
 	s.mux.HandleFunc("GET /leave", s.page("leave", readLeave))
 	s.mux.HandleFunc("GET /moves", s.page("moves", readMoves))
 	s.mux.HandleFunc("POST /lock", s.action(forceLock))
-	s.mux.HandleFunc("POST /group", s.action(moveLead))
-	s.mux.HandleFunc("POST /node", s.action(handOver))
+	s.mux.HandleFunc("POST /group", s.action(transferLeader))
+	s.mux.HandleFunc("POST /node", s.action(transferAllLeaderships))
 	s.mux.HandleFunc("POST /leave", s.action(leave))
 	s.mux.HandleFunc("POST /moves", s.action(pauseMoves))
 	s.mux.Handle("GET /assets/", http.FileServerFS(files))
@@ -114,13 +114,13 @@ func (s *Console) Close() {
 	clear(s.users)
 }
 
-// policy allows a page only what this node serves.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+// contentSecurityPolicy allows a page only what this node serves.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
 // ServeHTTP refuses changes that a page of another site has sent.
 func (s *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	http.NewCrossOriginProtection().Handler(&s.mux).ServeHTTP(w, r)
@@ -174,7 +174,7 @@ func (s *Console) page(name string, read func(ctx context.Context, admin *user, 
 		user, _, _ := r.BasicAuth()
 		address := user + " " + r.URL.String()
 		s.mu.Lock()
-		last := s.shown[address]
+		last := s.cache[address]
 		s.mu.Unlock()
 		began := time.Now()
 		if began.Before(last.until) {
@@ -200,8 +200,8 @@ func (s *Console) page(name string, read func(ctx context.Context, admin *user, 
 		}
 		s.mu.Lock()
 		now := time.Now()
-		maps.DeleteFunc(s.shown, func(_ string, p shownPage) bool { return now.After(p.until) })
-		s.shown[address] = shownPage{now.Add(max(fresh, times*now.Sub(began))), b.Bytes()}
+		maps.DeleteFunc(s.cache, func(_ string, p cachedPage) bool { return now.After(p.until) })
+		s.cache[address] = cachedPage{now.Add(max(minCacheTTL, cacheTTLFactor*now.Sub(began))), b.Bytes()}
 		s.mu.Unlock()
 		w.Write(b.Bytes())
 	}
@@ -228,7 +228,7 @@ func (s *Console) action(do func(ctx context.Context, admin *user, f url.Values)
 			done = "Nothing was changed: " + err.Error()
 		}
 		s.mu.Lock()
-		clear(s.shown)
+		clear(s.cache)
 		s.mu.Unlock()
 		back := url.Values{"done": {done}}
 		for _, name := range []string{"key", "name"} {

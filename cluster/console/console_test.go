@@ -13,8 +13,8 @@ import (
 
 type l = []any
 
-// evil is text of a client that wants to be more than text.
-const evil = `<script>alert("x")</script>`
+// xssPayload is text of a client that wants to be more than text.
+const xssPayload = `<script>alert("x")</script>`
 
 func open(t *testing.T, replies map[string]any) *Console {
 	t.Helper()
@@ -24,15 +24,15 @@ func open(t *testing.T, replies map[string]any) *Console {
 	return c
 }
 
-func ask(c *Console, r *http.Request) *httptest.ResponseRecorder {
+func serve(c *Console, r *http.Request) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, r)
 	return w
 }
 
-// TestPages: each page shows what the node says, and what users have written stays text.
-func TestPages(t *testing.T) {
-	holder := l{"owner", evil, "token", 7, "holds", 1, "session", "", "client", "10.0.0.1:5", "meta", evil, "held_ms", 65000, "expires_in_ms", -1, "renewals", 0}
+// TestPagesShowNodeRepliesAndEscapeHTML: each page shows what the node says, and what users have written stays text.
+func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
+	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", "", "client", "10.0.0.1:5", "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1, "renewals", 0}
 	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "delay_ms", 0, "limit", 0, "free_in_ms", -1, "holders", l{holder}, "queue", l{}}
 	c := open(t, map[string]any{
 		"PHONON.STATUS":  l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low"}},
@@ -42,8 +42,8 @@ func TestPages(t *testing.T) {
 		"PHONON.REGIONS":                      l{l{"name", "a", "leader", "a-1", "nodes", 2}},
 		"PHONON.MIRROR STATUS":                clienttest.Error("ERR no region has a mirror"),
 		"PHONON.PLACE LIST":                   l{"rules", l{}, "moved_percent", 40, "paused", 0},
-		"REF.PENDING":                         l{evil},
-		"SESSION.LIST":                        l{l{"id", "s1", "name", evil, "ttl_ms", 5000, "groups", l{"a"}}},
+		"REF.PENDING":                         l{xssPayload},
+		"SESSION.LIST":                        l{l{"id", "s1", "name", xssPayload, "ttl_ms", 5000, "groups", l{"a"}}},
 		"LOCK.LIST 0 COUNT 20000 MATCH *a b*": l{"0", l{lock}},
 		"LOCK.INFO a b&c":                     lock,
 	})
@@ -55,26 +55,26 @@ func TestPages(t *testing.T) {
 		"/group?name=a":       {"Term 3", "<option>a-2</option>"},
 		"/group?name=nothing": {"there is no such group"},
 	} {
-		w := ask(c, httptest.NewRequest("GET", page, nil))
+		w := serve(c, httptest.NewRequest("GET", page, nil))
 		for _, want := range wants {
 			if !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s: %q is missing in\n%s", page, want, w.Body)
 			}
 		}
-		if strings.Contains(w.Body.String(), evil) || w.Code != http.StatusOK {
+		if strings.Contains(w.Body.String(), xssPayload) || w.Code != http.StatusOK {
 			t.Errorf("%s: %d, and text of a client is in the page as it is:\n%s", page, w.Code, w.Body)
 		}
 	}
 }
 
-// TestForms: a change needs a reason, is told, and cannot be sent by a page of another site.
-func TestForms(t *testing.T) {
+// TestFormsReportOutcomeAndRejectCrossSitePosts: a change needs a reason, is told, and cannot be sent by a page of another site.
+func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
 	c := open(t, map[string]any{"LOCK.FORCE k 7 REASON stuck": 1, "LOCK.FORCE k 8 REASON stuck": 0, "PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK")})
 	post := func(path, site string, form url.Values) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("POST", path, strings.NewReader(form.Encode()))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		r.Header.Set("Sec-Fetch-Site", site)
-		return ask(c, r)
+		return serve(c, r)
 	}
 	for _, tt := range []struct {
 		path string
@@ -97,8 +97,8 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// TestFindings: the first page says what is wrong, what is at risk, and which nodes may be restarted.
-func TestFindings(t *testing.T) {
+// TestOverviewListsProblemsAndRestartableNodes: the first page says what is wrong, what is at risk, and which nodes may be restarted.
+func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 	voters := l{l{"node", "a-1", "voter", 1}, l{"node", "a-2", "voter", 1}, l{"node", "a-3", "voter", 1}}
 	needed := l{l{"node", "a-1", "why", "group a would stop"}}
 	slow := l{}
@@ -113,7 +113,7 @@ func TestFindings(t *testing.T) {
 		"PHONON.HISTORY": l{l{"node", "a-2", "region", "a", "from", 1_800_000_000, "step", 10, "events", l{},
 			"series", l{l{"what", "sync-p99", "group", "a", "values", slow}, l{"what", "commands", "group", "", "values", slow}}}},
 	})
-	page := ask(c, httptest.NewRequest("GET", "/", nil)).Body.String()
+	page := serve(c, httptest.NewRequest("GET", "/", nil)).Body.String()
 	for _, want := range []string{
 		"group a can only be read: two disks are full.", "node a-3 is dead.", "a certificate ends soon", "only a-2 may be restarted.", "70ms to b.",
 		"node a-2 has been slow since 08:05:50 UTC: of a hundred writes to its disk, one took up to 100ms (usually 1ms).", "! slow",
@@ -127,8 +127,8 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-// TestOverviewShowsTheJudgement: the headline and the table of groups say what the node has judged.
-func TestOverviewShowsTheJudgement(t *testing.T) {
+// TestOverviewHeadlineReflectsGroupHealth: the headline and the table of groups say what the node has judged.
+func TestOverviewHeadlineReflectsGroupHealth(t *testing.T) {
 	group := func(name string, readable, writable, spare int) l {
 		voter := l{"voter", 1}
 		return l{"group", name, "readable", readable, "writable", writable, "spare", spare, "replicas", l{voter, voter, voter}}
@@ -147,7 +147,7 @@ func TestOverviewShowsTheJudgement(t *testing.T) {
 			"PHONON.STATUS": l{"node", "a-1", "cluster", "prod", "healthy", healthy, "health", health},
 			"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1"}},
 		})
-		page := ask(c, httptest.NewRequest("GET", "/", nil)).Body.String()
+		page := serve(c, httptest.NewRequest("GET", "/", nil)).Body.String()
 		if !strings.Contains(page, headline) {
 			t.Errorf("%s is missing in\n%s", headline, page)
 		}

@@ -22,8 +22,8 @@ func readGroup(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return client.Group{}, err
 }
 
-// moveLead hands the lead of a group to another node.
-func moveLead(ctx context.Context, admin *user, f url.Values) (string, error) {
+// transferLeader hands the lead of a group to another node.
+func transferLeader(ctx context.Context, admin *user, f url.Values) (string, error) {
 	return "Node " + f.Get("node") + " leads the group.", admin.TransferLeader(ctx, f.Get("name"), f.Get("node"))
 }
 
@@ -34,7 +34,7 @@ type node struct {
 	Leads  []string // the groups that it leads
 	Slow   []slowNode
 	Hint   string // what to do before it is restarted
-	Events happened
+	Events eventLog
 }
 
 func readNode(ctx context.Context, admin *user, q url.Values) (any, error) {
@@ -64,8 +64,8 @@ func ledBy(groups []client.Group, node string) (names []string) {
 	return names
 }
 
-// handOver has other nodes lead the groups of one.
-func handOver(ctx context.Context, admin *user, f url.Values) (string, error) {
+// transferAllLeaderships has other nodes lead the groups of one.
+func transferAllLeaderships(ctx context.Context, admin *user, f url.Values) (string, error) {
 	groups, err := admin.Groups(ctx)
 	if err != nil {
 		return "", err

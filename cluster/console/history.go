@@ -17,12 +17,12 @@ import (
 type hour struct {
 	Node     string // "" for all
 	Slow     []slowNode
-	Events   happened
-	Measures []measure
+	Events   eventLog
+	Measures []metricRow
 }
 
-// measure is a row with the present and the largest value.
-type measure struct{ Node, What, Group, Now, Most, When string }
+// metricRow is a row with the present and the largest value.
+type metricRow struct{ Node, What, Group, Now, Most, When string }
 
 func readHour(ctx context.Context, admin *user, q url.Values) (any, error) {
 	all, err := admin.lastHour(ctx)
@@ -41,22 +41,22 @@ func readHour(ctx context.Context, admin *user, q url.Values) (any, error) {
 			}
 			if most >= 0 {
 				when := time.Unix(n.From+int64(at)*n.Step, 0).UTC().Format("15:04:05 UTC")
-				h.Measures = append(h.Measures, measure{n.Node, names[s.What], s.Group, shown(s.What, s.Values[len(s.Values)-1]), shown(s.What, most), when})
+				h.Measures = append(h.Measures, metricRow{n.Node, metricLabels[s.What], s.Group, formatMetric(s.What, s.Values[len(s.Values)-1]), formatMetric(s.What, most), when})
 			}
 		}
 	}
 	return h, err
 }
 
-// names are the measures in words.
-var names = map[string]string{
+// metricLabels are the measures in words.
+var metricLabels = map[string]string{
 	"commands": "commands a second", "command-p50": "median of the commands", "command-p99": "99th percentile of the commands", "clients": "clients",
 	"commits": "log entries a second", "commit-p99": "99th percentile of the log entries", "sync-p99": "99th percentile of the writes to the disk",
 	"sessions": "sessions", "waiting": "waiting clients", "lock-wait-p99": "99th percentile of the waits for locks", "memory": "memory",
 }
 
-// shown returns a value with its unit, "" if there is none.
-func shown(what string, v int64) string {
+// formatMetric returns a value with its unit, "" if there is none.
+func formatMetric(what string, v int64) string {
 	switch {
 	case v < 0:
 		return ""
@@ -72,8 +72,8 @@ func micros(v int64) string {
 	return (time.Duration(v) * time.Microsecond).Round(10 * time.Microsecond).String()
 }
 
-// happened has the entries of the audit log apart from the other events, so that many commands do not hide a failure.
-type happened struct{ Other, Audit eventList }
+// eventLog has the entries of the audit log apart from the other events, so that many commands do not hide a failure.
+type eventLog struct{ Other, Audit eventList }
 
 // eventList has events, the latest first. The page shows those in Earlier only on request.
 type eventList struct{ Latest, Earlier []client.Event }
@@ -89,7 +89,7 @@ func (l *eventList) add(e client.Event) {
 const shownEvents = 25
 
 // events returns what happened on a node, or on all if node is "".
-func events(all []client.NodeHistory, node string) happened {
+func events(all []client.NodeHistory, node string) eventLog {
 	list := slowEvents(all)
 	for _, n := range all {
 		for _, e := range n.Events {
@@ -101,7 +101,7 @@ func events(all []client.NodeHistory, node string) happened {
 		list = slices.DeleteFunc(list, func(e client.Event) bool { return e.Node != node })
 	}
 	slices.SortStableFunc(list, func(a, b client.Event) int { return cmp.Compare(b.At, a.At) })
-	var h happened
+	var h eventLog
 	for _, e := range list {
 		if e.Who != "" || e.Outcome != "" { // nodes of older releases name only the user
 			h.Audit.add(e)
@@ -112,8 +112,8 @@ func events(all []client.NodeHistory, node string) happened {
 	return h
 }
 
-// curves answers with the last hour for the charts.
-func (s *Console) curves(w http.ResponseWriter, r *http.Request) {
+// serveHistoryJSON answers with the last hour for the charts.
+func (s *Console) serveHistoryJSON(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	u, err := s.user(r)

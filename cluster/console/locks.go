@@ -52,12 +52,12 @@ func readLocks(ctx context.Context, admin *user, q url.Values) (any, error) {
 	for _, o := range orders {
 		l.Orders = append(l.Orders, tab{"/locks?by=" + strings.ToLower(o.by), o.text, match == "" && o.by == by})
 	}
-	l.cut()
+	l.truncate()
 	return l, err
 }
 
-// cut leaves as many locks as a page shows.
-func (l *locks) cut() {
+// truncate leaves as many locks as a page shows.
+func (l *locks) truncate() {
 	if len(l.Rows) > maxRows {
 		l.Rows, l.More = l.Rows[:maxRows], fmt.Sprintf("Only the first %d are shown: search for a part of the key.", maxRows)
 	}
@@ -119,7 +119,7 @@ func readHolder(ctx context.Context, admin *user, q url.Values) (any, error) {
 	}
 	rows, err := admin.Foremost(ctx, client.LongestHeld, maxRows+1, h.Name)
 	l := locks{Rows: rows}
-	l.cut()
+	l.truncate()
 	h.Locks, h.More = l.Rows, l.More
 	sessions, _ := admin.Sessions(ctx)
 	for _, s := range sessions {

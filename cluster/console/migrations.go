@@ -8,14 +8,14 @@ import (
 	"phonond/client"
 )
 
-// departure is what would change if a node left the cluster.
-type departure struct {
+// leavePreview is what would change if a node left the cluster.
+type leavePreview struct {
 	Node  string
 	Moves []string
 }
 
 func readLeave(ctx context.Context, admin *user, q url.Values) (any, error) {
-	d := departure{Node: q.Get("name")}
+	d := leavePreview{Node: q.Get("name")}
 	v, err := admin.client.Do(ctx, "PHONON.NODE", "LEAVE", d.Node, "DRYRUN")
 	list, _ := v.([]any)
 	for _, line := range list {

@@ -116,26 +116,26 @@ func restartHint(slow []slowNode, node string) string {
 	return " But first see why " + strings.Join(others, ", ") + " is slow: meanwhile, writes may have to wait for it."
 }
 
-// place is a region as the map shows it.
-type place struct {
+// regionView is a region as the map shows it.
+type regionView struct {
 	client.Region
 	Distances string
-	Nodes     []placed
+	Nodes     []nodeView
 }
 
-// placed is a node on the map.
-type placed struct {
+// nodeView is a node on the map.
+type nodeView struct {
 	ID, Class, Sign, Says string
-	Replicas              []share
+	Replicas              []replicaView
 }
 
-// share is what a node does for a group.
-type share struct{ Group, Class, Says string }
+// replicaView is what a node does for a group.
+type replicaView struct{ Group, Class, Says string }
 
 // Map returns the regions with their nodes, and what each node does.
-func (o overview) Map() (all []place) {
+func (o overview) Map() (all []regionView) {
 	for _, r := range o.Regions {
-		p := place{Region: r}
+		p := regionView{Region: r}
 		for trip := range strings.SplitSeq(r.RoundTrips, ",") {
 			if to, took, ok := strings.Cut(trip, "="); ok {
 				p.Distances += fmt.Sprintf("%s to %s. ", took, to)
@@ -145,7 +145,7 @@ func (o overview) Map() (all []place) {
 			if m.Region != r.Name {
 				continue
 			}
-			n := placed{ID: m.ID, Class: "good", Sign: "✓", Says: "answers"}
+			n := nodeView{ID: m.ID, Class: "good", Sign: "✓", Says: "answers"}
 			if m.Status != "alive" {
 				n.Class, n.Sign, n.Says = "bad", "✕", m.Status
 			} else if len(o.Status.Needs(m.ID)) > 0 {
@@ -155,7 +155,7 @@ func (o overview) Map() (all []place) {
 			}
 			for _, g := range o.Groups {
 				if i := slices.IndexFunc(g.Replicas, func(r client.Replica) bool { return r.Node == m.ID }); i >= 0 {
-					n.Replicas = append(n.Replicas, shareOf(g, g.Replicas[i]))
+					n.Replicas = append(n.Replicas, newReplicaView(g, g.Replicas[i]))
 				}
 			}
 			p.Nodes = append(p.Nodes, n)
@@ -165,8 +165,8 @@ func (o overview) Map() (all []place) {
 	return all
 }
 
-func shareOf(g client.Group, r client.Replica) share {
-	s := share{g.Group, "votes", "votes"}
+func newReplicaView(g client.Group, r client.Replica) replicaView {
+	s := replicaView{g.Group, "votes", "votes"}
 	if r.Suffrage == "learner" {
 		s.Class, s.Says = "learns", "copies"
 	}
@@ -179,12 +179,12 @@ func shareOf(g client.Group, r client.Replica) share {
 	return s
 }
 
-// verdict is a text with the class that gives it its colour.
-type verdict struct{ Class, Text string }
+// statusLabel is a text with the class that gives it its colour.
+type statusLabel struct{ Class, Text string }
 
 // Headline says how the cluster is, by the judgement of the node.
-func (o overview) Headline() verdict {
-	v := verdict{"good", "all groups are served"}
+func (o overview) Headline() statusLabel {
+	v := statusLabel{"good", "all groups are served"}
 	for _, g := range o.Status.Health {
 		voters := 0
 		for _, r := range g.Replicas {
@@ -194,31 +194,31 @@ func (o overview) Headline() verdict {
 		}
 		switch {
 		case !g.Readable:
-			return verdict{"bad", "group " + g.Group + " is not served"}
+			return statusLabel{"bad", "group " + g.Group + " is not served"}
 		case !g.Writable:
-			v = verdict{"bad", "group " + g.Group + " cannot be written"}
+			v = statusLabel{"bad", "group " + g.Group + " cannot be written"}
 		case g.Spare == 0 && voters > 2 && v.Class == "good":
-			v = verdict{"warn", "all groups are served, but one has no voter to spare"}
+			v = statusLabel{"warn", "all groups are served, but one has no voter to spare"}
 		}
 	}
 	if !o.Status.Healthy && v.Class != "bad" {
-		v = verdict{"bad", "not healthy"}
+		v = statusLabel{"bad", "not healthy"}
 	}
 	return v
 }
 
 // Served says what a group can do.
-func (o overview) Served(group string) verdict {
+func (o overview) Served(group string) statusLabel {
 	for _, g := range o.Status.Health {
 		switch {
 		case g.Group != group:
 		case g.Writable:
-			return verdict{"good", "read and written"}
+			return statusLabel{"good", "read and written"}
 		case g.Readable:
-			return verdict{"bad", "only read"}
+			return statusLabel{"bad", "only read"}
 		default:
-			return verdict{"bad", "neither read nor written"}
+			return statusLabel{"bad", "neither read nor written"}
 		}
 	}
-	return verdict{}
+	return statusLabel{}
 }

@@ -12,46 +12,46 @@ import (
 
 const (
 	// A value is high if it is more than high times what is usual.
-	high = 4
-	// lasting is how many values have to be high until a node counts as slow. It is slow until as many as calm are not.
-	lasting, calm = 3, 2
-	// known is how many values a node needs until its own past says what is usual.
-	known = 12
+	slowFactor = 4
+	// minSlowSamples is how many values have to be high until a node counts as slow. It is slow until as many as calm are not.
+	minSlowSamples, minNormalSamples = 3, 2
+	// minBaselineSamples is how many values a node needs until its own past says what is usual.
+	minBaselineSamples = 12
 )
 
-// watched are the measures that show a slow node, what they count, and the time in µs up to which a value is never high.
-var watched = []struct {
+// latencyMetrics are the measures that show a slow node, what they count, and the time in µs up to which a value is never high.
+var latencyMetrics = []struct {
 	what, counts string
 	least        int64
 }{
 	{"command-p99", "commands", 20_000}, {"commit-p99", "log entries", 20_000}, {"sync-p99", "writes to its disk", 20_000},
 }
 
-// slowTime is a time in which a measure of a node was high.
-type slowTime struct {
-	node, counts string
-	from, to     int64 // Unix time in seconds
-	lasts        bool
-	most, usual  int64 // µs
+// slowPeriod is a time in which a measure of a node was high.
+type slowPeriod struct {
+	node, counts   string
+	from, to       int64 // Unix time in seconds
+	ongoing        bool
+	most, baseline int64 // µs
 }
 
-// slowTimes returns when nodes were slow in the last hour.
-func slowTimes(all []client.NodeHistory) (list []slowTime) {
-	for _, w := range watched {
+// slowPeriods returns when nodes were slow in the last hour.
+func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
+	for _, w := range latencyMetrics {
 		for _, n := range all {
 			series := seriesOf(n, w.what)
 			for _, group := range slices.Sorted(maps.Keys(series)) {
 				values := series[group]
-				usual := usual(all, n, w.what, values)
-				if usual < 0 {
+				baseline := baseline(all, n, w.what, values)
+				if baseline < 0 {
 					continue
 				}
 				counts := w.counts
 				if group != "" {
 					counts += " of group " + group
 				}
-				for _, r := range runs(values, max(high*usual, w.least)) {
-					list = append(list, slowTime{n.Node, counts, n.From + int64(r.first)*n.Step, n.From + int64(r.last)*n.Step, r.lasts, r.most, usual})
+				for _, r := range runs(values, max(slowFactor*baseline, w.least)) {
+					list = append(list, slowPeriod{n.Node, counts, n.From + int64(r.first)*n.Step, n.From + int64(r.last)*n.Step, r.ongoing, r.most, baseline})
 				}
 			}
 		}
@@ -78,15 +78,15 @@ func seriesOf(n client.NodeHistory, what string) map[string][]int64 {
 	return series
 }
 
-// usual returns what is usual for a measure of a node, -1 if that is not known. That is the lowest quarter of its own values, because the
+// baseline returns what is usual for a measure of a node, -1 if that is not known. That is the lowest quarter of its own values, because the
 // node may have been slow for most of the time. For disks it is also the median of the other nodes in the region, if that is lower.
-func usual(all []client.NodeHistory, n client.NodeHistory, what string, values []int64) int64 {
-	usual := int64(-1)
-	if own := sorted(values); len(own) >= known {
-		usual = own[len(own)/4]
+func baseline(all []client.NodeHistory, n client.NodeHistory, what string, values []int64) int64 {
+	baseline := int64(-1)
+	if own := sorted(values); len(own) >= minBaselineSamples {
+		baseline = own[len(own)/4]
 	}
 	if what != "sync-p99" {
-		return usual
+		return baseline
 	}
 	var others []int64
 	for _, other := range all {
@@ -94,10 +94,10 @@ func usual(all []client.NodeHistory, n client.NodeHistory, what string, values [
 			others = append(others, seriesOf(other, what)[""]...)
 		}
 	}
-	if others = sorted(others); len(others) >= known && (usual < 0 || others[len(others)/2] < usual) {
-		usual = others[len(others)/2]
+	if others = sorted(others); len(others) >= minBaselineSamples && (baseline < 0 || others[len(others)/2] < baseline) {
+		baseline = others[len(others)/2]
 	}
-	return usual
+	return baseline
 }
 
 // sorted returns the values that are not missing.
@@ -111,7 +111,7 @@ func sorted(values []int64) []int64 {
 type run struct {
 	first, last int
 	most        int64
-	lasts       bool // up to the end of the series
+	ongoing     bool // up to the end of the series
 }
 
 // runs returns the parts of a series that are above a limit. Values that are missing say nothing.
@@ -127,22 +127,22 @@ func runs(values []int64, limit int64) (list []run) {
 			r.last, r.most = i, max(r.most, v)
 			above, below = above+1, 0
 		case v >= 0 && above > 0:
-			if below++; below == calm {
-				if above >= lasting {
+			if below++; below == minNormalSamples {
+				if above >= minSlowSamples {
 					list = append(list, r)
 				}
 				above, below = 0, 0
 			}
 		}
 	}
-	if r.lasts = true; above >= lasting {
+	if r.ongoing = true; above >= minSlowSamples {
 		list = append(list, r)
 	}
 	return list
 }
 
-func (t slowTime) String() string {
-	return fmt.Sprintf("of a hundred %s, one took up to %s (usually %s)", t.counts, micros(t.most), micros(t.usual))
+func (t slowPeriod) String() string {
+	return fmt.Sprintf("of a hundred %s, one took up to %s (usually %s)", t.counts, micros(t.most), micros(t.baseline))
 }
 
 // slowNode is a node that is slow now.
@@ -150,7 +150,7 @@ type slowNode struct{ Node, Text string }
 
 // slowNow says which nodes are slow, since when, and why they count as slow.
 func slowNow(all []client.NodeHistory) (list []slowNode) {
-	times := slices.DeleteFunc(slowTimes(all), func(t slowTime) bool { return !t.lasts })
+	times := slices.DeleteFunc(slowPeriods(all), func(t slowPeriod) bool { return !t.ongoing })
 	for _, n := range all {
 		since, why := int64(0), []string{}
 		for _, t := range times {
@@ -177,9 +177,9 @@ func slowOn(slow []slowNode, node string) []slowNode {
 
 // slowEvents returns when nodes became slow, and when they were fast again.
 func slowEvents(all []client.NodeHistory) (list []client.Event) {
-	for _, t := range slowTimes(all) {
+	for _, t := range slowPeriods(all) {
 		list = append(list, client.Event{At: t.from * 1000, Node: t.node, What: "the node became slow: " + t.String()})
-		if !t.lasts {
+		if !t.ongoing {
 			list = append(list, client.Event{At: t.to * 1000, Node: t.node, What: "the node is not slow any more: its " + t.counts + " take as long as usual"})
 		}
 	}

@@ -29,8 +29,8 @@ func slowNodes(all []client.NodeHistory) (names []string) {
 	return names
 }
 
-// TestSlowNodes: a node counts as slow for as long as it is, and others do not.
-func TestSlowNodes(t *testing.T) {
+// TestSlowNodeDetectionComparesWithBaseline: a node counts as slow for as long as it is, and others do not.
+func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 	slowFrom := func(minute int) func(int, int) int64 {
 		return func(node, m int) int64 {
 			if node == 1 && m >= minute {
@@ -59,17 +59,17 @@ func TestSlowNodes(t *testing.T) {
 	}
 }
 
-// TestRuns: single values neither begin nor end a slow time.
-func TestRuns(t *testing.T) {
+// TestSingleOutlierDoesNotStartOrEndSlowPeriod: single values neither begin nor end a slow time.
+func TestSingleOutlierDoesNotStartOrEndSlowPeriod(t *testing.T) {
 	values := []int64{1, 9, 1, 1, 9, 8, -1, 1, 9, 1, -1, 1, 9, 9, 9}
-	want := []run{{first: 4, last: 8, most: 9}, {first: 12, last: 14, most: 9, lasts: true}}
+	want := []run{{first: 4, last: 8, most: 9}, {first: 12, last: 14, most: 9, ongoing: true}}
 	if got := runs(values, 5); !slices.Equal(got, want) {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestSlowEvents: the list of what happened says when a node became slow, and when it was fast again.
-func TestSlowEvents(t *testing.T) {
+// TestSlowPeriodsAppearInEventLog: the list of what happened says when a node became slow, and when it was fast again.
+func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 	all := history("sync-p99", "g", 3, 60, func(node, m int) int64 {
 		if node == 2 && m >= 10 && m < 12 {
 			return 300_000
@@ -82,8 +82,8 @@ func TestSlowEvents(t *testing.T) {
 	}
 }
 
-// TestHourOfASlowNode: the page of one node compares it with its neighbours, as the first page does.
-func TestHourOfASlowNode(t *testing.T) {
+// TestNodeHistoryPageComparesWithRegionPeers: the page of one node compares it with its neighbours, as the first page does.
+func TestNodeHistoryPageComparesWithRegionPeers(t *testing.T) {
 	history := l{}
 	for node, took := range map[string]int{"a-1": 300_000, "a-2": 1000, "a-3": 1000} {
 		history = append(history, l{"node", node, "region", "a", "from", 60, "step", 10, "events", l{},
@@ -91,7 +91,7 @@ func TestHourOfASlowNode(t *testing.T) {
 	}
 	c := open(t, map[string]any{"PHONON.HISTORY": history, "LOCK.AUDIT": l{}})
 	for node, slow := range map[string]bool{"a-1": true, "a-2": false} {
-		page := ask(c, httptest.NewRequest("GET", "/hour?node="+node, nil)).Body.String()
+		page := serve(c, httptest.NewRequest("GET", "/hour?node="+node, nil)).Body.String()
 		if strings.Contains(page, "node a-1 has been slow since") != slow || !strings.Contains(page, "The last hour of "+node) {
 			t.Errorf("the hour of %s:\n%s", node, page)
 		}

@@ -18,9 +18,9 @@ type user struct {
 	client.Admin
 	client *client.Client
 
-	mu    sync.Mutex
-	asked time.Time
-	hour  []client.NodeHistory
+	mu        sync.Mutex
+	fetchedAt time.Time
+	hour      []client.NodeHistory
 }
 
 // maxUsers is for how many users there are connections to the node.
@@ -59,15 +59,15 @@ func (s *Console) connect(name, addr string) (*user, error) {
 	return &user{Admin: c.Admin(), client: c}, nil
 }
 
-// hourFresh is how old the last hour may be. The nodes add values every ten seconds.
-const hourFresh = 5 * time.Second
+// historyCacheTTL is how old the last hour may be. The nodes add values every ten seconds.
+const historyCacheTTL = 5 * time.Second
 
 // lastHour returns the last hour of all nodes, and as that of a node without a name the locks that were taken by force. The caller must not
 // change it.
 func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if time.Since(u.asked) < hourFresh {
+	if time.Since(u.fetchedAt) < historyCacheTTL {
 		return u.hour, nil
 	}
 	since := time.Now().Add(-time.Hour)
@@ -83,6 +83,6 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}
-	u.hour, u.asked = slices.Concat(all, []client.NodeHistory{forced}), time.Now()
+	u.hour, u.fetchedAt = slices.Concat(all, []client.NodeHistory{forced}), time.Now()
 	return u.hour, nil
 }
