@@ -10,9 +10,9 @@ import (
 // defaultUser is the user of clients that name none.
 const defaultUser = "default"
 
-// private lets only those in who may see more than the probes, and execute a command, "" for any. The handler finds the user in
+// authorize lets only those in who may see more than the probes, and execute a command, "" for any. The handler finds the user in
 // [http.Request.BasicAuth].
-func (s *Server) private(command string, h http.Handler) http.Handler {
+func (s *Server) authorize(command string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, given := r.BasicAuth()
 		if !given {
@@ -41,15 +41,15 @@ func trusted(r *http.Request) bool {
 		return true
 	}
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && peer.Addr().Unmap().IsLoopback() && namesThisMachine(r.Host)
+	return err == nil && peer.Addr().Unmap().IsLoopback() && isLocalHostHeader(r.Host)
 }
 
 // verified reports whether the client has shown a certificate that TLS accepts.
 func verified(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
-// namesThisMachine reports whether a URL with this host was meant for this machine. With any other name, it may come from a
+// isLocalHostHeader reports whether a URL with this host was meant for this machine. With any other name, it may come from a
 // foreign page in a browser here, whose name was made to point to this machine.
-func namesThisMachine(host string) bool {
+func isLocalHostHeader(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}

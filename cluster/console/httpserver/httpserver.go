@@ -59,21 +59,21 @@ type Server struct {
 	cfg   Config
 	http  http.Server
 	conns connSet
-	alive shared
+	alive singleFlight
 }
 
 // New returns a server. [Server.Serve] opens it.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, alive: shared{check: cfg.Alive}}
+	s := &Server{cfg: cfg, alive: singleFlight{check: cfg.Alive}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.livez)
 	mux.HandleFunc("GET /servez", probe(cfg.Serves, "serving"))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, "ready"))
-	mux.Handle("/", s.private("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks each command of the console
-	mux.Handle("GET /metrics", s.private("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
+	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks each command of the console
+	mux.Handle("GET /metrics", s.authorize("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
 	profiles := make(limiter, maxProfiles)
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
-		mux.Handle("/debug/pprof/"+path, s.private("debug", profiles.wrap(page)))
+		mux.Handle("/debug/pprof/"+path, s.authorize("debug", profiles.wrap(page)))
 	}
 	s.http = http.Server{
 		Handler: mux, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
@@ -117,20 +117,20 @@ func (s *Server) Close() error { return s.http.Close() }
 func (s *Server) livez(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
 	defer cancel()
-	tell(w, s.alive.wait(ctx), "alive")
+	writeProbeResult(w, s.alive.wait(ctx), "alive")
 }
 
 // probe returns the page of a probe about the node, or about the group that the request names.
-func probe(check func(ctx context.Context, group string) error, well string) http.HandlerFunc {
+func probe(check func(ctx context.Context, group string) error, okText string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
 		defer cancel()
-		tell(w, check(ctx, r.URL.Query().Get("group")), well)
+		writeProbeResult(w, check(ctx, r.URL.Query().Get("group")), okText)
 	}
 }
 
-// tell answers a probe.
-func tell(w http.ResponseWriter, err error, well string) {
+// writeProbeResult answers a probe.
+func writeProbeResult(w http.ResponseWriter, err error, okText string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	switch {
@@ -139,8 +139,8 @@ func tell(w http.ResponseWriter, err error, well string) {
 		fmt.Fprintln(w, err)
 	case err != nil:
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintf(w, "not %s: %v\n", well, err)
+		fmt.Fprintf(w, "not %s: %v\n", okText, err)
 	default:
-		fmt.Fprintln(w, well)
+		fmt.Fprintln(w, okText)
 	}
 }

@@ -46,7 +46,7 @@ func get(t *testing.T, s *Server, path string, edit func(*http.Request)) (code i
 	return w.Code, w.Body.String()
 }
 
-func TestProbes(t *testing.T) {
+func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 	s := server(func(c *Config) {
 		c.Alive = func() error { return errors.New("the port for clients is closed") }
 		c.Ready = func(_ context.Context, group string) error {
@@ -77,8 +77,8 @@ func TestProbes(t *testing.T) {
 	}
 }
 
-// TestHangingProcess: every probe of a process that hangs gets an answer, and all of them share one check.
-func TestHangingProcess(t *testing.T) {
+// TestLivenessProbesShareOneHungCheck: every probe of a process that hangs gets an answer, and all of them share one check.
+func TestLivenessProbesShareOneHungCheck(t *testing.T) {
 	checks, hang := make(chan struct{}, 10), make(chan struct{})
 	s := server(func(c *Config) {
 		c.Alive = func() error {
@@ -104,7 +104,7 @@ func TestHangingProcess(t *testing.T) {
 	}
 }
 
-func TestWhoMaySeeMetrics(t *testing.T) {
+func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 	password := func(c *Config) {
 		c.HasPassword = func() bool { return true }
 		c.Login = func(user, password string) bool { return user == "default" && password == "sesame" }

@@ -69,8 +69,8 @@ func selfSigned(t *testing.T) *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return conf, nil }}
 }
 
-// TestProbesAreNotStarved has many clients hold connections, and reconnect as soon as they lose them.
-func TestProbesAreNotStarved(t *testing.T) {
+// TestConnectionFloodDoesNotStarveProbes has many clients hold connections, and reconnect as soon as they lose them.
+func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 	const clients = 3 * maxConns
 	for name, test := range map[string]struct {
 		sends       string

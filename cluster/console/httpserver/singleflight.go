@@ -6,13 +6,13 @@ import (
 	"sync"
 )
 
-// shared runs a check that may hang. All who ask meanwhile wait for the same result, so that a process that hangs does not
+// singleFlight runs a check that may hang. All who ask meanwhile wait for the same result, so that a process that hangs does not
 // collect goroutines.
-type shared struct {
+type singleFlight struct {
 	check func() error
 
-	mu    sync.Mutex
-	under *result // the check that has not ended, or nil
+	mu       sync.Mutex
+	inFlight *result // the check that has not ended, or nil
 }
 
 type result struct {
@@ -20,16 +20,16 @@ type result struct {
 	done chan struct{}
 }
 
-func (s *shared) wait(ctx context.Context) error {
+func (s *singleFlight) wait(ctx context.Context) error {
 	s.mu.Lock()
-	r := s.under
+	r := s.inFlight
 	if r == nil {
 		r = &result{done: make(chan struct{})}
-		s.under = r
+		s.inFlight = r
 		go func() {
 			r.err = s.check()
 			s.mu.Lock()
-			s.under = nil
+			s.inFlight = nil
 			s.mu.Unlock()
 			close(r.done)
 		}()
