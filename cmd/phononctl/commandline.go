@@ -147,7 +147,7 @@ func (l commandLine) args() []string {
 func (l commandLine) usageCode() int {
 	isLock := l.command.Name() == lockName && (l.child != nil || len(l.words) > 0)
 	if isLock || !l.command.HasParent() && l.child != nil {
-		return exitOwn
+		return exitInternal
 	}
 	return exitUsage
 }

@@ -46,11 +46,11 @@ func TestCommandLinesOfRelease64484a1(t *testing.T) {
 		{"lock audit", exitOK, "LOCK.AUDIT"},
 		{"lock audit job", exitUsage, ""},
 		{"lock", exitUsage, ""},
-		{"lock job", exitOwn, ""},
-		{"lock --bogus job -- true", exitOwn, ""},
+		{"lock job", exitInternal, ""},
+		{"lock --bogus job -- true", exitInternal, ""},
 		{"--bogus lock job", exitUsage, ""},
 		{"lock info -timeout x job", exitUsage, ""},
-		{"lock info --limit 0 -- true", exitOwn, ""}, // a lock may be called info
+		{"lock info --limit 0 -- true", exitInternal, ""}, // a lock may be called info
 		{"sessions", exitOK, "SESSION.LIST"},
 		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
 		{"sessions end 1f", exitUsage, ""},

@@ -18,16 +18,16 @@ import (
 // Exit codes of "lock NAME -- CMD" that are not the command's. If a signal ended the command, the code is 128 plus the
 // signal's number, as in shells.
 const (
-	exitLost    = 123 // the lock was lost, and the command was ended for that reason
-	exitTimeout = 124 // the lock was not free in time
-	exitOwn     = 125 // phononctl itself failed, for example because of a wrong flag
-	exitNoExec  = 126 // the command cannot be executed
-	exitNoChild = 127 // the command does not exist
+	exitLost     = 123 // the lock was lost, and the command was ended for that reason
+	exitTimeout  = 124 // the lock was not free in time
+	exitInternal = 125 // phononctl itself failed, for example because of a wrong flag
+	exitNoExec   = 126 // the command cannot be executed
+	exitNotFound = 127 // the command does not exist
 )
 
-// keeperPipe is an environment variable that only the keeper has, the second process of "lock NAME -- CMD". Its value is
+// supervisorPipeEnv is an environment variable that only the keeper has, the second process of "lock NAME -- CMD". Its value is
 // the file descriptor of a pipe that carries signals, one byte each. The pipe is closed when the first process ends.
-const keeperPipe = "PHONONCTL_KEEPER_PIPE"
+const supervisorPipeEnv = "PHONONCTL_KEEPER_PIPE"
 
 // lockName is the command that may run another one, behind --.
 const lockName = "lock"
@@ -46,7 +46,7 @@ func (a *app) lock() *cobra.Command {
 	j := lockJob{app: a, lockFlags: newLockFlags(c.Flags())}
 	c.RunE = a.untimed(func(ctx context.Context, words []string) error {
 		if err := j.check(words, a.line.child); err != nil {
-			return exitCode{exitOwn, err.Error()}
+			return exitCode{exitInternal, err.Error()}
 		}
 		j.name, j.child = words[0], a.line.child
 		return runLocked(ctx, &j)
@@ -140,14 +140,14 @@ func (f *lockFlags) checkTimes() error {
 	return nil
 }
 
-// held is what the command runs with: a lock or a permit of a semaphore.
-type held interface {
+// grant is what the command runs with: a lock or a permit of a semaphore.
+type grant interface {
 	Token() uint64
 	Context() context.Context
 }
 
-// take gets the lock or a permit, as the flags say.
-func (j *lockJob) take(ctx context.Context, p *client.Process) (held, error) {
+// acquire gets the lock or a permit, as the flags say.
+func (j *lockJob) acquire(ctx context.Context, p *client.Process) (grant, error) {
 	how := client.LockOptions{Shared: j.shared, Delay: j.delay, Meta: j.meta}
 	switch s := p.Semaphore(j.name, j.limit); {
 	case j.limit > 0 && j.try:
@@ -160,8 +160,8 @@ func (j *lockJob) take(ctx context.Context, p *client.Process) (held, error) {
 	return p.Lock(ctx, j.name, how)
 }
 
-// holder describes who holds the lock, if that is known. It ends the message that the lock was not free.
-func (j *lockJob) holder() string {
+// describeHolder describes who holds the lock, if that is known. It ends the message that the lock was not free.
+func (j *lockJob) describeHolder() string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	l, err := j.client.Admin().Lock(ctx, j.name)

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// killEarly is the time between killing the command and the moment at which another holder may get the lock.
-	killEarly = 50 * time.Millisecond
+	// killMargin is the time between killing the command and the moment at which another holder may get the lock.
+	killMargin = 50 * time.Millisecond
 	// killPause is the time that killed processes have to end before phononctl looks for the rest.
 	killPause = 50 * time.Millisecond
 )
@@ -39,10 +39,10 @@ type child struct {
 
 // startChild starts the command in the process group of phononctl, if there is a terminal, and moves the keeper out of
 // it.
-func (j *lockJob) startChild(l held) (*child, error) {
+func (j *lockJob) startChild(l grant) (*child, error) {
 	c := &child{group: syscall.Getpgrp()}
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0); err == nil {
-		c.tty, c.shared = tty, seesOrphans || foreground(tty) == c.group
+		c.tty, c.shared = tty, tracksOrphans || foreground(tty) == c.group
 	}
 	cmd := exec.Command(j.child[0], j.child[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -56,7 +56,7 @@ func (j *lockJob) startChild(l held) (*child, error) {
 	dieWithParent(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-			return nil, exitCode{exitNoChild, err.Error()}
+			return nil, exitCode{exitNotFound, err.Error()}
 		}
 		return nil, exitCode{exitNoExec, err.Error()}
 	}
@@ -87,8 +87,8 @@ func (c *child) wait(ended chan<- syscall.WaitStatus) {
 	}
 }
 
-// pass forwards a signal that phononctl has received.
-func (c *child) pass(s syscall.Signal) {
+// forward forwards a signal that phononctl has received.
+func (c *child) forward(s syscall.Signal) {
 	switch typed := s == syscall.SIGINT || s == syscall.SIGQUIT; {
 	case !c.shared:
 		syscall.Kill(-c.group, s)
@@ -103,7 +103,7 @@ func (c *child) pass(s syscall.Signal) {
 // signal sends a signal to the command and its descendants: to those in a process group, or to all if group is 0. It
 // returns false if no process was left.
 func (c *child) signal(s syscall.Signal, group int) bool {
-	if seesOrphans {
+	if tracksOrphans {
 		return signalDescendants(s, group)
 	}
 	to := c.pid
@@ -114,7 +114,7 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 }
 
 // runChild runs the command until it ends, and ends it when the lock is lost or in doubt.
-func (j *lockJob) runChild(p *client.Process, l held, signals <-chan os.Signal, d doubts) error {
+func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
 	if l.Context().Err() != nil {
 		return exitCode{exitLost, fmt.Sprintf("the lock was lost before the command began: %v", context.Cause(l.Context()))}
 	}
@@ -150,10 +150,10 @@ func (j *lockJob) runChild(p *client.Process, l held, signals <-chan os.Signal, 
 				end("phononctl was killed")
 				continue
 			}
-			c.pass(s.(syscall.Signal))
+			c.forward(s.(syscall.Signal))
 		case at := <-d:
 			if term = nil; !at.IsZero() {
-				term = time.After(time.Until(at) - killEarly - j.killAfter)
+				term = time.After(time.Until(at) - killMargin - j.killAfter)
 			}
 		case <-term:
 			end("no node has confirmed the lock for too long: the command was ended before another holder may get the lock")
@@ -161,7 +161,7 @@ func (j *lockJob) runChild(p *client.Process, l held, signals <-chan os.Signal, 
 			lost = nil
 			cause := context.Cause(l.Context())
 			end(fmt.Sprintf("the lock was lost while the command ran: %v", cause))
-			if !taken(cause) { // the session has expired: another holder may have the lock already
+			if !forciblyReleased(cause) { // the session has expired: another holder may have the lock already
 				kill = time.After(0)
 			}
 		case <-kill:
@@ -179,23 +179,23 @@ func (j *lockJob) runChild(p *client.Process, l held, signals <-chan os.Signal, 
 		return exitCode{exitLost, why} // closing the session releases the lock
 	}
 	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
-		err = j.holdOn(p, l, left)
+		err = j.extendHold(p, l, left)
 	} else {
 		err = unlock(l)
 	}
 	if err != nil {
 		return exitCode{exitLost, fmt.Sprintf("the lock was lost while the command ran: %v", err)}
 	}
-	return codeOf(status)
+	return exitError(status)
 }
 
-// taken reports whether somebody took the lock or closed the session, rather than that no node confirmed it in time.
-func taken(cause error) bool {
+// forciblyReleased reports whether somebody took the lock or closed the session, rather than that no node confirmed it in time.
+func forciblyReleased(cause error) bool {
 	return errors.Is(cause, client.ErrLost) || redis.HasErrorPrefix(cause, "NOSESSION")
 }
 
 // unlock releases the lock. If the lock was lost before, it returns the reason.
-func unlock(l held) error {
+func unlock(l grant) error {
 	var err error
 	switch l := l.(type) {
 	case *client.Lock:
@@ -209,11 +209,11 @@ func unlock(l held) error {
 	return nil // after another error, closing the session releases the lock
 }
 
-// holdOn keeps the lock held for the time left, without this process. One transaction releases the lock and acquires it
+// extendHold keeps the lock held for the time left, without this process. One transaction releases the lock and acquires it
 // again, with an expiry time and without a session, so that no waiter gets the lock in between. SET NX acquires it
 // because LOCK.ACQUIRE would queue behind the waiters. LOCK.ACQUIRE by the same owner then adds the META text for
 // operators.
-func (j *lockJob) holdOn(p *client.Process, l held, left time.Duration) error {
+func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) error {
 	until := time.Now().Add(left)
 	ctx, cancel := context.WithTimeout(context.Background(), min(left, j.timeout))
 	defer cancel()

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// seesOrphans is true where all descendants can be found. On Linux a process whose parent has ended becomes a child of
+// tracksOrphans is true where all descendants can be found. On Linux a process whose parent has ended becomes a child of
 // the nearest ancestor that adopts orphans.
-const seesOrphans = true
+const tracksOrphans = true
 
 // adoptOrphans makes this process the new parent of orphaned descendants.
 func adoptOrphans() { unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }

@@ -18,17 +18,17 @@ import (
 	"phonond/client/clienttest"
 )
 
-// wire forwards connections to a node until it is cut.
-type wire struct {
+// tcpProxy forwards connections to a node until it is cut.
+type tcpProxy struct {
 	net.Listener
 	cut chan struct{}
 }
 
-func newWire(t *testing.T, node string) *wire {
+func newTCPProxy(t *testing.T, node string) *tcpProxy {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	mustSucceed(t, err)
-	w := &wire{ln, make(chan struct{})}
+	w := &tcpProxy{ln, make(chan struct{})}
 	t.Cleanup(func() { ln.Close() })
 	go func() {
 		for {
@@ -53,13 +53,13 @@ func newWire(t *testing.T, node string) *wire {
 // to end before another holder gets the lock.
 func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
 	t.Parallel()
-	r := newLockRig(t)
-	w := newWire(t, r.addr)
+	r := newLockHarness(t)
+	w := newTCPProxy(t, r.addr)
 	log := filepath.Join(r.dir, "log")
 	first := exec.Command(r.program, "--addr", w.Addr().String(), "lock", "job", "--ttl", "9s", "--kill-after", "6s", "--", "sh", "-c",
 		`trap 'echo told >> `+log+`; sleep 1; echo clean >> `+log+`; exit' TERM; echo first >> `+log+`; while :; do sleep 0.05; done`)
 	mustSucceed(t, first.Start())
-	r.until("the first holder", func() bool { return r.said("log") == "first" })
+	r.until("the first holder", func() bool { return r.readWords("log") == "first" })
 	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+log)
 	w.Close()
 	close(w.cut)
@@ -69,7 +69,7 @@ func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
 	if got := code(next); got != 0 {
 		t.Errorf("the next holder: exit code %d", got)
 	}
-	if got := r.said("log"); got != "first told clean next" {
+	if got := r.readWords("log"); got != "first told clean next" {
 		t.Errorf("they said: %s", got)
 	}
 }
@@ -77,7 +77,7 @@ func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
 // TestALockIsHeldOn: --hold-at-least keeps the lock after a short command, even if others wait for the lock.
 func TestALockIsHeldOn(t *testing.T) {
 	t.Parallel()
-	r := newLockRig(t)
+	r := newLockHarness(t)
 	more := filepath.Join(r.dir, "more")
 	holder := r.start("lock", "job", "--hold-at-least", "1h", "--", "sh", "-c", "until test -e "+more+"; do sleep 0.05; done; exit 3")
 	r.until("the holder", func() bool { return len(r.info("job").Holders) == 1 })
@@ -141,7 +141,7 @@ func TestLockFailsClearly(t *testing.T) {
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		mustSucceed(t, cmd.Start())
-		if got := code(cmd); got != exitOwn || !strings.Contains(stderr.String(), tt.says) {
+		if got := code(cmd); got != exitInternal || !strings.Contains(stderr.String(), tt.says) {
 			t.Errorf("%s: exit code %d, %s", tt.args, got, stderr.String())
 		}
 	}
@@ -149,9 +149,9 @@ func TestLockFailsClearly(t *testing.T) {
 
 // TestOnlyTheLastDoubtCounts: the session may have been in doubt and confirmed again before the command began.
 func TestOnlyTheLastDoubtCounts(t *testing.T) {
-	d := make(doubts, 1)
-	d.say(time.Now())
-	d.say(time.Time{})
+	d := make(jeopardyChan, 1)
+	d.set(time.Now())
+	d.set(time.Time{})
 	if end := <-d; !end.IsZero() {
 		t.Errorf("the session is in doubt until %v", end)
 	}
@@ -179,7 +179,7 @@ func TestTimesFollowEachOther(t *testing.T) {
 }
 
 // info describes a lock. The result is empty if nobody holds the lock.
-func (r *lockRig) info(name string) client.LockInfo {
+func (r *lockHarness) info(name string) client.LockInfo {
 	l, _ := r.client.Admin().Lock(r.t.Context(), name)
 	return l
 }

@@ -26,9 +26,9 @@ import (
 // process is killed, the keeper ends the command and releases the lock. If the keeper is killed, the first process ends
 // the command.
 
-// keeperName is the keeper's name in ps and killall. It differs from phononctl, so that "killall phononctl" leaves the
+// supervisorName is the keeper's name in ps and killall. It differs from phononctl, so that "killall phononctl" leaves the
 // keeper alive to end the command.
-const keeperName = "lock-keeper"
+const supervisorName = "lock-keeper"
 
 // forwarded returns the signals that are forwarded to the command: all but those that phononctl was started to ignore,
 // for example by nohup.
@@ -41,29 +41,29 @@ func forwarded() (list []os.Signal) {
 	return list
 }
 
-// tryTime limits how long --try waits for an answer. It is longer than a cluster takes to elect a new leader.
-const tryTime = 5 * time.Second
+// tryTimeout limits how long --try waits for an answer. It is longer than a cluster takes to elect a new leader.
+const tryTimeout = 5 * time.Second
 
 // runLocked runs the command while the lock is held: in the first process through the keeper, in the keeper itself.
 func runLocked(ctx context.Context, j *lockJob) error {
-	fd, err := strconv.Atoi(os.Getenv(keeperPipe))
+	fd, err := strconv.Atoi(os.Getenv(supervisorPipeEnv))
 	if err != nil {
-		return runKeeper()
+		return runSupervisor()
 	}
-	os.Unsetenv(keeperPipe)
+	os.Unsetenv(supervisorPipeEnv)
 	syscall.CloseOnExec(fd)
-	return j.keep(ctx, receive(os.NewFile(uintptr(fd), "pipe")))
+	return j.supervise(ctx, receive(os.NewFile(uintptr(fd), "pipe")))
 }
 
-// runKeeper starts this program again as the keeper, and waits until the keeper ends.
-func runKeeper() error {
+// runSupervisor starts this program again as the keeper, and waits until the keeper ends.
+func runSupervisor() error {
 	program, err := os.Executable()
 	if err != nil {
-		return exitCode{exitOwn, err.Error()}
+		return exitCode{exitInternal, err.Error()}
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return exitCode{exitOwn, err.Error()}
+		return exitCode{exitInternal, err.Error()}
 	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwarded()...)
@@ -71,14 +71,14 @@ func runKeeper() error {
 	// Keep the number of the descriptor: ExtraFiles would use 3, which the caller may have opened for the command.
 	fd := int(r.Fd())
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
-		return exitCode{exitOwn, err.Error()}
+		return exitCode{exitInternal, err.Error()}
 	}
-	keeper := exec.Command(program, os.Args[1:]...)
-	keeper.Args[0] = keeperName
-	keeper.Stdin, keeper.Stdout, keeper.Stderr = os.Stdin, os.Stdout, os.Stderr
-	keeper.Env = append(os.Environ(), keeperPipe+"="+strconv.Itoa(fd))
-	if err := keeper.Start(); err != nil {
-		return exitCode{exitOwn, err.Error()}
+	supervisor := exec.Command(program, os.Args[1:]...)
+	supervisor.Args[0] = supervisorName
+	supervisor.Stdin, supervisor.Stdout, supervisor.Stderr = os.Stdin, os.Stdout, os.Stderr
+	supervisor.Env = append(os.Environ(), supervisorPipeEnv+"="+strconv.Itoa(fd))
+	if err := supervisor.Start(); err != nil {
+		return exitCode{exitInternal, err.Error()}
 	}
 	r.Close()
 	var interrupted atomic.Bool
@@ -88,15 +88,15 @@ func runKeeper() error {
 			w.Write([]byte{byte(s.(syscall.Signal))})
 		}
 	}()
-	keeper.Wait()
-	status := keeper.ProcessState.Sys().(syscall.WaitStatus)
+	supervisor.Wait()
+	status := supervisor.ProcessState.Sys().(syscall.WaitStatus)
 	if interrupted.Load() && status.ExitStatus() == 128+int(syscall.SIGINT) {
 		signal.Reset(syscall.SIGINT) // end by the signal itself: only then does a shell end its loop, too
 		syscall.Kill(os.Getpid(), syscall.SIGINT)
 		time.Sleep(time.Second)
 	}
 	if !status.Signaled() {
-		return codeOf(status)
+		return exitError(status)
 	}
 	for killOrphans() {
 		time.Sleep(killPause)
@@ -119,24 +119,24 @@ func receive(pipe *os.File) <-chan os.Signal {
 	return signals
 }
 
-// keep does the work of the keeper: it waits for the lock and then runs the command. A signal ends the waiting.
-func (j *lockJob) keep(ctx context.Context, signals <-chan os.Signal) error {
+// supervise does the work of the keeper: it waits for the lock and then runs the command. A signal ends the waiting.
+func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error {
 	signal.Notify(make(chan os.Signal, 1), forwarded()...) // ignore them here: they come through the pipe, and a terminal would send them a second time
-	rename(keeperName)
+	rename(supervisorName)
 	debug.SetTraceback("crash")          // a panic then ends the keeper by a signal, at which the first process ends the command
 	defer signal.Ignore(syscall.SIGTTOU) // so that the keeper can print an error from the background
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
 		p   *client.Process
-		l   held
+		l   grant
 		err error
 	}
 	answered := make(chan answer, 1)
-	d := make(doubts, 1)
+	d := make(jeopardyChan, 1)
 	go func() {
 		p, err := j.open(ctx, d)
-		var l held
+		var l grant
 		if err == nil {
 			l, err = j.waitForLock(ctx, p)
 		}
@@ -164,11 +164,11 @@ func (j *lockJob) keep(ctx context.Context, signals <-chan os.Signal) error {
 	}
 }
 
-// doubts holds only the latest state of the session: the time at which it ends unless a node confirms it, or zero after a
+// jeopardyChan holds only the latest state of the session: the time at which it ends unless a node confirms it, or zero after a
 // node has confirmed it. An older state, from the time of waiting for the lock, must not end a command that began later.
-type doubts chan time.Time
+type jeopardyChan chan time.Time
 
-func (d doubts) say(end time.Time) {
+func (d jeopardyChan) set(end time.Time) {
 	select {
 	case <-d:
 	default:
@@ -177,10 +177,10 @@ func (d doubts) say(end time.Time) {
 }
 
 // open opens a session.
-func (j *lockJob) open(ctx context.Context, d doubts) (*client.Process, error) {
+func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, error) {
 	limit := j.timeout
 	if j.try || j.wait > 0 {
-		limit = min(limit, max(j.wait, tryTime))
+		limit = min(limit, max(j.wait, tryTimeout))
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -192,49 +192,49 @@ func (j *lockJob) open(ctx context.Context, d doubts) (*client.Process, error) {
 			if inJeopardy { // half of the session's time is left
 				end = time.Now().Add(j.ttl / 2)
 			}
-			d.say(end)
+			d.set(end)
 		},
 	})
 	if err != nil {
-		return nil, j.unanswered(err, limit)
+		return nil, j.requestError(err, limit)
 	}
 	return p, nil
 }
 
 // waitForLock waits for the lock, as long as the flags allow.
-func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (held, error) {
+func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, error) {
 	limit := j.wait
 	if j.try {
-		limit = tryTime
+		limit = tryTimeout
 	}
 	if limit > 0 {
 		limited, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}
-	l, err := j.take(ctx, p)
+	l, err := j.acquire(ctx, p)
 	switch {
 	case errors.Is(err, client.ErrNotAcquired):
-		return nil, exitCode{exitTimeout, j.name + " is not free" + j.holder()}
+		return nil, exitCode{exitTimeout, j.name + " is not free" + j.describeHolder()}
 	case errors.Is(err, context.DeadlineExceeded) && !j.try:
-		return nil, exitCode{exitTimeout, fmt.Sprintf("%s was not free within %v%s", j.name, j.wait, j.holder())}
+		return nil, exitCode{exitTimeout, fmt.Sprintf("%s was not free within %v%s", j.name, j.wait, j.describeHolder())}
 	case err != nil:
-		return nil, j.unanswered(err, limit)
+		return nil, j.requestError(err, limit)
 	}
 	return l, nil
 }
 
-// unanswered returns the error for a request that failed. If the cluster did not answer, the error names the regions
+// requestError returns the error for a request that failed. If the cluster did not answer, the error names the regions
 // without a leader.
-func (j *lockJob) unanswered(err error, within time.Duration) error {
+func (j *lockJob) requestError(err error, within time.Duration) error {
 	if !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, context.DeadlineExceeded) {
-		return exitCode{exitOwn, explain(err)}
+		return exitCode{exitInternal, explain(err)}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	regions, failed := j.client.Admin().Regions(ctx)
 	if failed != nil {
-		return exitCode{exitOwn, explain(failed)}
+		return exitCode{exitInternal, explain(failed)}
 	}
 	text := fmt.Sprintf("the command was not run: the cluster has not answered within %v", within)
 	for _, r := range regions {
@@ -242,11 +242,11 @@ func (j *lockJob) unanswered(err error, within time.Duration) error {
 			text += "; region " + clean(r.Name) + " has no leader"
 		}
 	}
-	return exitCode{exitOwn, text}
+	return exitCode{exitInternal, text}
 }
 
-// codeOf returns the exit code of a process that has ended as an error, nil for 0.
-func codeOf(status syscall.WaitStatus) error {
+// exitError returns the exit code of a process that has ended as an error, nil for 0.
+func exitError(status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():
 		return exitCode{code: 128 + int(status.Signal())}

@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// family is a shell command that starts three others: one in its process group, one in its own session, and one that
+// processTree is a shell command that starts three others: one in its process group, one in its own session, and one that
 // ignores TERM. Each of the four writes its process id.
-const family = `
+const processTree = `
 up() { echo $$ >> "$DIR/pids"; while :; do sleep 0.05; done; }
 case $1 in
 plain) up ;;
@@ -25,15 +25,15 @@ deaf) trap '' TERM; up ;;
 esac
 `
 
-// startFamily runs the family with a lock, by a function that starts a shell command, and returns the process ids.
-func (r *lockRig) startFamily(start func(script string)) (pids []int) {
+// startProcessTree runs the family with a lock, by a function that starts a shell command, and returns the process ids.
+func (r *lockHarness) startProcessTree(start func(script string)) (pids []int) {
 	r.t.Helper()
 	script, list := filepath.Join(r.dir, "family.sh"), filepath.Join(r.dir, "pids")
 	os.Remove(list)
-	mustSucceed(r.t, os.WriteFile(script, []byte(family), 0o600))
+	mustSucceed(r.t, os.WriteFile(script, []byte(processTree), 0o600))
 	start("DIR=" + r.dir + " " + r.program + " --addr " + r.addr + " lock family --ttl 6s --kill-after 500ms -- sh " + script)
-	r.until("the family", func() bool { return len(strings.Fields(r.said("pids"))) == 4 })
-	for _, word := range strings.Fields(r.said("pids")) {
+	r.until("the family", func() bool { return len(strings.Fields(r.readWords("pids"))) == 4 })
+	for _, word := range strings.Fields(r.readWords("pids")) {
 		pid, err := strconv.Atoi(word)
 		mustSucceed(r.t, err)
 		r.t.Cleanup(func() {
@@ -47,7 +47,7 @@ func (r *lockRig) startFamily(start func(script string)) (pids []int) {
 }
 
 // shell runs a shell command without a terminal.
-func (r *lockRig) shell(script string) {
+func (r *lockHarness) shell(script string) {
 	r.t.Helper()
 	cmd := exec.Command("sh", "-c", script)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -56,7 +56,7 @@ func (r *lockRig) shell(script string) {
 }
 
 // kill kills the process with the given name that runs the family.
-func (r *lockRig) kill(name string) {
+func (r *lockHarness) kill(name string) {
 	r.t.Helper()
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	mustSucceed(r.t, err)
@@ -80,11 +80,11 @@ func alive(pid int) bool {
 
 func TestAllThatACommandStartedEndsWithTheLock(t *testing.T) {
 	t.Parallel()
-	rig := newLockRig(t)
-	for name, end := range map[string]func(*lockRig){
-		"phononctl killed":  func(r *lockRig) { r.kill("phononctl") },
-		"the keeper killed": func(r *lockRig) { r.kill(keeperName) },
-		"the lock taken":    func(r *lockRig) { r.force("family") },
+	rig := newLockHarness(t)
+	for name, end := range map[string]func(*lockHarness){
+		"phononctl killed":  func(r *lockHarness) { r.kill("phononctl") },
+		"the keeper killed": func(r *lockHarness) { r.kill(supervisorName) },
+		"the lock taken":    func(r *lockHarness) { r.force("family") },
 	} {
 		for _, terminal := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, terminal %v", name, terminal), func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestAllThatACommandStartedEndsWithTheLock(t *testing.T) {
 					term := r.openTerminal()
 					start = func(script string) { term.types(script + "\n") }
 				}
-				pids := r.startFamily(start)
+				pids := r.startProcessTree(start)
 				end(&r)
 				if name == "the lock taken" { // without waiting for the next holder, but after --kill-after
 					r.until("all to end", func() bool { return !slices.ContainsFunc(pids, alive) })
@@ -114,7 +114,7 @@ func TestAllThatACommandStartedEndsWithTheLock(t *testing.T) {
 // TestKeysOfATerminalReachTheCommand: the command reads from the terminal, and ctrl-C and ctrl-Z work.
 func TestKeysOfATerminalReachTheCommand(t *testing.T) {
 	t.Parallel()
-	r := newLockRig(t)
+	r := newLockHarness(t)
 	term := r.openTerminal()
 	held := func() bool {
 		l, err := r.client.Admin().Lock(context.Background(), "job")

@@ -22,7 +22,7 @@ import (
 // TestMain makes the test program behave like phononctl if it is started under that name.
 func TestMain(m *testing.M) {
 	switch filepath.Base(os.Args[0]) {
-	case "phononctl", keeperName:
+	case "phononctl", supervisorName:
 		main()
 	}
 	proctest.UnignoreInterrupts()
@@ -42,8 +42,8 @@ var server = sync.OnceValues(func() (program string, err error) {
 	return proctest.Build(context.Background(), built)
 })
 
-// lockRig is a cluster with phononctl as a program.
-type lockRig struct {
+// lockHarness is a cluster with phononctl as a program.
+type lockHarness struct {
 	t       *testing.T
 	program string
 	addr    string
@@ -51,10 +51,10 @@ type lockRig struct {
 	client  *client.Client
 }
 
-func newLockRig(t *testing.T) *lockRig {
+func newLockHarness(t *testing.T) *lockHarness {
 	t.Helper()
 	c := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}}})
-	r := &lockRig{t: t, dir: t.TempDir(), program: linkPhononctl(t), addr: c.Nodes()[1].RESP}
+	r := &lockHarness{t: t, dir: t.TempDir(), program: linkPhononctl(t), addr: c.Nodes()[1].RESP}
 	var err error
 	if r.client, err = client.New(client.Config{Addrs: []string{r.addr}, Timeout: proctest.Timeout}); err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func newLockRig(t *testing.T) *lockRig {
 }
 
 // start runs phononctl.
-func (r *lockRig) start(args ...string) *exec.Cmd {
+func (r *lockHarness) start(args ...string) *exec.Cmd {
 	r.t.Helper()
 	cmd := exec.Command(r.program, append([]string{"--addr", r.addr}, args...)...)
 	mustSucceed(r.t, cmd.Start())
@@ -73,7 +73,7 @@ func (r *lockRig) start(args ...string) *exec.Cmd {
 }
 
 // force takes a lock from its holder by LOCK.FORCE.
-func (r *lockRig) force(name string) {
+func (r *lockHarness) force(name string) {
 	r.t.Helper()
 	l, err := r.client.Admin().Lock(context.Background(), name)
 	if err != nil || len(l.Holders) != 1 {
@@ -95,7 +95,7 @@ func code(cmd *exec.Cmd) int {
 	return 0
 }
 
-func (r *lockRig) until(what string, ok func() bool) {
+func (r *lockHarness) until(what string, ok func() bool) {
 	r.t.Helper()
 	for end := time.Now().Add(proctest.Timeout); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -104,15 +104,15 @@ func (r *lockRig) until(what string, ok func() bool) {
 	}
 }
 
-// said returns the words that the commands have written to a file.
-func (r *lockRig) said(file string) string {
+// readWords returns the words that the commands have written to a file.
+func (r *lockHarness) readWords(file string) string {
 	text, _ := os.ReadFile(filepath.Join(r.dir, file))
 	return strings.Join(strings.Fields(string(text)), " ")
 }
 
 func TestLockRunsACommand(t *testing.T) {
 	t.Parallel()
-	r := newLockRig(t)
+	r := newLockHarness(t)
 	c, ctx := r.client, context.Background()
 
 	for _, tt := range []struct {
@@ -123,7 +123,7 @@ func TestLockRunsACommand(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d", tt.script, got, tt.want)
 		}
 	}
-	if got := code(r.start("lock", "job", "--", "/nowhere")); got != exitNoChild {
+	if got := code(r.start("lock", "job", "--", "/nowhere")); got != exitNotFound {
 		t.Errorf("no such command: exit code %d", got)
 	}
 
@@ -137,19 +137,19 @@ func TestLockRunsACommand(t *testing.T) {
 			t.Errorf("exit code %d", got)
 		}
 	}
-	if want := strings.TrimSpace(strings.Repeat("start end ", 5)); r.said("log") != want {
-		t.Errorf("with the lock: %s", r.said("log"))
+	if want := strings.TrimSpace(strings.Repeat("start end ", 5)); r.readWords("log") != want {
+		t.Errorf("with the lock: %s", r.readWords("log"))
 	}
 
 	// phononctl is killed, and its command with it: the next holder gets the lock when the TTL is over. Then its lock
 	// is taken by force: the command ends.
 	began := filepath.Join(r.dir, "began")
 	dead := r.start("lock", "job", "--ttl", "5s", "--", "sh", "-c", "echo $$ > "+filepath.Join(r.dir, "pid")+"; echo dead >> "+began+"; exec sleep 60")
-	r.until("the first child", func() bool { return r.said("began") == "dead" })
+	r.until("the first child", func() bool { return r.readWords("began") == "dead" })
 	for _, args := range [][]string{{"--wait", "100ms"}, {"--try"}, {"--limit", "2"}} {
 		want := exitTimeout
 		if args[0] == "--limit" {
-			want = exitOwn // the key is a lock, no semaphore
+			want = exitInternal // the key is a lock, no semaphore
 		}
 		if got := code(r.start(append(append([]string{"lock", "job"}, args...), "--", "true")...)); got != want {
 			t.Errorf("%s, not to be had: exit code %d", args, got)
@@ -172,11 +172,11 @@ func TestLockRunsACommand(t *testing.T) {
 	dead.Wait()
 	if runtime.GOOS == "linux" {
 		r.until("the first child to be killed", func() bool {
-			line, err := os.ReadFile("/proc/" + r.said("pid") + "/cmdline")
+			line, err := os.ReadFile("/proc/" + r.readWords("pid") + "/cmdline")
 			return err != nil || len(line) == 0 // gone, or a zombie
 		})
 	}
-	r.until("the second child", func() bool { return r.said("began") == "dead next" })
+	r.until("the second child", func() bool { return r.readWords("began") == "dead next" })
 	r.force("job")
 	if got := code(next); got != exitLost {
 		t.Errorf("taken by force: exit code %d", got)
@@ -186,7 +186,7 @@ func TestLockRunsACommand(t *testing.T) {
 	}
 	// Two commands hold a permit at the same time. A signal to phononctl reaches the command.
 	one := r.start("lock", "permits", "--limit", "2", "--", "sh", "-c", "trap 'exit 5' USR1; echo up > "+filepath.Join(r.dir, "up")+"; while :; do sleep 0.05; done")
-	r.until("the one with a permit", func() bool { return r.said("up") == "up" })
+	r.until("the one with a permit", func() bool { return r.readWords("up") == "up" })
 	if got := code(r.start("lock", "permits", "--limit", "2", "--try", "--", r.program, "--addr", r.addr, "lock", "permits", "--limit", "2", "--try", "--", "true")); got != exitTimeout {
 		t.Errorf("the third of two: exit code %d", got)
 	}

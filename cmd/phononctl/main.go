@@ -145,7 +145,7 @@ func (a *app) connect(c *cobra.Command) error {
 	if a.client, err = client.New(cfg); err != nil {
 		return err
 	}
-	if os.Getenv(keeperPipe) == "" { // the first process has printed the warnings already
+	if os.Getenv(supervisorPipeEnv) == "" { // the first process has printed the warnings already
 		for _, w := range a.connection.warnings {
 			fmt.Fprintln(a.stderr, "phononctl: warning:", w)
 		}

@@ -254,7 +254,7 @@ func TestUsage(t *testing.T) {
 		t.Error(stderr)
 	}
 	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} { // 2 could be the exit code of the command
-		if code, _, stderr := run(strings.Fields(args)...); code != exitOwn {
+		if code, _, stderr := run(strings.Fields(args)...); code != exitInternal {
 			t.Errorf("%s: exit code %d\n%s", args, code, stderr)
 		}
 	}

@@ -99,10 +99,10 @@ func allCases(steps int) (cases []tableCase) {
 
 // sample returns some cases for each kind of fault.
 func sample(all []tableCase, rng *rand.Rand) (cases []tableCase) {
-	taken := map[faultKind]int{}
+	forciblyReleased := map[faultKind]int{}
 	for _, i := range rng.Perm(len(all)) {
-		if c := all[i]; taken[c.fault.kind] < *tableSample {
-			taken[c.fault.kind]++
+		if c := all[i]; forciblyReleased[c.fault.kind] < *tableSample {
+			forciblyReleased[c.fault.kind]++
 			c.choice = rng.IntN(6)
 			cases = append(cases, c)
 		}

@@ -15,7 +15,7 @@ import (
 
 // terminal is a terminal with an interactive shell.
 type terminal struct {
-	r    *lockRig
+	r    *lockHarness
 	keys *os.File
 	mu   sync.Mutex
 	text strings.Builder // all output
@@ -38,7 +38,7 @@ func newTerminal(t *testing.T) (keys, screen *os.File) {
 }
 
 // openTerminal starts a shell in a new terminal. There $P is phononctl.
-func (r *lockRig) openTerminal() *terminal {
+func (r *lockHarness) openTerminal() *terminal {
 	t := r.t
 	t.Helper()
 	keys, screen := newTerminal(t)
