@@ -19,13 +19,13 @@ import (
 )
 
 func (a *app) backup() *cobra.Command {
-	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Short: "write a backup of the whole cluster to a file, or to standard output for -", Args: words(1, 1)}
+	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Short: "write a backup of the whole cluster to a file, or to standard output for -", Args: argCount(1, 1)}
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
 		return a.makeBackup(ctx, args[0])
 	})
-	verify := &cobra.Command{Use: "verify FILE", Short: "read a backup as a restore does, and show what it contains", Args: words(1, 1)}
+	verify := &cobra.Command{Use: "verify FILE", Short: "read a backup as a restore does, and show what it contains", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		in, err := openBackup(args[0])
 		if err != nil {
@@ -147,21 +147,21 @@ func replaceFile(name string, write func(io.Writer) error) (err error) {
 	return os.Rename(f.Name(), name)
 }
 
-func clock(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
 
 // summary writes what a backup contains.
 func (p printer) summary(s backup.Summary) error {
 	return p.view(s, []string{"REGION", "KEYS", "LOCKS", "SEMAPHORES", "REFERENCES", "AS OF"}, func() (rows [][]string) {
 		for _, g := range s.Groups {
-			rows = append(rows, []string{g.Group.Group, strconv.Itoa(g.Keys), strconv.Itoa(g.Locks), strconv.Itoa(g.Semaphores), strconv.Itoa(g.References), clock(g.TimeMs)})
+			rows = append(rows, []string{g.Group.Group, strconv.Itoa(g.Keys), strconv.Itoa(g.Locks), strconv.Itoa(g.Semaphores), strconv.Itoa(g.References), formatTime(g.TimeMs)})
 		}
 		return rows
 	})
 }
 
 func (a *app) restore() *cobra.Command {
-	cancel, inPlace := false, replacing{}
-	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "load a backup into an empty cluster, or in place of the keys", Args: words(0, 1), Annotations: changing}
+	cancel, inPlace := false, replaceFlags{}
+	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "load a backup into an empty cluster, or in place of the keys", Args: argCount(0, 1), Annotations: mutating}
 	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a restore that is under way, or was interrupted")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "delete the keys that the cluster has, and load those of the backup in their place")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: do that only for keys that begin with this `TEXT`")
@@ -173,8 +173,8 @@ func (a *app) restore() *cobra.Command {
 		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // such as from a variable that is not set
 			return usageError{errors.New("--prefix is empty, and nothing was done: leave it out to restore all keys")}
 		}
-		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replacing{}) {
-			return wrongUse(c, args)
+		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) {
+			return usageOf(c, args)
 		}
 		switch {
 		case cancel:
@@ -210,12 +210,12 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		return err
 	}
 	return a.out.view(r, nil, func() [][]string {
-		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", several(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
+		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
 		if expired := r.Keys() - r.Restored; expired > 0 {
-			rows = append(rows, []string{"expired since", several(expired, "key")})
+			rows = append(rows, []string{"expired since", plural(expired, "key")})
 		}
 		for _, g := range r.Groups {
-			rows = append(rows, []string{"as of", clock(g.TimeMs) + " in region " + g.Group.Group})
+			rows = append(rows, []string{"as of", formatTime(g.TimeMs) + " in region " + g.Group.Group})
 		}
 		return rows
 	})

@@ -13,23 +13,23 @@ import (
 	"phonond/cmd/phononctl/backup"
 )
 
-// replacing are the flags of a restore in place.
-type replacing struct {
+// replaceFlags are the flags of a restore in place.
+type replaceFlags struct {
 	wanted, dryRun bool
 	prefix, save   string
 }
 
 // replaceKeys restores a backup in place.
-func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
+func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) error {
 	in, err := openBackup(name)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	if err := o.keepBackup(in); err != nil {
+	if err := o.checkSaveIsNotSource(in); err != nil {
 		return err
 	}
-	if err := a.keepOther(ctx, o); err != nil {
+	if err := a.checkSaveIsNew(ctx, o); err != nil {
 		return err
 	}
 	if err := o.writable(); err != nil {
@@ -77,19 +77,19 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replacing) error {
 }
 
 // undo says how to get the keys from before the restore back.
-func (o replacing) undo(saved bool) string {
+func (o replaceFlags) undo(saved bool) string {
 	if !saved {
 		return ""
 	}
 	command := "phononctl restore --replace "
 	if o.prefix != "" {
-		command += "--prefix " + forShell(o.prefix) + " "
+		command += "--prefix " + shellQuote(o.prefix) + " "
 	}
 	return ". To undo it afterwards: " + command + o.save
 }
 
-// keepBackup returns an error if what the cluster has before would take the place of the backup that is restored.
-func (o replacing) keepBackup(in *os.File) error {
+// checkSaveIsNotSource returns an error if what the cluster has before would take the place of the backup that is restored.
+func (o replaceFlags) checkSaveIsNotSource(in *os.File) error {
 	target, err := os.Stat(o.save) // follows links
 	if o.save == "none" || err != nil {
 		return nil
@@ -101,7 +101,7 @@ func (o replacing) keepBackup(in *os.File) error {
 }
 
 // writable returns an error if the file for what the cluster has before cannot be made.
-func (o replacing) writable() error {
+func (o replaceFlags) writable() error {
 	if o.save == "none" {
 		return nil
 	}
@@ -113,16 +113,16 @@ func (o replacing) writable() error {
 }
 
 // unused returns an error if the file for what the cluster has before exists: it may be the only good backup.
-func (o replacing) unused() error {
+func (o replaceFlags) unused() error {
 	if _, err := os.Stat(o.save); err != nil || o.save == "none" {
 		return nil
 	}
 	return fmt.Errorf("--save: %s exists already, and may be a backup that is still needed: name a new file", o.save)
 }
 
-// keepOther does the same as [replacing.unused] before the restore begins. After an interrupted restore of an earlier release
+// checkSaveIsNew does the same as [replaceFlags.unused] before the restore begins. After an interrupted restore of an earlier release
 // the file exists, and is not written again.
-func (a *app) keepOther(ctx context.Context, o replacing) error {
+func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 	err := o.unused()
 	if err == nil {
 		return nil
@@ -149,7 +149,7 @@ func unchanged(ctx context.Context, j *backup.Job, err error) error {
 }
 
 // replaced reports a restore in place.
-func (a *app) replaced(r backup.Replacement, o replacing) error {
+func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 	deleted, stored := "DELETED", "STORED"
 	if o.dryRun {
 		deleted, stored = "TO DELETE", "TO STORE"

@@ -20,8 +20,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// backupRig is a cluster of one node that has keys, and a backup of them.
-type backupRig struct {
+// backupHarness is a cluster of one node that has keys, and a backup of them.
+type backupHarness struct {
 	*testing.T
 	dir, addr string
 	conn      *proctest.Conn
@@ -32,7 +32,7 @@ const backupPassword = "secret"
 
 // TestBackupWithBadInput: an error says what is wrong and what to do, and neither keys nor files are lost.
 func TestBackupWithBadInput(t *testing.T) {
-	r := &backupRig{T: t, dir: t.TempDir()}
+	r := &backupHarness{T: t, dir: t.TempDir()}
 	t.Setenv("PHONONCTL_PASSWORD", backupPassword)
 	r.start()
 	t.Chdir(r.dir)
@@ -43,11 +43,11 @@ func TestBackupWithBadInput(t *testing.T) {
 	if r.good, err = os.ReadFile("good"); err != nil {
 		t.Fatal(err)
 	}
-	for name, test := range map[string]func(*backupRig){
-		"files to read": (*backupRig).filesToRead, "files to write": (*backupRig).filesToWrite, "passwords": (*backupRig).passwords,
-		"interrupted backup": (*backupRig).interruptedBackup, "interrupted restore": (*backupRig).interruptedRestore, "two restores": (*backupRig).twoRestores,
-		"restore in place": (*backupRig).restoreInPlace, "files to keep": (*backupRig).filesToKeep,
-		"two restores in place": (*backupRig).twoRestoresInPlace, "prefixes": (*backupRig).prefixes,
+	for name, test := range map[string]func(*backupHarness){
+		"files to read": (*backupHarness).filesToRead, "files to write": (*backupHarness).filesToWrite, "passwords": (*backupHarness).passwords,
+		"interrupted backup": (*backupHarness).interruptedBackup, "interrupted restore": (*backupHarness).interruptedRestore, "two restores": (*backupHarness).twoRestores,
+		"restore in place": (*backupHarness).restoreInPlace, "files to keep": (*backupHarness).filesToKeep,
+		"two restores in place": (*backupHarness).twoRestoresInPlace, "prefixes": (*backupHarness).prefixes,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sub := *r
@@ -63,7 +63,7 @@ func TestBackupWithBadInput(t *testing.T) {
 	}
 }
 
-func (r *backupRig) start() {
+func (r *backupHarness) start() {
 	r.Helper()
 	c := startCluster(r.T, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}}, Password: backupPassword, Flags: []string{"--resp-password", backupPassword}})
 	var err error
@@ -75,7 +75,7 @@ func (r *backupRig) start() {
 }
 
 // do sends a command and returns the elements of the reply.
-func (r *backupRig) do(args ...string) (list []string) {
+func (r *backupHarness) do(args ...string) (list []string) {
 	r.Helper()
 	v, err := r.conn.Must(args...)
 	mustSucceed(r.T, err)
@@ -86,25 +86,25 @@ func (r *backupRig) do(args ...string) (list []string) {
 }
 
 // ctl runs phononctl and checks its exit code and what it says on standard error.
-func (r *backupRig) ctl(code int, says string, args ...string) {
+func (r *backupHarness) ctl(code int, wantText string, args ...string) {
 	r.Helper()
 	got, _, stderr := run(append([]string{"--addr", r.addr}, args...)...)
-	r.check(code, says, got, stderr, args)
+	r.check(code, wantText, got, stderr, args)
 }
 
-func (r *backupRig) check(code int, says string, got int, stderr string, args []string) {
+func (r *backupHarness) check(code int, wantText string, got int, stderr string, args []string) {
 	r.Helper()
-	if got != code || !strings.Contains(stderr, says) {
-		r.Errorf("%q: exit code %d, want %d and %q\n%s", args, got, code, says, stderr)
+	if got != code || !strings.Contains(stderr, wantText) {
+		r.Errorf("%q: exit code %d, want %d and %q\n%s", args, got, code, wantText, stderr)
 	}
 }
 
-func (r *backupRig) write(name string, parts ...[]byte) {
+func (r *backupHarness) write(name string, parts ...[]byte) {
 	r.Helper()
 	mustSucceed(r.T, os.WriteFile(name, bytes.Join(parts, nil), 0o600))
 }
 
-func (r *backupRig) filesToRead() {
+func (r *backupHarness) filesToRead() {
 	half := len(r.good) / 2
 	r.write("empty")
 	r.write("cut", r.good[:half])
@@ -115,34 +115,34 @@ func (r *backupRig) filesToRead() {
 	r.write("rdb", []byte("REDIS0010"))
 	r.write("packed", []byte("\x1f\x8b\x08\x00\x00"))
 	r.socket("socket")
-	for name, says := range map[string]string{
+	for name, wantText := range map[string]string{
 		"empty": "it is empty\nTake another copy", "cut": "it is cut off after", "longer": "something follows its end", "damaged": "it is damaged near byte",
 		"newer": "use the phononctl of a newer release", "other": "it does not start like one", "rdb": "phononctl import", "packed": "unpack it first", ".": "is a directory", "socket": "is not a file",
 		"missing": "no such file", "-": "store it in a file first", "good": "use \"phononctl restore --replace\": it first saves them",
 	} {
-		r.ctl(exitFailed, says, "restore", name)
+		r.ctl(exitFailed, wantText, "restore", name)
 		if name != "good" {
-			r.ctl(exitFailed, says, "backup", "verify", name)
-			r.ctl(exitFailed, says, "restore", "--replace", name)
+			r.ctl(exitFailed, wantText, "backup", "verify", name)
+			r.ctl(exitFailed, wantText, "restore", "--replace", name)
 		}
 	}
 	r.ctl(exitFailed, "no restore is under way", "restore", "--cancel")
 }
 
 // socket makes a file that is not a regular one. Such as /dev/null, it must not be replaced.
-func (r *backupRig) socket(name string) {
+func (r *backupHarness) socket(name string) {
 	r.Helper()
 	ln, err := net.Listen("unix", name)
 	mustSucceed(r.T, err)
 	r.Cleanup(func() { ln.Close() })
 }
 
-func (r *backupRig) filesToWrite() {
+func (r *backupHarness) filesToWrite() {
 	r.socket("pipe")
-	for name, says := range map[string]string{
+	for name, wantText := range map[string]string{
 		".": "is a directory", "pipe": "is not a file", "": "the name of the file is empty", "missing/file": "in the directory missing: no such file",
 	} {
-		r.ctl(exitFailed, says, "backup", name)
+		r.ctl(exitFailed, wantText, "backup", name)
 	}
 	if info, err := os.Stat("pipe"); err != nil || info.Mode().IsRegular() {
 		r.Errorf("the socket was replaced: %v", err)
@@ -165,13 +165,13 @@ func (r *backupRig) filesToWrite() {
 }
 
 // full runs phononctl where files have at most some kilobytes, as on a full disk.
-func (r *backupRig) full(args ...string) {
+func (r *backupHarness) full(args ...string) {
 	r.Helper()
 	r.program(nil, "file too large", "ulimit -f 8; exec \"$0\" \"$@\"", args...)
 }
 
 // program runs phononctl as a process of its own, by a script, and checks that it fails and says something.
-func (r *backupRig) program(stdout *os.File, says, script string, args ...string) {
+func (r *backupHarness) program(stdout *os.File, wantText, script string, args ...string) {
 	r.Helper()
 	phononctl := linkPhononctl(r.T)
 	var stderr strings.Builder
@@ -181,10 +181,10 @@ func (r *backupRig) program(stdout *os.File, says, script string, args ...string
 		cmd.Stdout = stdout
 	}
 	mustSucceed(r.T, cmd.Start())
-	r.check(exitFailed, says, code(cmd), stderr.String(), args)
+	r.check(exitFailed, wantText, code(cmd), stderr.String(), args)
 }
 
-func (r *backupRig) passwords() {
+func (r *backupHarness) passwords() {
 	r.ctl(exitFailed, "Give the password in PHONONCTL_PASSWORD", "--password", "wrong", "backup", "good")
 	r.ctl(exitFailed, "Give the password in PHONONCTL_PASSWORD", "--user", "nobody", "restore", "good")
 	if b, err := os.ReadFile("good"); err != nil || !bytes.Equal(b, r.good) {
@@ -194,7 +194,7 @@ func (r *backupRig) passwords() {
 
 // during runs phononctl, and calls f before the node gets the first request with a word. f may cancel the context, as
 // ctrl-C does.
-func (r *backupRig) during(word string, f func(cancel func()), args ...string) (code int, stderr string) {
+func (r *backupHarness) during(word string, f func(cancel func()), args ...string) (code int, stderr string) {
 	r.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -207,7 +207,7 @@ func (r *backupRig) during(word string, f func(cancel func()), args ...string) (
 	var out, complaints bytes.Buffer
 	a := &app{stdout: &out, stderr: &complaints}
 	root := a.commands()
-	line, err := readLine(root, append([]string{"--addr", addr}, args...))
+	line, err := parseCommandLine(root, append([]string{"--addr", addr}, args...))
 	mustSucceed(r.T, err)
 	a.line = line
 	root.SetArgs(line.args())
@@ -215,7 +215,7 @@ func (r *backupRig) during(word string, f func(cancel func()), args ...string) (
 }
 
 // proxy passes requests on to the node, after it has called see.
-func (r *backupRig) proxy(see func(request []byte)) (addr string) {
+func (r *backupHarness) proxy(see func(request []byte)) (addr string) {
 	r.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	mustSucceed(r.T, err)
@@ -248,7 +248,7 @@ func (r *backupRig) proxy(see func(request []byte)) (addr string) {
 	return ln.Addr().String()
 }
 
-func (r *backupRig) interruptedBackup() {
+func (r *backupHarness) interruptedBackup() {
 	args := []string{"backup", "good"}
 	code, stderr := r.during("READ", func(cancel func()) { cancel() }, args...)
 	r.check(exitFailed, "interrupted: there is no new backup", code, stderr, args)
@@ -257,7 +257,7 @@ func (r *backupRig) interruptedBackup() {
 	}
 }
 
-func (r *backupRig) interruptedRestore() {
+func (r *backupHarness) interruptedRestore() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
 	code, stderr := r.during("LOAD", func(cancel func()) { cancel() }, args...)
@@ -271,7 +271,7 @@ func (r *backupRig) interruptedRestore() {
 }
 
 // twoRestores: the one that begins later wins here, and the first one does not advise to begin anew.
-func (r *backupRig) twoRestores() {
+func (r *backupHarness) twoRestores() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
 	code, stderr := r.during("LOAD", func(func()) { r.ctl(exitOK, "", args...) }, args...)
@@ -282,7 +282,7 @@ func (r *backupRig) twoRestores() {
 }
 
 // restoreInPlace: what the cluster had before is in a file, from which it can be restored.
-func (r *backupRig) restoreInPlace() {
+func (r *backupHarness) restoreInPlace() {
 	r.do("SET", "user:1", "new")
 	r.ctl(exitUsage, "", "restore", "--prefix", "user:", "good")
 	r.ctl(exitFailed, "the cluster is as it was", "restore", "--replace", "--save", "missing/file", "good")
@@ -318,7 +318,7 @@ func (r *backupRig) restoreInPlace() {
 }
 
 // filesToKeep: what the cluster has before a restore in place never takes the place of a backup.
-func (r *backupRig) filesToKeep() {
+func (r *backupHarness) filesToKeep() {
 	r.write("older", []byte("another backup"))
 	r.write("linked", r.good)
 	mustSucceed(r.T, errors.Join(os.Symlink("linked", "soft"), os.Link("linked", "hard")))
@@ -337,7 +337,7 @@ func (r *backupRig) filesToKeep() {
 }
 
 // twoRestoresInPlace: the one that begins later wins, and the first one does not advise to undo it.
-func (r *backupRig) twoRestoresInPlace() {
+func (r *backupHarness) twoRestoresInPlace() {
 	args := []string{"restore", "--replace", "--save", "none", "good"}
 	for _, word := range []string{"STAGE", "FENCE", "COMMIT"} {
 		code, stderr := r.during(word, func(func()) { r.ctl(exitOK, "", args...) }, args...)
@@ -349,7 +349,7 @@ func (r *backupRig) twoRestoresInPlace() {
 }
 
 // prefixes: a pattern is no prefix. No key is fenced for it.
-func (r *backupRig) prefixes() {
+func (r *backupHarness) prefixes() {
 	args := []string{"restore", "--replace", "--save", "none", "--prefix", "li*", "good"}
 	code, stderr := r.during("FENCE", func(func()) { r.Error("keys were fenced") }, args...)
 	r.check(exitFailed, `neither the backup nor the cluster has a key that begins with "li*"`, code, stderr, args)

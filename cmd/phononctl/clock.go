@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) clocks() *cobra.Command {
-	c := &cobra.Command{Use: "clock", Short: "compare the clocks of the nodes, and the time of day in the groups", Args: words(0, 0)}
+	c := &cobra.Command{Use: "clock", Short: "compare the clocks of the nodes, and the time of day in the groups", Args: argCount(0, 0)}
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		clocks, err := a.client.Admin().Clocks(ctx)
 		if err != nil {
@@ -46,7 +46,7 @@ func inMs(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond 
 
 func (a *app) setTime() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "set", Short: "set the time of day in the groups to that of most nodes, if it is wrong", Args: words(0, 0), Annotations: changing}
+	c := &cobra.Command{Use: "set", Short: "set the time of day in the groups to that of most nodes, if it is wrong", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "change nothing, only say what changes for keys")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
@@ -74,7 +74,7 @@ func (a *app) setTime() *cobra.Command {
 
 // correct corrects the time of day, or with dry says what that would change.
 func (a *app) correct(ctx context.Context, dry bool) (changes []client.TimeChange, err error) {
-	err = a.within(ctx, func(ctx context.Context) error {
+	err = a.withTimeout(ctx, func(ctx context.Context) error {
 		changes, err = a.client.Admin().SetTime(ctx, dry)
 		return err
 	})

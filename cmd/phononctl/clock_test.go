@@ -22,10 +22,10 @@ func TestClock(t *testing.T) {
 	})
 	changed := func() bool { return slices.Contains(node.Received(), "PHONON.CLOCK SET") }
 	for _, tt := range []struct {
-		args string
-		code int
-		says []string
-		does bool
+		args     string
+		code     int
+		wantText []string
+		does     bool
 	}{
 		{"", exitOK, []string{"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s", "No more than half of the clocks agree"}, false},
 		{"set --dry-run", exitOK, []string{
@@ -39,7 +39,7 @@ func TestClock(t *testing.T) {
 		if code != tt.code || changed() != tt.does {
 			t.Errorf("%s: exit code %d, want %d; it changes something: %v", tt.args, code, tt.code, changed())
 		}
-		for _, text := range tt.says {
+		for _, text := range tt.wantText {
 			if !strings.Contains(stdout+stderr, text) {
 				t.Errorf("%s: %q is missing in\n%s%s", tt.args, text, stdout, stderr)
 			}

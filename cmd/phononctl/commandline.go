@@ -13,16 +13,16 @@ import (
 // commandLine is a command line, taken apart. Cobra alone would refuse what phononctl accepts: flags with one dash
 // (-ttl 3s), flags of a command before its name, and flags of other commands.
 type commandLine struct {
-	raw     []string       // from a completion script, which needs the words as they are
-	command *cobra.Command // the root if no command is named
-	words   []string       // behind the command's name
-	flags   []string       // --NAME=VALUE
-	idle    []string       // names of given flags that the command does not have
-	child   []string       // behind --, or behind "lock NAME" if there is no --; nil if there is neither
+	raw         []string       // from a completion script, which needs the words as they are
+	command     *cobra.Command // the root if no command is named
+	positional  []string       // behind the command's name
+	flags       []string       // --NAME=VALUE
+	unusedFlags []string       // names of given flags that the command does not have
+	child       []string       // behind --, or behind "lock NAME" if there is no --; nil if there is neither
 }
 
-// readLine takes a command line apart. If it returns an error, the result has what stands before the mistake.
-func readLine(root *cobra.Command, args []string) (l commandLine, err error) {
+// parseCommandLine takes a command line apart. If it returns an error, the result has what stands before the mistake.
+func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err error) {
 	l.command = root
 	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
 		l.raw = args
@@ -36,22 +36,22 @@ func readLine(root *cobra.Command, args []string) (l commandLine, err error) {
 	}
 	given, err := l.scan(args, flagsOf(root))
 	wantsHelp := errors.Is(err, pflag.ErrHelp)
-	if len(l.words) > 0 && l.words[0] == "help" {
-		l.words, err, wantsHelp = l.words[1:], nil, true
+	if len(l.positional) > 0 && l.positional[0] == "help" {
+		l.positional, err, wantsHelp = l.positional[1:], nil, true
 	}
 	l.findCommand()
 	switch {
 	case err != nil && !wantsHelp:
 		return l, usageError{err}
-	case l.command == root && len(l.words) > 0:
-		return l, usageError{noCommand(root, l.words[0])}
+	case l.command == root && len(l.positional) > 0:
+		return l, usageError{unknownCommandError(root, l.positional[0])}
 	case wantsHelp:
-		l.flags, l.words = []string{"--help"}, nil
+		l.flags, l.positional = []string{"--help"}, nil
 		return l, nil
 	}
 	for _, g := range given {
 		if l.command.Flag(g.Name) == nil {
-			l.idle = append(l.idle, g.Name)
+			l.unusedFlags = append(l.unusedFlags, g.Name)
 			continue
 		}
 		l.flags = append(l.flags, "--"+g.Name+"="+g.value)
@@ -74,7 +74,7 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 				l.child = append([]string{arg}, args...)
 				return given, nil
 			}
-			l.words = append(l.words, arg)
+			l.positional = append(l.positional, arg)
 			continue
 		}
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
@@ -83,7 +83,7 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 		case name == "" || name[0] == '-':
 			return nil, fmt.Errorf("bad flag syntax: %s", arg)
 		case f == nil:
-			return nil, noFlag(l.soFar().command, name)
+			return nil, unknownFlagError(l.resolve().command, name)
 		case f.Name == "help":
 			return nil, pflag.ErrHelp
 		case hasValue:
@@ -99,22 +99,22 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 	return given, nil
 }
 
-// soFar returns the command that the words name so far.
-func (l *commandLine) soFar() commandLine {
-	so := commandLine{command: l.command, words: l.words}
+// resolve returns the command that the words name so far.
+func (l *commandLine) resolve() commandLine {
+	so := commandLine{command: l.command, positional: l.positional}
 	so.findCommand()
 	return so
 }
 
 // namesLock reports whether the words so far are "lock NAME". What follows is the command to run, as with flock.
 func (l *commandLine) namesLock() bool {
-	so := l.soFar()
-	return so.command.Name() == lockName && len(so.words) == 1
+	so := l.resolve()
+	return so.command.Name() == lockName && len(so.positional) == 1
 }
 
 // flag returns the flag with a name that the command has which is named so far, or else that of any command.
 func (l *commandLine) flag(name string, all map[string]*pflag.Flag) *pflag.Flag {
-	if f := l.soFar().command.Flag(name); f != nil {
+	if f := l.resolve().command.Flag(name); f != nil {
 		return f
 	}
 	return all[name]
@@ -122,15 +122,15 @@ func (l *commandLine) flag(name string, all map[string]*pflag.Flag) *pflag.Flag 
 
 // findCommand moves the names of the command from words to command.
 func (l *commandLine) findCommand() {
-	for len(l.words) > 0 {
+	for len(l.positional) > 0 {
 		if l.child != nil && l.command.Name() == lockName {
 			return // "lock info -- CMD" takes a lock that is called info
 		}
-		i := slices.IndexFunc(l.command.Commands(), func(c *cobra.Command) bool { return c.Name() == l.words[0] })
+		i := slices.IndexFunc(l.command.Commands(), func(c *cobra.Command) bool { return c.Name() == l.positional[0] })
 		if i < 0 {
 			return
 		}
-		l.command, l.words = l.command.Commands()[i], l.words[1:]
+		l.command, l.positional = l.command.Commands()[i], l.positional[1:]
 	}
 }
 
@@ -139,13 +139,13 @@ func (l commandLine) args() []string {
 	if l.raw != nil {
 		return l.raw
 	}
-	return slices.Concat(strings.Fields(pathOf(l.command)), l.flags, []string{"--"}, l.words)
+	return slices.Concat(strings.Fields(pathOf(l.command)), l.flags, []string{"--"}, l.positional)
 }
 
 // usageCode is the exit code for a wrong command line. Where it may be meant to run a command with a lock, the code is
 // one that the command does not use.
 func (l commandLine) usageCode() int {
-	isLock := l.command.Name() == lockName && (l.child != nil || len(l.words) > 0)
+	isLock := l.command.Name() == lockName && (l.child != nil || len(l.positional) > 0)
 	if isLock || !l.command.HasParent() && l.child != nil {
 		return exitInternal
 	}
@@ -174,8 +174,8 @@ func flagsOf(c *cobra.Command) map[string]*pflag.Flag {
 	return flags
 }
 
-// otherNames has the commands for words that people know from Consul, etcd, redis-cli and CockroachDB.
-var otherNames = map[string]string{
+// commandSuggestions has the commands for words that people know from Consul, etcd, redis-cli and CockroachDB.
+var commandSuggestions = map[string]string{
 	"nodes": "members", "peers": "members", "servers": "members",
 	"cluster": "status", "endpoint": "status", "health": "status", "info": "status", "ping": "status",
 	"leader": "groups", "leaders": "groups", "raft": "groups", "replicas": "groups",
@@ -185,18 +185,18 @@ var otherNames = map[string]string{
 	"lease": "sessions", "leases": "sessions", "unlock": "lock force",
 }
 
-// otherFlags is the same for flags.
-var otherFlags = map[string]string{
+// flagSuggestions is the same for flags.
+var flagSuggestions = map[string]string{
 	"json": "-o json", "yaml": "-o json", "format": "-o json",
 	"endpoints": "--addr HOST:PORT", "host": "--addr HOST:PORT", "http-addr": "--addr HOST:PORT", "port": "--addr HOST:PORT", "p": "--addr HOST:PORT",
 }
 
-func noCommand(root *cobra.Command, name string) error {
+func unknownCommandError(root *cobra.Command, name string) error {
 	root.SuggestionsMinimumDistance = 2
-	return meant(fmt.Sprintf("there is no command %q", name), otherNames[strings.ToLower(name)], root.SuggestionsFor(name))
+	return withSuggestion(fmt.Sprintf("there is no command %q", name), commandSuggestions[strings.ToLower(name)], root.SuggestionsFor(name))
 }
 
-func noFlag(c *cobra.Command, name string) error {
+func unknownFlagError(c *cobra.Command, name string) error {
 	// Cobra compares only the names of commands. One wrong letter in three is near.
 	flags := &cobra.Command{SuggestionsMinimumDistance: len(name) / 3}
 	add := func(f *pflag.Flag) {
@@ -208,11 +208,11 @@ func noFlag(c *cobra.Command, name string) error {
 	if len(name) > 1 { // else every flag that begins with the letter is near
 		near = flags.SuggestionsFor("--" + name)
 	}
-	return meant("flag provided but not defined: -"+name, otherFlags[strings.ToLower(name)], near)
+	return withSuggestion("flag provided but not defined: -"+name, flagSuggestions[strings.ToLower(name)], near)
 }
 
-// meant returns an error that says what a person may have meant: known, or else what is near.
-func meant(text, known string, near []string) error {
+// withSuggestion returns an error that says what a person may have meant: known, or else what is near.
+func withSuggestion(text, known string, near []string) error {
 	if known != "" {
 		near = []string{known}
 	}
@@ -222,18 +222,18 @@ func meant(text, known string, near []string) error {
 	return errors.New(text)
 }
 
-// words checks how many words stand behind the name of a command.
-func words(least, most int) cobra.PositionalArgs {
+// argCount checks how many words stand behind the name of a command.
+func argCount(least, most int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
-			return wrongUse(c, args)
+			return usageOf(c, args)
 		}
 		return nil
 	}
 }
 
-// wrongUse returns an error that shows how a command, and those beside it below the same name, are used.
-func wrongUse(c *cobra.Command, _ []string) error {
+// usageOf returns an error that shows how a command, and those beside it below the same name, are used.
+func usageOf(c *cobra.Command, _ []string) error {
 	for c.Parent().HasParent() {
 		c = c.Parent()
 	}

@@ -144,8 +144,8 @@ func TestACommandFollowsTheNameOfALock(t *testing.T) {
 		{"lock info job", "job", ""},
 		{"lock force job 7", "job 7", ""},
 	} {
-		line, err := readLine((&app{}).commands(), strings.Fields(c.args))
-		if words, child := strings.Join(line.words, " "), strings.Join(line.child, " "); err != nil || words != c.words || child != c.child {
+		line, err := parseCommandLine((&app{}).commands(), strings.Fields(c.args))
+		if words, child := strings.Join(line.positional, " "), strings.Join(line.child, " "); err != nil || words != c.words || child != c.child {
 			t.Errorf("%s: words %q, command %q, %v", c.args, words, child, err)
 		}
 	}

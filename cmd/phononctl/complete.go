@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// completeTime is how long a shell waits for words from the cluster.
-	completeTime = time.Second
-	// mostWords is how many words a shell offers.
-	mostWords = 100
+	// completionTimeout is how long a shell waits for words from the cluster.
+	completionTimeout = time.Second
+	// maxCompletions is how many words a shell offers.
+	maxCompletions = 100
 )
 
 // source returns words from the cluster that may stand behind others. A tab separates a word from its description. It may
 // return words that do not begin with typed.
 type source func(ctx context.Context, a *app, before []string, typed string) []string
 
-// completeWords has the shell complete the names of nodes, locks and the like.
-func (a *app) completeWords(root *cobra.Command) {
+// registerCompletions has the shell complete the names of nodes, locks and the like.
+func (a *app) registerCompletions(root *cobra.Command) {
 	for path, sources := range map[string][]source{
 		"node leave": {nodeNames}, "node remove": {nodeNames}, "node may-restart": {nodeNames},
 		"transfer-leader": {groupNames, otherVoters}, "digest": {groupNames}, "recover": {groupNames},
@@ -33,26 +33,26 @@ func (a *app) completeWords(root *cobra.Command) {
 		"refs": {resourceNames}, "references": {resourceNames}, "sessions close": {sessionIDs},
 	} {
 		c, _, _ := root.Find(strings.Fields(path))
-		c.ValidArgsFunction = a.offer(sources)
+		c.ValidArgsFunction = a.completer(sources)
 	}
 }
 
-// offer completes each word from its source. Without an answer, it offers nothing: an error would disturb the line that
+// completer completes each word from its source. Without an answer, it offers nothing: an error would disturb the line that
 // the person types.
-func (a *app) offer(sources []source) cobra.CompletionFunc {
+func (a *app) completer(sources []source) cobra.CompletionFunc {
 	return func(c *cobra.Command, before []string, typed string) (offered []string, _ cobra.ShellCompDirective) {
-		a.timeout = completeTime
-		if len(before) >= len(sources) || !isPlain(typed) || a.connect(c) != nil {
+		a.timeout = completionTimeout
+		if len(before) >= len(sources) || !isShellSafe(typed) || a.connect(c) != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer a.client.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), completeTime)
+		ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 		defer cancel()
 		for _, word := range sources[len(before)](ctx, a, before, typed) {
 			name, about, _ := strings.Cut(word, "\t")
 			// Clients choose names, and a shell would run a part of "a;reboot".
-			if name != "" && strings.HasPrefix(name, typed) && isPlain(name) && len(offered) < mostWords {
-				offered = append(offered, strings.TrimSuffix(name+"\t"+clean(about), "\t"))
+			if name != "" && strings.HasPrefix(name, typed) && isShellSafe(name) && len(offered) < maxCompletions {
+				offered = append(offered, strings.TrimSuffix(name+"\t"+sanitize(about), "\t"))
 			}
 		}
 		return offered, cobra.ShellCompDirectiveNoFileComp
@@ -105,7 +105,7 @@ func places(ctx context.Context, a *app, before []string, typed string) []string
 
 // lockNames reads no more locks than are offered, because a cluster may have millions.
 func lockNames(ctx context.Context, a *app, _ []string, typed string) []string {
-	names, _ := a.client.Admin().LockNames(ctx, typed, mostWords)
+	names, _ := a.client.Admin().LockNames(ctx, typed, maxCompletions)
 	return names
 }
 
@@ -129,7 +129,7 @@ func sessionIDs(ctx context.Context, a *app, _ []string, _ string) (list []strin
 // resourceNames looks for the keys that phonon has for references. REF.LIST would read all keys before it answers.
 func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
 	const prefix, suffix = "phonon_", ".nodelist"
-	for cursor := uint64(0); len(names) < mostWords; {
+	for cursor := uint64(0); len(names) < maxCompletions; {
 		keys, next, err := a.client.Redis().Scan(ctx, cursor, prefix+typed+"*"+suffix, 1000).Result()
 		for _, key := range keys {
 			names = append(names, strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix))

@@ -84,7 +84,7 @@ func TestCompletionOffersFewWords(t *testing.T) {
 	}
 	node := clienttest.Start(t, map[string]any{"LOCK.LIST": l{"7", list}})
 	_, stdout, _ := run("__complete", "--addr", node.Addr, "lock", "info", "j")
-	if asked := node.Received(); strings.Count(stdout, "job\n") != mostWords || len(asked) != 1 {
+	if asked := node.Received(); strings.Count(stdout, "job\n") != maxCompletions || len(asked) != 1 {
 		t.Errorf("%q after %q", stdout, asked)
 	}
 }

@@ -65,7 +65,7 @@ func addHelpers(root *cobra.Command) {
 			c.Use, c.Short = "help [COMMAND]", "describe a command and its flags"
 		case "completion":
 			c.Use, c.Short, c.Long = "completion bash|zsh|fish|powershell", "print a script that completes commands and flags in a shell", ""
-			c.Args, c.RunE = nil, wrongUse
+			c.Args, c.RunE = nil, usageOf
 		case lockName:
 			c.ValidArgsFunction = func(_ *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
 				if len(words) > 0 {

@@ -20,11 +20,11 @@ const redisPassword = "PHONONCTL_REDIS_PASSWORD"
 // errRedisPassword is returned when the Redis does not accept the password, or needs one.
 var errRedisPassword = errors.New("the Redis asks for its password")
 
-// errRedisRefuses is returned when the Redis does not let the user run a command that copying needs.
-var errRedisRefuses = errors.New("the Redis refuses a command")
+// errRedisDenied is returned when the Redis does not let the user run a command that copying needs.
+var errRedisDenied = errors.New("the Redis refuses a command")
 
-// moving are the flags of import and export.
-type moving struct {
+// copyFlags are the flags of import and export.
+type copyFlags struct {
 	url, match, state string
 	exclude, dbs      []string
 	replace, skip     bool
@@ -35,7 +35,7 @@ type moving struct {
 
 const defaultParallel = 8
 
-func (m *moving) flags(fs *pflag.FlagSet) {
+func (m *copyFlags) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&m.match, "match", "", "copy only keys that match a `PATTERN`")
 	fs.StringArrayVar(&m.exclude, "exclude", nil, "do not copy keys that match a `PATTERN`; may be given several times")
 	fs.StringArrayVar(&m.dbs, "db", nil, "a `DATABASE` to copy, or 1:0 to copy database 1 into 0; may be given several times; default: all")
@@ -48,8 +48,8 @@ func (m *moving) flags(fs *pflag.FlagSet) {
 }
 
 func (a *app) importKeys() *cobra.Command {
-	var m moving
-	c := &cobra.Command{Use: "import --from URL", Short: "copy the keys and functions of a Redis into the cluster", Args: words(0, 0), Annotations: changing}
+	var m copyFlags
+	c := &cobra.Command{Use: "import --from URL", Short: "copy the keys and functions of a Redis into the cluster", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().StringVar(&m.url, "from", "", "`URL` of the Redis: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password also in "+redisPassword)
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import although the nodes seem to lack memory or disk space for the keys")
@@ -57,7 +57,7 @@ func (a *app) importKeys() *cobra.Command {
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {
 		case !*cancel:
-			return a.move(ctx, "import", &m)
+			return a.copyKeys(ctx, "import", &m)
 		case m.url != "" || m.dryRun:
 			return usageError{errors.New("--cancel abandons all interrupted imports: use it without --from and --dry-run")}
 		}
@@ -67,16 +67,16 @@ func (a *app) importKeys() *cobra.Command {
 }
 
 func (a *app) exportKeys() *cobra.Command {
-	var m moving
-	c := &cobra.Command{Use: "export --to URL", Short: "copy the keys and functions of the cluster to a Redis", Args: words(0, 0), Annotations: changing}
+	var m copyFlags
+	c := &cobra.Command{Use: "export --to URL", Short: "copy the keys and functions of the cluster to a Redis", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().StringVar(&m.url, "to", "", "`URL` of the Redis: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; the password also in "+redisPassword)
 	m.flags(c.Flags())
-	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.move(ctx, "export", &m) })
+	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.copyKeys(ctx, "export", &m) })
 	return c
 }
 
-// move copies keys between the cluster and a Redis.
-func (a *app) move(ctx context.Context, verb string, m *moving) error {
+// copyKeys copies keys between the cluster and a Redis.
+func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
 	o, err := m.options()
@@ -108,8 +108,8 @@ func (a *app) move(ctx context.Context, verb string, m *moving) error {
 		o.From, o.To = cluster, other
 	}
 	show := newProgress(a.stderr)
-	o.Say = show.say
-	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.say}
+	o.Say = show.println
+	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.println}
 	if verb == "import" {
 		o.Prepare = record.prepare
 	}
@@ -132,7 +132,7 @@ func (a *app) move(ctx context.Context, verb string, m *moving) error {
 	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // of the Redis, since the cluster has answered already
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
-		return fmt.Errorf("%w: %w", errRedisRefuses, err)
+		return fmt.Errorf("%w: %w", errRedisDenied, err)
 	case errors.Is(err, transfer.ErrSilent):
 		return fmt.Errorf("%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://", err)
 	case errors.Is(err, transfer.ErrRestarted):
@@ -143,7 +143,7 @@ func (a *app) move(ctx context.Context, verb string, m *moving) error {
 	if err := a.out.view(r, nil, func() [][]string { return reportRows(r) }); err != nil {
 		return err
 	}
-	return verdictOf(r, o)
+	return reportError(r, o)
 }
 
 // resume says how to continue an interrupted copy.
@@ -155,7 +155,7 @@ func resume(o transfer.Options, r transfer.Report) string {
 }
 
 // options returns the options of the copy that the flags ask for.
-func (m *moving) options() (o transfer.Options, err error) {
+func (m *copyFlags) options() (o transfer.Options, err error) {
 	o = transfer.Options{Exclude: m.exclude, DryRun: m.dryRun, NoVerify: m.trust, State: m.state, Workers: m.parallel}
 	switch {
 	case m.parallel < 1 || m.parallel > 100:

@@ -18,7 +18,7 @@ import (
 // print the command that continues it. Older releases can do neither, and a user may lack the right: the import runs all the same.
 type importRecord struct {
 	a      *app
-	flags  moving
+	flags  copyFlags
 	source string
 	say    func(string)
 	stored bool
@@ -87,25 +87,25 @@ func (r *importRecord) finish(ctx context.Context, err error) {
 }
 
 func (r *importRecord) do(ctx context.Context, args ...any) error {
-	return r.a.within(ctx, func(ctx context.Context) error {
+	return r.a.withTimeout(ctx, func(ctx context.Context) error {
 		_, err := r.a.client.Do(ctx, append([]any{"PHONON.IMPORT"}, args...)...)
 		return err
 	})
 }
 
 // importArgs returns the arguments that repeat an import, for a shell. They have no password.
-func (m *moving) importArgs() string {
+func (m *copyFlags) importArgs() string {
 	from, _ := url.Parse(m.url) // redisServer has accepted it
 	if user := from.User.Username(); user != "" {
 		from.User = url.User(user)
 	} else {
 		from.User = nil
 	}
-	args := []string{"--from", forShell(from.String())}
+	args := []string{"--from", shellQuote(from.String())}
 	add := func(flag string, values ...string) {
 		for _, v := range values {
 			if v != "" {
-				args = append(args, flag, forShell(v))
+				args = append(args, flag, shellQuote(v))
 			}
 		}
 	}

@@ -17,7 +17,7 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		verb = "would copy"
 	}
 	took := time.Duration(r.TookMs) * time.Millisecond
-	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", several(r.Copied, "key"), size(r.Bytes), took.Round(time.Second/10))})
+	rows = append(rows, []string{verb, fmt.Sprintf("%s, %s, in %v", plural(r.Copied, "key"), size(r.Bytes), took.Round(time.Second/10))})
 	for _, l := range r.Libraries {
 		if l.Reason == "" {
 			rows = append(rows, []string{"functions", "library " + l.Name})
@@ -30,17 +30,17 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		keys int64
 	}{{"there already", r.Equal}, {"expired or deleted", r.Gone}, {"excluded", r.Excluded}} {
 		if row.keys > 0 {
-			rows = append(rows, []string{row.name, several(row.keys, "key")})
+			rows = append(rows, []string{row.name, plural(row.keys, "key")})
 		}
 	}
 	for _, k := range r.Skipped {
-		rows = append(rows, []string{"not copied", fmt.Sprintf("%s: %s: %s", several(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
+		rows = append(rows, []string{"not copied", fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
 	}
 	for _, k := range r.Differ {
-		rows = append(rows, []string{"differ", fmt.Sprintf("%s: %s: %s", several(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
+		rows = append(rows, []string{"differ", fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
 	}
 	if r.Compared > 0 && len(r.Differ) == 0 {
-		rows = append(rows, []string{"compared", several(r.Compared, "key") + ": none differs"})
+		rows = append(rows, []string{"compared", plural(r.Compared, "key") + ": none differs"})
 	}
 	return rows
 }
@@ -60,8 +60,8 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %s", f, unit)
 }
 
-// verdictOf returns an error if functions or keys were not copied that should have been, or if they differ.
-func verdictOf(r transfer.Report, o transfer.Options) error {
+// reportError returns an error if functions or keys were not copied that should have been, or if they differ.
+func reportError(r transfer.Report, o transfer.Options) error {
 	left, differ := int64(0), int64(0)
 	for _, k := range r.Skipped {
 		if o.Existing == transfer.Skip && k.Reason == transfer.ErrExists.Error() {
@@ -80,9 +80,9 @@ func verdictOf(r transfer.Report, o transfer.Options) error {
 	case refused:
 		return errors.New("some functions cannot be copied: see above")
 	case left > 0:
-		return fmt.Errorf("%s cannot be copied: see above", several(left, "key"))
+		return fmt.Errorf("%s cannot be copied: see above", plural(left, "key"))
 	case differ > 0:
-		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", several(differ, "key"))
+		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", plural(differ, "key"))
 	}
 	return nil
 }

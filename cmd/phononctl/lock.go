@@ -34,7 +34,7 @@ const lockName = "lock"
 
 func (a *app) lock() *cobra.Command {
 	c := &cobra.Command{
-		Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Short: "run a command while holding a lock, or inspect locks", Args: words(1, math.MaxInt),
+		Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Short: "run a command while holding a lock, or inspect locks", Args: argCount(1, math.MaxInt),
 		Long: "Wait for the lock NAME, run CMD, and release the lock when CMD ends. CMD finds the fencing token in the\n" +
 			"environment variable PHONOND_LOCK_TOKEN. The exit code is that of CMD, or 123 if the lock was lost, 124 if it\n" +
 			"was not free in time, 125 if phononctl failed, 126 if CMD cannot be executed, 127 if CMD does not exist.\n" +
@@ -51,11 +51,11 @@ func (a *app) lock() *cobra.Command {
 		j.name, j.child = words[0], a.line.child
 		return runLocked(ctx, &j)
 	})
-	info := &cobra.Command{Use: "info KEY", Short: "show the holders and waiters of a lock", Args: words(1, 1)}
+	info := &cobra.Command{Use: "info KEY", Short: "show the holders and waiters of a lock", Args: argCount(1, 1)}
 	info.RunE = a.timed(func(ctx context.Context, words []string) error { return lockInfo(ctx, a, words[0]) })
-	audit := &cobra.Command{Use: "audit", Short: "list the locks that were taken by force", Args: words(0, 0)}
+	audit := &cobra.Command{Use: "audit", Short: "list the locks that were taken by force", Args: argCount(0, 0)}
 	audit.RunE = a.timed(func(ctx context.Context, _ []string) error { return lockAudit(ctx, a) })
-	force := &cobra.Command{Use: "force KEY TOKEN", Short: "take a lock from its holder", Args: words(2, 2), Annotations: changing}
+	force := &cobra.Command{Use: "force KEY TOKEN", Short: "take a lock from its holder", Args: argCount(2, 2), Annotations: mutating}
 	reason := force.Flags().String("reason", "", "a `TEXT` that lock audit shows")
 	force.RunE = a.timed(func(ctx context.Context, words []string) error { return lockForce(ctx, a, words[0], words[1], *reason) })
 	c.AddCommand(info, force, audit)
@@ -172,14 +172,14 @@ func (j *lockJob) describeHolder() string {
 		return ""
 	}
 	h := l.Holders[0]
-	says := ": " + clean(h.Owner) + " has it"
+	wantText := ": " + sanitize(h.Owner) + " has it"
 	if h.HeldMs >= 0 {
-		says = fmt.Sprintf(": %s has held it for %v", clean(h.Owner), inMs(h.HeldMs).Round(time.Second))
+		wantText = fmt.Sprintf(": %s has held it for %v", sanitize(h.Owner), inMs(h.HeldMs).Round(time.Second))
 	}
 	if h.Meta != "" {
-		says += " (" + clean(h.Meta) + ")"
+		wantText += " (" + sanitize(h.Meta) + ")"
 	}
-	return says
+	return wantText
 }
 
 // explain returns the text of an error and what to do about it.

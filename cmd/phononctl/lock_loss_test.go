@@ -91,12 +91,12 @@ func TestALockIsHeldOn(t *testing.T) {
 	if len(l.Holders) != 1 || l.Holders[0].Session != "" || l.Holders[0].ExpiresMs <= time.Minute.Milliseconds() || len(l.Queue) != 1 {
 		t.Errorf("after the command: %+v", l)
 	}
-	var says strings.Builder
+	var wantText strings.Builder
 	another := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--try", "--", "true")
-	another.Stderr = &says
+	another.Stderr = &wantText
 	mustSucceed(t, another.Start())
-	if got := code(another); got != exitTimeout || !strings.Contains(says.String(), "the command has ended: --hold-at-least 1h") {
-		t.Errorf("another, a moment later: exit code %d, want %d; it says %q", got, exitTimeout, says.String())
+	if got := code(another); got != exitTimeout || !strings.Contains(wantText.String(), "the command has ended: --hold-at-least 1h") {
+		t.Errorf("another, a moment later: exit code %d, want %d; it says %q", got, exitTimeout, wantText.String())
 	}
 	r.force("job")
 	if got := code(next); got != 128+9 {
@@ -116,8 +116,8 @@ func TestLockFailsClearly(t *testing.T) {
 	})
 	program := linkPhononctl(t)
 	for _, tt := range []struct {
-		args string // ~ stands for an empty word
-		says string
+		args     string // ~ stands for an empty word
+		wantText string
 	}{
 		{"job --limit 0 -- true", "--limit 0: it is a number from 1"},
 		{"job --limit 2 --shared -- true", "--limit goes with none of --shared"},
@@ -141,7 +141,7 @@ func TestLockFailsClearly(t *testing.T) {
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		mustSucceed(t, cmd.Start())
-		if got := code(cmd); got != exitInternal || !strings.Contains(stderr.String(), tt.says) {
+		if got := code(cmd); got != exitInternal || !strings.Contains(stderr.String(), tt.wantText) {
 			t.Errorf("%s: exit code %d, %s", tt.args, got, stderr.String())
 		}
 	}

@@ -239,7 +239,7 @@ func (j *lockJob) requestError(err error, within time.Duration) error {
 	text := fmt.Sprintf("the command was not run: the cluster has not answered within %v", within)
 	for _, r := range regions {
 		if r.Leader == "" {
-			text += "; region " + clean(r.Name) + " has no leader"
+			text += "; region " + sanitize(r.Name) + " has no leader"
 		}
 	}
 	return exitCode{exitInternal, text}

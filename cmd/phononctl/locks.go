@@ -17,7 +17,7 @@ import (
 
 func (a *app) locks() *cobra.Command {
 	var filter client.LockFilter
-	c := &cobra.Command{Use: "locks", Short: "list the locks and semaphores", Args: words(0, 0)}
+	c := &cobra.Command{Use: "locks", Short: "list the locks and semaphores", Args: argCount(0, 0)}
 	c.Flags().StringVar(&filter.Match, "match", "", "only keys that match a `PATTERN`; default: those of LOCK commands, and *.lock")
 	timeVar(c.Flags(), &filter.Older, "older", 0, "only locks that have been held for this long")
 	c.Flags().BoolVar(&filter.NoTTL, "no-ttl", false, "only locks that never expire")
@@ -164,9 +164,9 @@ func lockAudit(ctx context.Context, a *app) error {
 }
 
 func (a *app) sessions() *cobra.Command {
-	c := &cobra.Command{Use: "sessions [close ID]", Short: "list the sessions, or close one", Args: words(0, 0)}
+	c := &cobra.Command{Use: "sessions [close ID]", Short: "list the sessions, or close one", Args: argCount(0, 0)}
 	c.AddCommand(&cobra.Command{
-		Use: "close ID", Short: "close a session: all that it holds is released at once", Args: words(1, 1), Annotations: changing,
+		Use: "close ID", Short: "close a session: all that it holds is released at once", Args: argCount(1, 1), Annotations: mutating,
 		RunE: a.timed(func(ctx context.Context, args []string) error {
 			done, err := a.client.Admin().CloseSession(ctx, args[0])
 			if err == nil && !done {
@@ -195,7 +195,7 @@ func (a *app) sessions() *cobra.Command {
 
 func (a *app) refs() *cobra.Command {
 	short := "list the processes that have references to a resource, or the resources to be completed"
-	return &cobra.Command{Use: "refs [RESOURCE]", Short: short, Args: words(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+	return &cobra.Command{Use: "refs [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
 			list, err := a.client.Admin().Pending(ctx)
 			if err != nil {
@@ -215,7 +215,7 @@ func (a *app) refs() *cobra.Command {
 
 func (a *app) references() *cobra.Command {
 	short := "list the resources that processes have references to, or these processes"
-	return &cobra.Command{Use: "references [RESOURCE]", Short: short, Args: words(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+	return &cobra.Command{Use: "references [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			return a.showReferences(ctx, args[0])
 		}

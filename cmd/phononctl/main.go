@@ -67,7 +67,7 @@ func Run(args []string, stdout, stderr io.Writer) int {
 func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.commands()
 	var err error
-	if a.line, err = readLine(root, args); err == nil {
+	if a.line, err = parseCommandLine(root, args); err == nil {
 		root.SetArgs(a.line.args())
 		err = root.ExecuteContext(ctx)
 	}
@@ -95,7 +95,7 @@ func (a *app) commands() *cobra.Command {
 		a.members(), a.regions(), a.groups(), a.status(), a.digest(), a.transferLeader(),
 		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(), a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
 	)
-	a.completeWords(root)
+	a.registerCompletions(root)
 	addHelpers(root)
 	return root
 }
@@ -106,7 +106,7 @@ type action func(ctx context.Context, words []string) error
 // timed makes a command that has to end within --timeout.
 func (a *app) timed(do action) func(*cobra.Command, []string) error {
 	return a.untimed(func(ctx context.Context, words []string) error {
-		return a.within(ctx, func(ctx context.Context) error { return do(ctx, words) })
+		return a.withTimeout(ctx, func(ctx context.Context) error { return do(ctx, words) })
 	})
 }
 
@@ -121,8 +121,8 @@ func (a *app) untimed(do action) func(*cobra.Command, []string) error {
 	}
 }
 
-// within calls ask with a context that ends after --timeout.
-func (a *app) within(ctx context.Context, ask func(context.Context) error) error {
+// withTimeout calls ask with a context that ends after --timeout.
+func (a *app) withTimeout(ctx context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	return ask(ctx)
@@ -149,8 +149,8 @@ func (a *app) connect(c *cobra.Command) error {
 		for _, w := range a.connection.warnings {
 			fmt.Fprintln(a.stderr, "phononctl: warning:", w)
 		}
-		for _, name := range a.line.idle {
-			if c.Annotations[changes] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
+		for _, name := range a.line.unusedFlags {
+			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
 				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // it would do more than was meant
 			}
 			fmt.Fprintf(a.stderr, "phononctl: --%s means nothing to %s\n", name, pathOf(c))
@@ -178,7 +178,7 @@ func (a *app) report(err error) int {
 	}
 	fmt.Fprintf(a.stderr, "phononctl: %s: %v\n", name, err)
 	hint := advice(err)
-	if errors.Is(err, client.ErrUnknownOutcome) && a.line.command.Annotations[changes] == "" {
+	if errors.Is(err, client.ErrUnknownOutcome) && a.line.command.Annotations[mutatesAnnotation] == "" {
 		hint = "Nothing was to be changed: try again, or name other nodes with --addr."
 	}
 	if hint != "" {
@@ -187,10 +187,10 @@ func (a *app) report(err error) int {
 	return exitFailed
 }
 
-// changes is the annotation of commands that change something in a cluster or a Redis.
-const changes = "changes"
+// mutatesAnnotation is the annotation of commands that change something in a cluster or a Redis.
+const mutatesAnnotation = "changes"
 
-var changing = map[string]string{changes: "yes"}
+var mutating = map[string]string{mutatesAnnotation: "yes"}
 
 const dialAdvice = "Is phonond running there? Name other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if the port speaks TLS, and only then."
 
@@ -212,7 +212,7 @@ func advice(err error) string {
 		return dialAdvice
 	case errors.Is(err, errRedisPassword):
 		return "Give the password of the Redis in the URL, or in " + redisPassword + "."
-	case errors.Is(err, errRedisRefuses):
+	case errors.Is(err, errRedisDenied):
 		return "The user needs INFO, TIME, SCAN, TYPE, and the commands that read or write values, for all keys: look at ACL and rename-command in the Redis."
 	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"):
 		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
@@ -238,7 +238,7 @@ func pathOf(c *cobra.Command) string {
 var version string
 
 func (a *app) version() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows those of the nodes", Args: words(0, 0), RunE: a.timed(func(context.Context, []string) error {
+	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows those of the nodes", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
 		v := struct {
 			Version string `json:"version"`
 			Commit  string `json:"commit"`

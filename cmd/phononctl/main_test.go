@@ -155,8 +155,8 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 	mustSucceed(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw}), 0o600))
 	narrow := clienttest.Start(t, map[string]any{"INFO": clienttest.Error("NOPERM this user has no permissions to run the 'info' command")}).Addr
 	for _, tt := range []struct {
-		args         string
-		says, advice string
+		args             string
+		wantText, advice string
 	}{
 		{"--addr " + nobody + " status", "no node answered: " + nobody + ": dial tcp", "--addr HOST:PORT,HOST:PORT"},
 		{"--addr " + tls + " --tls status", "unknown authority", "--cacert FILE"},
@@ -172,7 +172,7 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 		{"--addr " + hangs + " members", "outcome unknown: TIMEOUT", "Nothing was to be changed"},
 	} {
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
-		if code != exitFailed || stdout != "" || !strings.Contains(stderr, tt.says) || !strings.Contains(stderr, tt.advice) {
+		if code != exitFailed || stdout != "" || !strings.Contains(stderr, tt.wantText) || !strings.Contains(stderr, tt.advice) {
 			t.Errorf("%s: exit code %d\n%s\n%s", tt.args, code, stdout, stderr)
 		}
 	}
@@ -185,7 +185,7 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 }
 
 func TestUsage(t *testing.T) {
-	for args, says := range map[string]string{
+	for args, wantText := range map[string]string{
 		"":                                   "Usage: phononctl [flags] COMMAND",
 		"unlock":                             `there is no command "unlock"`,
 		"members a":                          "usage: phononctl members",
@@ -225,11 +225,11 @@ func TestUsage(t *testing.T) {
 		"import --skip --replace":            "--replace or --skip, not both",
 	} {
 		code, stdout, stderr := run(strings.Fields(args)...)
-		if code != exitUsage || stdout != "" || !strings.Contains(stderr, says) {
+		if code != exitUsage || stdout != "" || !strings.Contains(stderr, wantText) {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 		}
 	}
-	for args, says := range map[string]string{
+	for args, wantText := range map[string]string{
 		"help":                      "transfer-leader GROUP [NODE]",
 		"--help":                    "transfer-leader GROUP [NODE]",
 		"-h":                        "transfer-leader GROUP [NODE]",
@@ -239,12 +239,12 @@ func TestUsage(t *testing.T) {
 		"members --addr a:1 --help": "--addr HOST:PORT",
 		"import --help":             "--from URL",
 	} {
-		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || stderr != "" || !strings.Contains(stdout, says) {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || stderr != "" || !strings.Contains(stdout, wantText) {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 		}
 	}
-	for word, path := range otherNames {
-		line := commandLine{command: (&app{}).commands(), words: strings.Fields(path)}
+	for word, path := range commandSuggestions {
+		line := commandLine{command: (&app{}).commands(), positional: strings.Fields(path)}
 		line.findCommand()
 		if _, _, stderr := run(word); pathOf(line.command) != path || !strings.Contains(stderr, "did you mean "+path+"?\n") {
 			t.Errorf("%s means %s: %s", word, path, stderr)
@@ -297,7 +297,7 @@ func TestVersionNeedsNoNode(t *testing.T) {
 }
 
 func TestSeveral(t *testing.T) {
-	if one, two := several(1, "region"), several(2, "region"); one != "1 region" || two != "2 regions" {
+	if one, two := plural(1, "region"), plural(2, "region"); one != "1 region" || two != "2 regions" {
 		t.Errorf("%s, %s", one, two)
 	}
 }

@@ -20,14 +20,14 @@ var (
 )
 
 func (a *app) mirror() *cobra.Command {
-	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", Short: "show, refresh or check the copies in the regions' Redis", RunE: wrongUse}
+	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", Short: "show, refresh or check the copies in the regions' Redis", RunE: usageOf}
 	region := func(do func(ctx context.Context, a *app, region string) error) action {
 		return func(ctx context.Context, words []string) error { return do(ctx, a, strings.Join(words, "")) }
 	}
 	c.AddCommand(
-		&cobra.Command{Use: "status [REGION]", Short: "show how each node copies each group", Args: words(0, 1), RunE: a.timed(region(mirrorStatus))},
-		&cobra.Command{Use: "resync [REGION]", Short: "compare all keys and send them again", Args: words(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: changing},
-		&cobra.Command{Use: "verify [REGION]", Short: "compare key by key; fails if any differs", Args: words(0, 1), RunE: a.untimed(region(mirrorVerify))},
+		&cobra.Command{Use: "status [REGION]", Short: "show how each node copies each group", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
+		&cobra.Command{Use: "resync [REGION]", Short: "compare all keys and send them again", Args: argCount(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: mutating},
+		&cobra.Command{Use: "verify [REGION]", Short: "compare key by key; fails if any differs", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
 	)
 	return c
 }
@@ -70,9 +70,9 @@ func mirrorResync(ctx context.Context, a *app, region string) error {
 
 // The pace of mirror verify.
 const (
-	verifyEvery = 200 * time.Millisecond
-	// inStep is the greatest lag of a mirror that keeps up with the writes.
-	inStep = time.Second
+	verifyPollInterval = 200 * time.Millisecond
+	// maxMirrorLag is the greatest lag of a mirror that keeps up with the writes.
+	maxMirrorLag = time.Second
 )
 
 // mirrorVerify waits until the mirror has caught up, and then compares: keys that still wait to be copied are no
@@ -81,13 +81,13 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	if err := waitForMirror(ctx, a, region); err != nil {
 		return err
 	}
-	if err := a.within(ctx, func(ctx context.Context) error { return a.client.Admin().VerifyMirror(ctx, region) }); err != nil {
+	if err := a.withTimeout(ctx, func(ctx context.Context) error { return a.client.Admin().VerifyMirror(ctx, region) }); err != nil {
 		return err
 	}
 	defer a.progress("")
 	for {
 		var list []client.MirrorComparison
-		err := a.within(ctx, func(ctx context.Context) (err error) {
+		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			list, err = a.client.Admin().MirrorVerified(ctx, region)
 			return err
 		})
@@ -102,10 +102,10 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 		}
 		if !running {
 			a.progress("")
-			return errors.Join(showComparisons(a, list), warnUncovered(a, list), judge(list))
+			return errors.Join(showComparisons(a, list), warnUncovered(a, list), comparisonError(list))
 		}
 		a.progress(fmt.Sprintf("%d of %d keys compared", compared, max(keys, compared)))
-		time.Sleep(verifyEvery)
+		time.Sleep(verifyPollInterval)
 	}
 }
 
@@ -113,9 +113,9 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 // with the reasons why they do not.
 func waitForMirror(ctx context.Context, a *app, region string) error {
 	defer a.progress("")
-	for began := time.Now(); ; time.Sleep(verifyEvery) {
+	for began := time.Now(); ; time.Sleep(verifyPollInterval) {
 		var late []string
-		err := a.within(ctx, func(ctx context.Context) error {
+		err := a.withTimeout(ctx, func(ctx context.Context) error {
 			list, err := a.client.Admin().Mirror(ctx, region)
 			late = behind(list)
 			return err
@@ -143,7 +143,7 @@ func behind(list []client.MirrorStatus) (late []string) {
 		at := place{s.Region, s.Group}
 		switch {
 		case s.Group == "":
-		case s.Role == "writer" && (s.State != "ok" && s.State != "incomplete" || s.LagMs > inStep.Milliseconds()):
+		case s.Role == "writer" && (s.State != "ok" && s.State != "incomplete" || s.LagMs > maxMirrorLag.Milliseconds()):
 			late = append(late, fmt.Sprintf("%s: %d keys of group %s wait, for %s; state %s", s.Region, s.Waiting, s.Group, ago(s.LagMs), s.State)+reason(s))
 		case !written[at]:
 			written[at] = true // report each group once
@@ -158,7 +158,7 @@ func reason(s client.MirrorStatus) string {
 	if s.State == "ok" || s.State == "resync" || s.Error == "" {
 		return ""
 	}
-	return ": " + clean(s.Error)
+	return ": " + sanitize(s.Error)
 }
 
 func showComparisons(a *app, list []client.MirrorComparison) error {
@@ -207,8 +207,8 @@ func warnUncovered(a *app, list []client.MirrorComparison) error {
 	return printer{a.stderr, false}.table([]string{"REGION", "NOT COPIED"}, examples)
 }
 
-// judge returns an error unless all keys were compared and are equal.
-func judge(list []client.MirrorComparison) error {
+// comparisonError returns an error unless all keys were compared and are equal.
+func comparisonError(list []client.MirrorComparison) error {
 	if len(list) == 0 {
 		return errors.New("nothing was compared")
 	}
@@ -217,7 +217,7 @@ func judge(list []client.MirrorComparison) error {
 	for _, c := range list {
 		differ += c.Missing + c.Extra + c.Different + c.TTL
 		if c.Error != "" {
-			found = append(found, fmt.Errorf("%s, group %s was not compared to the end: %s", c.Region, c.Group, clean(c.Error)))
+			found = append(found, fmt.Errorf("%s, group %s was not compared to the end: %s", c.Region, c.Group, sanitize(c.Error)))
 		}
 	}
 	if differ > 0 {

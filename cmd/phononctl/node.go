@@ -9,11 +9,11 @@ import (
 )
 
 func (a *app) node() *cobra.Command {
-	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "take a node out of the cluster, ask whether it may be restarted, or pause all changes of members", RunE: wrongUse}
+	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "take a node out of the cluster, ask whether it may be restarted, or pause all changes of members", RunE: usageOf}
 	var cancel bool
-	m := &moves{a: a}
+	m := &placementChange{a: a}
 	sub := func(name, short string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
-		s := &cobra.Command{Use: name, Short: short, Args: words(least, most), Annotations: changing, RunE: a.timed(run)}
+		s := &cobra.Command{Use: name, Short: short, Args: argCount(least, most), Annotations: mutating, RunE: a.timed(run)}
 		c.AddCommand(s)
 		return s
 	}
@@ -28,7 +28,7 @@ func (a *app) node() *cobra.Command {
 			case verb == "LEAVE":
 				did = "Node " + args[0] + " leaves. It can be switched off when \"phononctl members\" does not list it any more; \"phononctl status\" shows what it waits for."
 			}
-			return m.do(ctx, moved{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
+			return m.do(ctx, changeResult{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
 		}
 	}
 	leave := sub("leave NODE", "move the replicas of a node to other nodes, then remove it", 1, 1, change("LEAVE"))
@@ -50,7 +50,7 @@ func (a *app) node() *cobra.Command {
 }
 
 func (a *app) transferLeader() *cobra.Command {
-	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "make another voter the leader of a group", Args: words(1, 2), Annotations: changing}
+	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "make another voter the leader of a group", Args: argCount(1, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		result := struct {
 			Group  string `json:"group"`

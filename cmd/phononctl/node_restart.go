@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// exitUnsure is the exit code of may-restart if the cluster did not say whether the node may be restarted.
-	exitUnsure = 3
-	// askAgain is the pause between two questions of may-restart --wait.
-	askAgain = time.Second
+	// exitUnknown is the exit code of may-restart if the cluster did not say whether the node may be restarted.
+	exitUnknown = 3
+	// restartPollInterval is the pause between two questions of may-restart --wait.
+	restartPollInterval = time.Second
 )
 
-// restartAnswer says whether a node may be restarted.
-type restartAnswer struct {
+// restartResult says whether a node may be restarted.
+type restartResult struct {
 	Node string   `json:"node"`
 	May  bool     `json:"may_restart"`
 	Why  []string `json:"why"` // why not
@@ -30,7 +30,7 @@ type restartAnswer struct {
 func (a *app) mayRestart() *cobra.Command {
 	wait := false
 	c := &cobra.Command{
-		Use: "may-restart NODE", Short: "say whether a node may be restarted without harm", Args: words(1, 1),
+		Use: "may-restart NODE", Short: "say whether a node may be restarted without harm", Args: argCount(1, 1),
 		Long: "Says whether a node may be stopped or restarted now, and if not, which group would stop and why. " +
 			"The exit code is 0 for yes, 1 for no, and 3 if the cluster did not say.",
 	}
@@ -42,9 +42,9 @@ func (a *app) mayRestart() *cobra.Command {
 				ctx, cancel = context.WithTimeout(ctx, a.timeout)
 				defer cancel()
 			}
-			answer, err := a.askRestart(ctx, args[0], wait)
+			answer, err := a.pollRestart(ctx, args[0], wait)
 			if err != nil {
-				return exitCode{exitUnsure, err.Error()}
+				return exitCode{exitUnknown, err.Error()}
 			}
 			text := "yes: node " + answer.Node + " may be restarted"
 			if !answer.May {
@@ -63,25 +63,25 @@ func (a *app) mayRestart() *cobra.Command {
 var (
 	// errNoNode is returned for a node that the cluster does not have. Waiting would not help.
 	errNoNode = errors.New("there is no such node")
-	// errOlder is returned if the node that was asked does not judge the groups. During an upgrade, others do.
-	errOlder = errors.New("it runs an older release, which cannot tell; name a node that is upgraded with --addr")
+	// errOldRelease is returned if the node that was asked does not judge the groups. During an upgrade, others do.
+	errOldRelease = errors.New("it runs an older release, which cannot tell; name a node that is upgraded with --addr")
 	// errMinority is returned if the node that was asked may be on the smaller side of a partition. The nodes that do not
 	// answer it may be the majority of a group then.
 	errMinority = errors.New("it reaches neither that node nor a majority of its group, so it cannot tell; name another node with --addr")
 )
 
-// askRestart asks once, or until the answer is yes or ctx ends. The node that is asked may be the one that was restarted last,
+// pollRestart asks once, or until the answer is yes or ctx ends. The node that is asked may be the one that was restarted last,
 // so a wait goes on after errors.
-func (a *app) askRestart(ctx context.Context, node string, wait bool) (answer restartAnswer, err error) {
+func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer restartResult, err error) {
 	said := ""
 	for first := true; ; first = false {
-		var next restartAnswer
-		asked := a.within(ctx, func(ctx context.Context) (err error) {
+		var next restartResult
+		asked := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			for range strings.Split(a.addr, ",") {
-				if next, err = mayRestart(ctx, a.client.Admin(), node); !errors.Is(err, errOlder) && !errors.Is(err, errMinority) {
+				if next, err = mayRestart(ctx, a.client.Admin(), node); !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
 					return err
 				}
-				if err := a.askAnother(); err != nil {
+				if err := a.rotateAddrs(); err != nil {
 					return err
 				}
 			}
@@ -101,18 +101,18 @@ func (a *app) askRestart(ctx context.Context, node string, wait bool) (answer re
 		}
 		if why != said && !a.out.json {
 			said = why
-			fmt.Fprintln(a.stderr, "waiting:", clean(why))
+			fmt.Fprintln(a.stderr, "waiting:", sanitize(why))
 		}
 		select {
 		case <-ctx.Done():
 			return answer, err
-		case <-time.After(askAgain):
+		case <-time.After(restartPollInterval):
 		}
 	}
 }
 
-// askAnother has the client begin with the next address.
-func (a *app) askAnother() error {
+// rotateAddrs has the client begin with the next address.
+func (a *app) rotateAddrs() error {
 	first, others, more := strings.Cut(a.addr, ",")
 	if !more {
 		return nil
@@ -127,8 +127,8 @@ func (a *app) askAnother() error {
 	return err
 }
 
-func mayRestart(ctx context.Context, admin client.Admin, node string) (restartAnswer, error) {
-	answer := restartAnswer{Node: node, Why: []string{}}
+func mayRestart(ctx context.Context, admin client.Admin, node string) (restartResult, error) {
+	answer := restartResult{Node: node, Why: []string{}}
 	members, err := admin.Members(ctx)
 	if err != nil {
 		return answer, err
@@ -145,7 +145,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartAn
 	case err != nil:
 		return answer, err
 	case len(status.Health) == 0:
-		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errOlder)
+		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errOldRelease)
 	}
 	answer.Why = append(answer.Why, status.Needs(node)...)
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {

@@ -84,10 +84,10 @@ func TestMayRestart(t *testing.T) {
 		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c does not answer\n", ""},
 		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
 		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
-		{"use1-x --wait", restartable, exitUnsure, "", `there is no such node: "use1-x", only use1-a, use1-b`},
-		{"use1-b", partitioned, exitUnsure, "", "neither that node nor a majority"},
-		{"use1-a", older, exitUnsure, "", "it runs an older release"},
-		{"use1-a --wait --timeout 10ms", nil, exitUnsure, "", "node: "},
+		{"use1-x --wait", restartable, exitUnknown, "", `there is no such node: "use1-x", only use1-a, use1-b`},
+		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a majority"},
+		{"use1-a", older, exitUnknown, "", "it runs an older release"},
+		{"use1-a --wait --timeout 10ms", nil, exitUnknown, "", "node: "},
 		{"", restartable, exitUsage, "", "usage: phononctl node "},
 	} {
 		node := clienttest.Start(t, tt.node)

@@ -41,7 +41,7 @@ func (p printer) table(header []string, rows [][]string) error {
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, cell := range row {
-			cells[i] = clean(cmp.Or(cell, "-"))
+			cells[i] = sanitize(cmp.Or(cell, "-"))
 		}
 		all = append(all, cells)
 	}
@@ -63,8 +63,8 @@ func (p printer) table(header []string, rows [][]string) error {
 	return err
 }
 
-// clean replaces control characters, so that text from the network cannot move the cursor or the columns.
-func clean(s string) string {
+// sanitize replaces control characters, so that text from the network cannot move the cursor or the columns.
+func sanitize(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 {
 			return '?'

@@ -10,12 +10,12 @@ import (
 	"golang.org/x/text/width"
 )
 
-// leastWidth is the width below which a column is not cut: less would not tell two names apart.
-const leastWidth = 8
+// minColumnWidth is the width below which a column is not cut: less would not tell two names apart.
+const minColumnWidth = 8
 
-// cutLast has the columns that are cut last: a person copies them into another command, or would take a part of a time for all
+// truncateLast has the columns that are cut last: a person copies them into another command, or would take a part of a time for all
 // of it.
-var cutLast = []string{"TOKEN", "SESSION", "NODE", "GROUP", "REGION", "HELD", "EXPIRES", "TIME", "OPEN", "TTL"}
+var truncateLast = []string{"TOKEN", "SESSION", "NODE", "GROUP", "REGION", "HELD", "EXPIRES", "TIME", "OPEN", "TTL"}
 
 // columnsOf returns the width of a terminal, 0 for anything else.
 func columnsOf(w io.Writer) int {
@@ -32,17 +32,17 @@ func columnsOf(w io.Writer) int {
 
 // fit makes a table as narrow as a terminal: it leaves out empty columns, and then cuts the widest ones. A table that would still
 // be too wide stays as it is. The first row is the header.
-func fit(rows [][]string, room int) [][]string {
-	if room == 0 || len(rows) == 1 || tableWidth(widthsOf(rows)) <= room {
+func fit(rows [][]string, available int) [][]string {
+	if available == 0 || len(rows) == 1 || tableWidth(widthsOf(rows)) <= available {
 		return rows
 	}
 	fitted := withoutEmpty(rows)
 	header, widths := fitted[0], widthsOf(fitted)
-	for tableWidth(widths) > room {
+	for tableWidth(widths) > available {
 		widest := -1
 		for _, last := range []bool{false, true} {
 			for i, w := range widths {
-				if slices.Contains(cutLast, header[i]) == last && w > max(leastWidth, widthOf(header[i])) && (widest < 0 || w > widths[widest]) {
+				if slices.Contains(truncateLast, header[i]) == last && w > max(minColumnWidth, widthOf(header[i])) && (widest < 0 || w > widths[widest]) {
 					widest = i
 				}
 			}
@@ -114,14 +114,14 @@ func shorten(s string, most int) string {
 		return s
 	}
 	runes := []rune(s)
-	head, tail, room := 0, len(runes), most-1
-	for left := room / 2; runeWidth(runes[head]) <= left; head++ {
+	head, tail, available := 0, len(runes), most-1
+	for left := available / 2; runeWidth(runes[head]) <= left; head++ {
 		left -= runeWidth(runes[head])
 	}
-	room -= widthOf(string(runes[:head]))
-	for runeWidth(runes[tail-1]) <= room {
+	available -= widthOf(string(runes[:head]))
+	for runeWidth(runes[tail-1]) <= available {
 		tail--
-		room -= runeWidth(runes[tail])
+		available -= runeWidth(runes[tail])
 	}
 	for runeWidth(runes[tail]) == 0 { // an accent whose letter is cut off
 		tail++

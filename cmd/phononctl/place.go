@@ -11,18 +11,18 @@ import (
 	"phonond/client"
 )
 
-// placing are the flags of place. At most one of them, besides dry, may be given.
-type placing struct {
+// placeFlags are the flags of place. At most one of them, besides dry, may be given.
+type placeFlags struct {
 	byDefault                   string
 	list, pause, resume, cancel bool
 }
 
 func (a *app) place() *cobra.Command {
-	var p placing
-	m := &moves{a: a}
+	var p placeFlags
+	m := &placementChange{a: a}
 	m.announce = true
 	c := &cobra.Command{
-		Use: "place PREFIX REGION|spread|default|everywhere|home", Short: "choose where the keys with a prefix live, and whether every region reads them", Args: words(0, 2), Annotations: changing,
+		Use: "place PREFIX REGION|spread|default|everywhere|home", Short: "choose where the keys with a prefix live, and whether every region reads them", Args: argCount(0, 2), Annotations: mutating,
 		Example: "  phononctl place eu: eu-west-1        keys that begin with eu: live in Europe\n" +
 			"  phononctl place eu: default          they live where the keys without a rule do\n" +
 			"  phononctl place config: everywhere   every region reads them without asking another one\n" +
@@ -32,7 +32,7 @@ func (a *app) place() *cobra.Command {
 	}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		switch {
-		case len(args) == 2 && p == (placing{}):
+		case len(args) == 2 && p == (placeFlags{}):
 			did := fmt.Sprintf("The keys that begin with %q move. \"phononctl place --list\" says how far they are.", args[0])
 			switch strings.ToLower(args[1]) {
 			case "everywhere":
@@ -40,19 +40,19 @@ func (a *app) place() *cobra.Command {
 			case "home":
 				did = fmt.Sprintf("The keys that begin with %q are only read in their own region.", args[0])
 			}
-			return m.do(ctx, moved{Prefix: args[0], Region: args[1]}, did, "PHONON.PLACE", "PREFIX", args[0], args[1])
+			return m.do(ctx, changeResult{Prefix: args[0], Region: args[1]}, did, "PHONON.PLACE", "PREFIX", args[0], args[1])
 		case len(args) > 0:
-		case p == (placing{byDefault: p.byDefault}) && p.byDefault != "":
-			return m.do(ctx, moved{Region: p.byDefault}, "The keys without a rule move. \"phononctl place --list\" says how far they are.", "PHONON.PLACE", "DEFAULT", p.byDefault)
-		case p == placing{cancel: true}:
+		case p == (placeFlags{byDefault: p.byDefault}) && p.byDefault != "":
+			return m.do(ctx, changeResult{Region: p.byDefault}, "The keys without a rule move. \"phononctl place --list\" says how far they are.", "PHONON.PLACE", "DEFAULT", p.byDefault)
+		case p == placeFlags{cancel: true}:
 			m.announce = false
-			return m.do(ctx, moved{}, "The move is cancelled. \"phononctl place --list\" says how far the keys are on their way back.", "PHONON.PLACE", "CANCEL")
+			return m.do(ctx, changeResult{}, "The move is cancelled. \"phononctl place --list\" says how far the keys are on their way back.", "PHONON.PLACE", "CANCEL")
 		case m.dry:
-		case p == placing{list: true}:
+		case p == placeFlags{list: true}:
 			return a.listPlaces(ctx)
-		case p == placing{pause: true}:
+		case p == placeFlags{pause: true}:
 			return a.setPaused(ctx, "PHONON.PLACE", "PAUSE", "No key moves until you type \"phononctl place --resume\". Until then, commands that need moved keys together with others fail.")
-		case p == placing{resume: true}:
+		case p == placeFlags{resume: true}:
 			return a.setPaused(ctx, "PHONON.PLACE", "RESUME", "Keys move again; \"phononctl place --list\" says how far they are.")
 		}
 		return usageError{errors.New("usage: phononctl place PREFIX REGION|spread|default|everywhere|home, or one of --default, --list, --pause, --resume and --cancel")}

@@ -52,15 +52,15 @@ const (
 	wrap   = "\x1b[?7h"
 )
 
-// say writes a line in place of the bar.
-func (p *progress) say(text string) {
+// println writes a line in place of the bar.
+func (p *progress) println(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.drawn {
 		io.WriteString(p.w, clearLine)
 		p.drawn = false
 	}
-	fmt.Fprintln(p.w, clean(text))
+	fmt.Fprintln(p.w, sanitize(text))
 }
 
 // follow shows the progress that now returns, until done is called.
@@ -68,15 +68,15 @@ func (p *progress) follow(now func() transfer.Progress) (done func()) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		var pace pace
-		pace.at(time.Now(), now())
+		var rateMeter rateMeter
+		rateMeter.at(time.Now(), now())
 		tick := time.NewTicker(p.every)
 		defer tick.Stop()
 		for {
 			select {
 			case at := <-tick.C:
 				if n := now(); n.Total > 0 || n.Done > 0 {
-					p.draw(n, pace.at(at, n))
+					p.draw(n, rateMeter.at(at, n))
 				}
 			case <-stop:
 				return
@@ -108,7 +108,7 @@ func (p *progress) draw(n transfer.Progress, rate float64) {
 		line += fmt.Sprintf("  %v left", time.Duration(left/rate*float64(time.Second)).Round(time.Second))
 	}
 	if !p.bar {
-		p.say(n.Phase + " " + strings.TrimLeft(line, " "))
+		p.println(n.Phase + " " + strings.TrimLeft(line, " "))
 		return
 	}
 	p.mu.Lock()
@@ -123,8 +123,8 @@ func (p *progress) draw(n transfer.Progress, rate float64) {
 	p.drawn = true
 }
 
-// pace measures the rate of the last seconds.
-type pace struct {
+// rateMeter measures the rate of the last seconds.
+type rateMeter struct {
 	phase string
 	seen  []reading
 }
@@ -134,15 +134,15 @@ type reading struct {
 	done int64
 }
 
-// paceOf is the time over which the rate is measured.
-const paceOf = 10 * time.Second
+// rateWindow is the time over which the rate is measured.
+const rateWindow = 10 * time.Second
 
-func (p *pace) at(now time.Time, n transfer.Progress) float64 {
+func (p *rateMeter) at(now time.Time, n transfer.Progress) float64 {
 	if n.Phase != p.phase {
 		p.phase, p.seen = n.Phase, nil
 	}
 	p.seen = append(p.seen, reading{now, n.Done})
-	for len(p.seen) > 2 && now.Sub(p.seen[0].at) > paceOf {
+	for len(p.seen) > 2 && now.Sub(p.seen[0].at) > rateWindow {
 		p.seen = p.seen[1:]
 	}
 	first := p.seen[0]

@@ -16,12 +16,12 @@ import (
 
 func (a *app) recoverGroup() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "recover GROUP", Short: "go on with a group that has lost more than half of its voters", Args: words(1, 1), Annotations: changing}
+	c := &cobra.Command{Use: "recover GROUP", Short: "go on with a group that has lost more than half of its voters", Args: argCount(1, 1), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "change nothing, only show what is left of the group")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		var left client.Remains
-		err := a.within(ctx, func(ctx context.Context) (err error) {
+		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			left, err = a.client.Admin().Remains(ctx, args[0])
 			return err
 		})
@@ -29,7 +29,7 @@ func (a *app) recoverGroup() *cobra.Command {
 			return err
 		}
 		if dry || !a.out.json {
-			if err := a.out.message(left, remains(left)...); err != nil || dry {
+			if err := a.out.message(left, describeRecovery(left)...); err != nil || dry {
 				return err
 			}
 		}
@@ -38,13 +38,13 @@ func (a *app) recoverGroup() *cobra.Command {
 		}
 		if !yes {
 			if a.out.json { // the question needs the facts; standard output is for the program that reads it
-				fmt.Fprintln(a.stderr, strings.Join(remains(left), "\n"))
+				fmt.Fprintln(a.stderr, strings.Join(describeRecovery(left), "\n"))
 			}
 			if err := a.confirm("Type yes to go on with group " + left.Group + ": "); err != nil {
 				return err
 			}
 		}
-		if err := a.within(ctx, func(ctx context.Context) error { return a.client.Admin().Recover(ctx, left.Group, left.From) }); err != nil {
+		if err := a.withTimeout(ctx, func(ctx context.Context) error { return a.client.Admin().Recover(ctx, left.Group, left.From) }); err != nil {
 			return err
 		}
 		if err := a.awaitLeader(ctx, left.Group); err != nil {
@@ -75,12 +75,12 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	}
 }
 
-// remains describes what is left of a group, and what its recovery costs.
-func remains(left client.Remains) (texts []string) {
+// describeRecovery describes what is left of a group, and what its recovery costs.
+func describeRecovery(left client.Remains) (texts []string) {
 	for _, r := range left.Replicas {
 		made := "nothing was written to it"
 		if r.Wall > 0 {
-			made = "last written at " + clock(r.Wall)
+			made = "last written at " + formatTime(r.Wall)
 		}
 		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.", r.Node, r.Replica, r.Index, r.Term, made))
 	}
@@ -90,7 +90,7 @@ func remains(left client.Remains) (texts []string) {
 	}
 	since := ""
 	if left.Wall > 0 {
-		since = " after " + clock(left.Wall)
+		since = " after " + formatTime(left.Wall)
 	}
 	texts = append(texts, fmt.Sprintf("The group would go on from replica %s. Writes that were acknowledged%s may be lost.", left.From, since))
 	if left.Group != "system" {

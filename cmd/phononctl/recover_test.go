@@ -18,10 +18,10 @@ func TestRecover(t *testing.T) {
 	})
 	changed := func() bool { return slices.Contains(node.Received(), "PHONON.RECOVER system FROM b-1") }
 	for _, tt := range []struct {
-		args string
-		code int
-		says []string
-		does bool
+		args     string
+		code     int
+		wantText []string
+		does     bool
 	}{
 		{"system --dry-run", exitOK, []string{"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.", "nothing was written to it", "do not answer: a-1, a-2.", "would go on from replica b-1"}, false},
 		{"system", exitUsage, []string{"--yes does not ask"}, false}, // standard input is empty
@@ -34,7 +34,7 @@ func TestRecover(t *testing.T) {
 		if code != tt.code || changed() != tt.does {
 			t.Errorf("%s: exit code %d, want %d; it changes something: %v", tt.args, code, tt.code, changed())
 		}
-		for _, text := range tt.says {
+		for _, text := range tt.wantText {
 			if !strings.Contains(stdout+stderr, text) {
 				t.Errorf("%s: %q is missing in\n%s%s", tt.args, text, stdout, stderr)
 			}

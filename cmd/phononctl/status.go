@@ -20,7 +20,7 @@ var errUnhealthy = errors.New("the cluster is not healthy")
 
 func (a *app) status() *cobra.Command {
 	short := "show one node's view of itself and the cluster; fails if something is not healthy"
-	return &cobra.Command{Use: "status", Short: short, Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "status", Short: short, Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		s, err := a.client.Admin().Status(ctx)
 		if err != nil {
 			return err
@@ -31,7 +31,7 @@ func (a *app) status() *cobra.Command {
 				{"version", s.Version},
 				{"uptime", (time.Duration(s.UptimeSeconds) * time.Second).String()},
 				{"cluster", fmt.Sprintf("%s (%s)", s.Cluster, s.ClusterID)},
-				{"size", several(s.Nodes, "node") + ", " + several(s.Regions, "region") + ", " + several(s.Groups, "group")},
+				{"size", plural(s.Nodes, "node") + ", " + plural(s.Regions, "region") + ", " + plural(s.Groups, "group")},
 				{"survival goal", s.Goal},
 			}
 			if s.WitnessRegions != "" {
@@ -44,7 +44,7 @@ func (a *app) status() *cobra.Command {
 				rows = append(rows, []string{"placement rules", s.PlacementRules})
 			}
 			if s.LastBackup != 0 {
-				rows = append(rows, []string{"last backup", clock(s.LastBackup * 1000)})
+				rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
 			}
 			if s.BackTo != "" {
 				rows = append(rows, []string{"upgrade", "under way; every node could go back to release " + s.BackTo})
@@ -75,11 +75,11 @@ func groupHealth(g client.GroupHealth) string {
 	case g.Spare == 0:
 		return "can be read and written, but has no voter to spare"
 	}
-	return "can be read and written, even if " + several(g.Spare, "further voter") + " should fail"
+	return "can be read and written, even if " + plural(g.Spare, "further voter") + " should fail"
 }
 
-// several returns a number of things with their name.
-func several[N int | int64](n N, thing string) string {
+// plural returns a number of things with their name.
+func plural[N int | int64](n N, thing string) string {
 	if n != 1 {
 		thing += "s"
 	}
@@ -87,7 +87,7 @@ func several[N int | int64](n N, thing string) string {
 }
 
 func (a *app) members() *cobra.Command {
-	return &cobra.Command{Use: "members", Short: "list the nodes, and which seem to be alive", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "members", Short: "list the nodes, and which seem to be alive", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		members, err := a.client.Admin().Members(ctx)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func mark(name string, yes bool) string {
 }
 
 func (a *app) groups() *cobra.Command {
-	return &cobra.Command{Use: "groups", Short: "list the groups and their replicas; a star marks the leader", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "groups", Short: "list the groups and their replicas; a star marks the leader", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		groups, err := a.client.Admin().Groups(ctx)
 		if err != nil {
 			return err
@@ -145,7 +145,7 @@ func replicaCells(r client.Replica, leads bool) []string {
 }
 
 func (a *app) regions() *cobra.Command {
-	return &cobra.Command{Use: "regions", Short: "list the regions, who leads their groups, and how far they are apart", Args: words(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "regions", Short: "list the regions, who leads their groups, and how far they are apart", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		regions, err := a.client.Admin().Regions(ctx)
 		if err != nil {
 			return err
@@ -157,14 +157,14 @@ func (a *app) regions() *cobra.Command {
 				if r.Witness {
 					epoch, home = "", "(witness)"
 				}
-				rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, readNear(r), r.RoundTrips})
+				rows = append(rows, []string{r.Name, r.Goal, epoch, r.Slots, r.Leader, strconv.Itoa(r.Nodes), home, r.FromAfar, localReads(r), r.RoundTrips})
 			}
 			for _, r := range regions {
 				for _, prefix := range strings.Fields(r.Wanted) {
-					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are used mostly from %s: phononctl place %s %s", prefix, r.Name, forShell(prefix), r.Name)})
+					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are used mostly from %s: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
 				}
 				for _, prefix := range strings.Fields(r.WantedEverywhere) {
-					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are read from other regions far more often than written: phononctl place %s everywhere", prefix, forShell(prefix))})
+					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are read from other regions far more often than written: phononctl place %s everywhere", prefix, shellQuote(prefix))})
 				}
 			}
 			return rows
@@ -172,8 +172,8 @@ func (a *app) regions() *cobra.Command {
 	})}
 }
 
-// readNear says how many reads were answered near the clients, and how old the replies were.
-func readNear(r client.Region) string {
+// localReads says how many reads were answered near the clients, and how old the replies were.
+func localReads(r client.Region) string {
 	var list []string
 	if r.EverywhereReads > 0 {
 		list = append(list, fmt.Sprint(r.EverywhereReads))
@@ -184,16 +184,16 @@ func readNear(r client.Region) string {
 	return strings.Join(list, " + ")
 }
 
-// forShell quotes a word that clients have chosen, so that a shell takes it as one.
-func forShell(word string) string {
-	if word != "" && isPlain(word) {
+// shellQuote quotes a word that clients have chosen, so that a shell takes it as one.
+func shellQuote(word string) string {
+	if word != "" && isShellSafe(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// isPlain reports whether a word means nothing else to a shell.
-func isPlain(word string) bool {
+// isShellSafe reports whether a word means nothing else to a shell.
+func isShellSafe(word string) bool {
 	return strings.IndexFunc(word, func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("_-.:/@%+=,", r))
 	}) < 0
@@ -204,7 +204,7 @@ var errDiverged = errors.New("replicas differ")
 
 func (a *app) digest() *cobra.Command {
 	short := "compare the checksums of the replicas; fails if two differ at the same index"
-	return &cobra.Command{Use: "digest [GROUP]", Short: short, Args: words(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+	return &cobra.Command{Use: "digest [GROUP]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		group := ""
 		if len(args) > 0 {
 			group = args[0]

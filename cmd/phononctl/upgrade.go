@@ -23,10 +23,10 @@ func (a *app) upgrade() *cobra.Command {
 			return a.out.message(u, progressOf(u)...)
 		})
 	}
-	c := &cobra.Command{Use: "upgrade [hold|finish]", Short: "show how far an upgrade is, keep the way back open, or end it", Args: words(0, 0), RunE: do("STATUS")}
+	c := &cobra.Command{Use: "upgrade [hold|finish]", Short: "show how far an upgrade is, keep the way back open, or end it", Args: argCount(0, 0), RunE: do("STATUS")}
 	c.AddCommand(
-		&cobra.Command{Use: "hold", Short: "keep the way back to the old release open, until finish", Args: words(0, 0), Annotations: changing, RunE: do("HOLD")},
-		&cobra.Command{Use: "finish", Short: "use all that the new release knows; no node can go back afterwards", Args: words(0, 0), Annotations: changing, RunE: do("FINISH")},
+		&cobra.Command{Use: "hold", Short: "keep the way back to the old release open, until finish", Args: argCount(0, 0), Annotations: mutating, RunE: do("HOLD")},
+		&cobra.Command{Use: "finish", Short: "use all that the new release knows; no node can go back afterwards", Args: argCount(0, 0), Annotations: mutating, RunE: do("FINISH")},
 	)
 	return c
 }
