@@ -21,18 +21,18 @@ const (
 type fault struct {
 	name    string
 	kind    faultKind
-	victims func(*scene) []string
+	victims func(*matrixHarness) []string
 }
 
 var faults = []fault{
-	{"first-node-dies", nodeDies, func(s *scene) []string { return []string{s.op.first} }},
-	{"target-dies", nodeDies, func(s *scene) []string { return []string{s.op.target} }},
-	{"target-disk-low", diskLow, func(s *scene) []string { return []string{s.op.target} }},
-	{"all-disks-low", diskLow, func(s *scene) []string { return s.c.Names() }},
-	{"target-memory-full", memoryFull, func(s *scene) []string { return []string{s.op.target} }},
-	{"all-memory-full", memoryFull, func(s *scene) []string { return s.c.Names() }},
-	{"first-region-partitioned", partition, func(s *scene) []string { return s.nodesIn(regionOf(s.op.first)) }},
-	{"other-region-partitioned", partition, func(s *scene) []string { return s.nodesIn(s.op.otherRegion) }},
+	{"first-node-dies", nodeDies, func(s *matrixHarness) []string { return []string{s.op.first} }},
+	{"target-dies", nodeDies, func(s *matrixHarness) []string { return []string{s.op.target} }},
+	{"target-disk-low", diskLow, func(s *matrixHarness) []string { return []string{s.op.target} }},
+	{"all-disks-low", diskLow, func(s *matrixHarness) []string { return s.c.Names() }},
+	{"target-memory-full", memoryFull, func(s *matrixHarness) []string { return []string{s.op.target} }},
+	{"all-memory-full", memoryFull, func(s *matrixHarness) []string { return s.c.Names() }},
+	{"first-region-partitioned", partition, func(s *matrixHarness) []string { return s.nodesIn(regionOf(s.op.first)) }},
+	{"other-region-partitioned", partition, func(s *matrixHarness) []string { return s.nodesIn(s.op.otherRegion) }},
 }
 
 // The disks and the memory of the nodes.
@@ -48,32 +48,32 @@ func regionOf(node string) string {
 	return region
 }
 
-func (s *scene) nodesIn(region string) []string {
+func (s *matrixHarness) nodesIn(region string) []string {
 	return slices.DeleteFunc(s.c.Names(), func(node string) bool { return regionOf(node) != region })
 }
 
 // space is the Space of the cluster.
-func (s *scene) space(node string) (free, total uint64, err error) {
-	if s.suffers(node) == diskLow {
+func (s *matrixHarness) space(node string) (free, total uint64, err error) {
+	if s.faultOn(node) == diskLow {
 		return diskLowMax, diskSize, nil
 	}
 	return diskSize / 2, diskSize, nil
 }
 
-// suffers returns the fault that is in force on a node.
-func (s *scene) suffers(node string) faultKind {
+// faultOn returns the fault that is in force on a node.
+func (s *matrixHarness) faultOn(node string) faultKind {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.faulty[node]
 }
 
-// inForce reports whether any node suffers one of these faults.
-func (s *scene) inForce(kinds ...faultKind) bool {
-	return slices.ContainsFunc(s.c.Names(), func(node string) bool { return slices.Contains(kinds, s.suffers(node)) })
+// anyFault reports whether any node suffers one of these faults.
+func (s *matrixHarness) anyFault(kinds ...faultKind) bool {
+	return slices.ContainsFunc(s.c.Names(), func(node string) bool { return slices.Contains(kinds, s.faultOn(node)) })
 }
 
 // inject starts a fault on some nodes. A partition separates their region from the other regions and from the operator.
-func (s *scene) inject(kind faultKind, nodes ...string) {
+func (s *matrixHarness) inject(kind faultKind, nodes ...string) {
 	for _, node := range nodes {
 		s.mu.Lock()
 		if s.faulty[node] != nodeDies {
@@ -92,7 +92,7 @@ func (s *scene) inject(kind faultKind, nodes ...string) {
 }
 
 // repair ends all faults. Dead nodes are started again, unless they were removed from the cluster.
-func (s *scene) repair() {
+func (s *matrixHarness) repair() {
 	members := s.members()
 	s.mu.Lock()
 	faulty := maps.Clone(s.faulty)
@@ -112,7 +112,7 @@ func (s *scene) repair() {
 	}
 }
 
-func (s *scene) answers(node string) bool {
+func (s *matrixHarness) answers(node string) bool {
 	conn := s.c.Client(node)
 	defer conn.Close()
 	v, err := conn.Try("PHONON.MEMBERS")
@@ -120,14 +120,14 @@ func (s *scene) answers(node string) bool {
 }
 
 // exclusively runs f, which starts or stops a node. A mutex would not do: virtual time stands still while one is awaited.
-func (s *scene) exclusively(f func()) {
-	s.power <- struct{}{}
-	defer func() { <-s.power }()
+func (s *matrixHarness) exclusively(f func()) {
+	s.lifecycle <- struct{}{}
+	defer func() { <-s.lifecycle }()
 	f()
 }
 
 // crash kills a node if it runs.
-func (s *scene) crash(node string) {
+func (s *matrixHarness) crash(node string) {
 	s.exclusively(func() {
 		if s.c.Node(node) != nil {
 			s.c.Crash(node)
@@ -136,7 +136,7 @@ func (s *scene) crash(node string) {
 }
 
 // restart stops and starts a node, as an upgrade does.
-func (s *scene) restart(node string) {
+func (s *matrixHarness) restart(node string) {
 	s.exclusively(func() {
 		if s.c.Node(node) != nil {
 			s.c.Stop(node)

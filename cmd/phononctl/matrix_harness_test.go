@@ -27,8 +27,8 @@ import (
 	"phonond/scripts/harness/clustertest"
 )
 
-// scene is the cluster of one case, and the phononctl processes that run against it.
-type scene struct {
+// matrixHarness is the cluster of one case, and the phononctl processes that run against it.
+type matrixHarness struct {
 	t      *testing.T
 	op     operation
 	c      *clustertest.Cluster
@@ -38,38 +38,38 @@ type scene struct {
 
 	before, after keySet // the keys without and with the operation
 
-	power    chan struct{} // see exclusively
-	reached  chan struct{} // closed at the step of the case
-	injected chan struct{} // closed when the fault is in force
-	exiting  sync.WaitGroup
+	lifecycle chan struct{} // see exclusively
+	reached   chan struct{} // closed at the step of the case
+	injected  chan struct{} // closed when the fault is in force
+	exiting   sync.WaitGroup
 
-	mu        sync.Mutex
-	faulty    map[string]faultKind
-	disks     map[string]*storage.Storage
-	entries   map[entryID]bool
-	recording bool
-	steps     []string
-	stepAt    time.Time // of the last step
-	changed   bool      // an entry was stored since the last command that counted as a step
-	stopAt    int       // the step of the case
-	kill      func()    // called at that step, if not nil
-	story     []string
+	mu         sync.Mutex
+	faulty     map[string]faultKind
+	disks      map[string]*storage.Storage
+	entries    map[entryID]bool
+	recording  bool
+	steps      []string
+	stepAt     time.Time // of the last step
+	changed    bool      // an entry was stored since the last command that counted as a step
+	stopAt     int       // the step of the case
+	kill       func()    // called at that step, if not nil
+	transcript []string
 }
 
 // operatorHost is the machine on which phononctl runs.
 const operatorHost = "operator"
 
-// withScene starts the cluster of an operation in a bubble.
-func withScene(t *testing.T, op operation, test func(*scene)) {
+// withMatrixHarness starts the cluster of an operation in a bubble.
+func withMatrixHarness(t *testing.T, op operation, test func(*matrixHarness)) {
 	// The first signal.Notify of a process starts goroutines that never end, which must not belong to a bubble.
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
 	signal.Stop(signals)
 
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{
+		s := &matrixHarness{
 			t: t, op: op, c: clustertest.New(t, op.regions...), dir: t.TempDir(), began: time.Now(),
-			power: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),
+			lifecycle: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),
 			faulty: map[string]faultKind{}, disks: map[string]*storage.Storage{}, entries: map[entryID]bool{},
 		}
 		s.c.Goal, s.c.Level, s.c.LeaderReturnDelay = op.goal, op.level, 3*time.Second
@@ -93,7 +93,7 @@ func withScene(t *testing.T, op operation, test func(*scene)) {
 }
 
 // startHeld starts a cluster whose upgrade is held open. One node is down until then, so that the upgrade cannot end first.
-func (s *scene) startHeld() {
+func (s *matrixHarness) startHeld() {
 	nodes := s.c.Names()
 	for _, node := range nodes {
 		s.c.Start(node)
@@ -107,10 +107,10 @@ func (s *scene) startHeld() {
 	s.c.WaitReady(nodes...)
 }
 
-func (s *scene) close() {
+func (s *matrixHarness) close() {
 	s.exiting.Wait()
 	if s.t.Failed() {
-		s.t.Logf("what happened:\n%s", strings.Join(s.story, "\n"))
+		s.t.Logf("what happened:\n%s", strings.Join(s.transcript, "\n"))
 	}
 	if s.source != nil {
 		s.source.Crash(sourceNode) // else it would run through the minutes that Close waits
@@ -119,7 +119,7 @@ func (s *scene) close() {
 }
 
 // exit ends a node that ends itself. Only one that has left the cluster may.
-func (s *scene) exit(node string, err error) {
+func (s *matrixHarness) exit(node string, err error) {
 	if !errors.Is(err, membership.ErrLeft) && !errors.Is(err, membership.ErrReplaced) {
 		s.t.Errorf("node %s ends itself: %v", node, err)
 	}
@@ -127,10 +127,10 @@ func (s *scene) exit(node string, err error) {
 }
 
 // note adds a line to what a failed case prints.
-func (s *scene) note(format string, args ...any) {
+func (s *matrixHarness) note(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.story = append(s.story, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
+	s.transcript = append(s.transcript, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
 }
 
 // The steps of an operation are the log entries of all groups, and the first command that phononctl sends after any of them.
@@ -143,7 +143,7 @@ type entryID struct {
 // countedLog reports each entry when the first replica stores it.
 type countedLog struct {
 	raft.LogStore
-	s     *scene
+	s     *matrixHarness
 	group string
 }
 
@@ -162,7 +162,7 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 }
 
 // storage is the Storage of the cluster.
-func (s *scene) storage(node, dir string) (*storage.Storage, error) {
+func (s *matrixHarness) storage(node, dir string) (*storage.Storage, error) {
 	group, _, err := placement.ParseReplicaDir(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +177,7 @@ func (s *scene) storage(node, dir string) (*storage.Storage, error) {
 // countedConn reports the commands of phononctl before they are sent.
 type countedConn struct {
 	net.Conn
-	s *scene
+	s *matrixHarness
 }
 
 func (c countedConn) Write(b []byte) (int, error) {
@@ -195,7 +195,7 @@ func (c countedConn) Write(b []byte) (int, error) {
 }
 
 // step counts a step, and reports whether it is that of the case. The caller holds mu.
-func (s *scene) step(what string) bool {
+func (s *matrixHarness) step(what string) bool {
 	if !s.recording {
 		return false
 	}
@@ -212,7 +212,7 @@ func (s *scene) step(what string) bool {
 }
 
 // phononctl runs the program. It knows the addresses of all nodes, and its user answers yes.
-func (s *scene) phononctl(ctx context.Context, args ...string) (code int, stdout, stderr string) {
+func (s *matrixHarness) phononctl(ctx context.Context, args ...string) (code int, stdout, stderr string) {
 	addrs := []string{s.c.Addr(s.op.first)}
 	for _, node := range s.c.Names() {
 		if node != s.op.first {
@@ -222,7 +222,7 @@ func (s *scene) phononctl(ctx context.Context, args ...string) (code int, stdout
 	return s.phononctlAt(ctx, strings.Join(addrs, ","), args...)
 }
 
-func (s *scene) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
+func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	a := &app{stdin: strings.NewReader("yes\n"), stdout: &out, stderr: &errs}
 	host := s.c.Net.Host(operatorHost, "") // a killed process keeps the crashed host, and so cannot clean up
@@ -247,7 +247,7 @@ func (s *scene) phononctlAt(ctx context.Context, addrs string, args ...string) (
 }
 
 // try runs a command of the operator, and reports whether it has succeeded.
-func (s *scene) try(ctx context.Context, args ...string) bool {
+func (s *matrixHarness) try(ctx context.Context, args ...string) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -258,7 +258,7 @@ func (s *scene) try(ctx context.Context, args ...string) bool {
 }
 
 // must runs a command that has to succeed.
-func (s *scene) must(args ...string) {
+func (s *matrixHarness) must(args ...string) {
 	s.t.Helper()
 	if !s.try(s.t.Context(), args...) {
 		s.t.Fatalf("phononctl %s failed", strings.Join(args, " "))
@@ -266,9 +266,9 @@ func (s *scene) must(args ...string) {
 }
 
 // reachable returns a running node that the operator can reach. It avoids the nodes that an operation takes out of the cluster.
-func (s *scene) reachable() string {
+func (s *matrixHarness) reachable() string {
 	for _, node := range s.c.Names() {
-		if s.c.Node(node) != nil && s.suffers(node) != partition && !slices.Contains(s.op.leaving, node) {
+		if s.c.Node(node) != nil && s.faultOn(node) != partition && !slices.Contains(s.op.leaving, node) {
 			return node
 		}
 	}
@@ -277,7 +277,7 @@ func (s *scene) reachable() string {
 }
 
 // show runs a command that shows something, and decodes its output.
-func (s *scene) show(v any, args ...string) {
+func (s *matrixHarness) show(v any, args ...string) {
 	s.t.Helper()
 	_, stdout, stderr := s.phononctlAt(s.t.Context(), s.c.Addr(s.reachable()), append(args, "-o", "json")...)
 	if err := json.Unmarshal([]byte(stdout), v); err != nil {
@@ -285,12 +285,12 @@ func (s *scene) show(v any, args ...string) {
 	}
 }
 
-func (s *scene) status() (status client.Status) {
+func (s *matrixHarness) status() (status client.Status) {
 	s.show(&status, "status")
 	return status
 }
 
-func (s *scene) members() (ids []string) {
+func (s *matrixHarness) members() (ids []string) {
 	var members []client.Member
 	s.show(&members, "members")
 	for _, m := range members {

@@ -40,7 +40,7 @@ func fill(c *clustertest.Cluster, node, version string, first, last int) {
 }
 
 // fillAll writes the keys that the operation concerns, and the others.
-func (s *scene) fillAll() {
+func (s *matrixHarness) fillAll() {
 	fill(s.c, s.reachable(), "a", 1, 6)
 	for _, key := range otherKeys {
 		s.do("SET", key, key)
@@ -48,7 +48,7 @@ func (s *scene) fillAll() {
 }
 
 // do runs a command as an application would. It returns the text of the reply, and whether that is no error.
-func (s *scene) do(args ...string) (string, bool) {
+func (s *matrixHarness) do(args ...string) (string, bool) {
 	conn := s.c.Client(s.reachable())
 	defer conn.Close()
 	v := conn.Do(args...)
@@ -76,7 +76,7 @@ func readKeys(c *clustertest.Cluster, node string) (keySet, error) {
 	return keys, nil
 }
 
-func (s *scene) keys() keySet {
+func (s *matrixHarness) keys() keySet {
 	s.t.Helper()
 	keys, err := readKeys(s.c, s.reachable())
 	if err != nil {
@@ -99,7 +99,7 @@ func (k keySet) differing(a, b keySet) (names []string) {
 }
 
 // checkKeys compares the keys with those that an outcome promises.
-func (s *scene) checkKeys(o outcome) {
+func (s *matrixHarness) checkKeys(o outcome) {
 	s.t.Helper()
 	a, b := s.before, s.after
 	switch o {
@@ -114,12 +114,12 @@ func (s *scene) checkKeys(o outcome) {
 }
 
 // checkWrites writes and deletes a key with each prefix. While disks are low or memory is full, only deletions have to work.
-func (s *scene) checkWrites(prefixes ...string) {
+func (s *matrixHarness) checkWrites(prefixes ...string) {
 	s.t.Helper()
 	for _, prefix := range prefixes {
 		reply, ok := s.do("SET", prefix+"-probe", "x")
-		noRoom := strings.HasPrefix(reply, "MISCONF") && s.inForce(diskLow) || strings.HasPrefix(reply, "OOM") && s.inForce(memoryFull)
-		if !ok && !noRoom {
+		noCapacity := strings.HasPrefix(reply, "MISCONF") && s.anyFault(diskLow) || strings.HasPrefix(reply, "OOM") && s.anyFault(memoryFull)
+		if !ok && !noCapacity {
 			s.t.Fatalf("SET %s-probe: %s", prefix, reply)
 		}
 		if reply, ok := s.do("DEL", prefix+"-probe"); !ok {
@@ -129,7 +129,7 @@ func (s *scene) checkWrites(prefixes ...string) {
 }
 
 // checkOthers checks that the keys which the operation does not concern are available.
-func (s *scene) checkOthers() {
+func (s *matrixHarness) checkOthers() {
 	s.t.Helper()
 	for _, key := range otherKeys {
 		if _, exists := s.before["0 "+key]; !exists {
@@ -143,7 +143,7 @@ func (s *scene) checkOthers() {
 }
 
 // checkOpen checks that the cluster serves all keys, and has the right ones.
-func (s *scene) checkOpen(o outcome) {
+func (s *matrixHarness) checkOpen(o outcome) {
 	s.t.Helper()
 	s.checkKeys(o)
 	s.checkWrites("app:e", "app:w", "other:e", "other:w")

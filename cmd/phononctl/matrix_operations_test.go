@@ -33,9 +33,9 @@ type operation struct {
 	waitsFor  []faultKind
 	waitsWith string
 
-	prepare func(*scene) // sets before and after
-	run     func(context.Context, *scene)
-	outcome func(*scene, client.Status) outcome // called while all groups have a quorum
+	prepare func(*matrixHarness) // sets before and after
+	run     func(context.Context, *matrixHarness)
+	outcome func(*matrixHarness, client.Status) outcome // called while all groups have a quorum
 }
 
 func topology(east, west, north int) []clustertest.Region {
@@ -46,18 +46,18 @@ func topology(east, west, north int) []clustertest.Region {
 var operations = []operation{
 	{
 		name: "restore", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
-		prepare: func(s *scene) {
+		prepare: func(s *matrixHarness) {
 			s.backUp()
 			s.do("FLUSHALL")
 			s.before = s.keys()
 		},
-		run:     func(ctx context.Context, s *scene) { s.try(ctx, "restore", s.backupFile()) },
+		run:     func(ctx context.Context, s *matrixHarness) { s.try(ctx, "restore", s.backupFile()) },
 		outcome: byKeys("restore"),
 	},
 	{
 		name: "restore-in-place", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		prepare: prepareReplace,
-		run: func(ctx context.Context, s *scene) {
+		run: func(ctx context.Context, s *matrixHarness) {
 			s.try(ctx, "restore", "--replace", "--prefix", "app:", "--save", filepath.Join(s.dir, "saved"), s.backupFile())
 		},
 		outcome: byKeys("restore"),
@@ -65,10 +65,10 @@ var operations = []operation{
 	{
 		name: "move", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		background: true, prepare: prepareKeys, run: command("place app:e west"),
-		outcome: func(_ *scene, status client.Status) outcome {
+		outcome: func(_ *matrixHarness, status client.Status) outcome {
 			switch {
 			case warns(status, "move of keys|keys .*are being moved"):
-				return underWay
+				return inProgress
 			case strings.Contains(status.PlacementRules, "app:e=west"):
 				return forward
 			}
@@ -79,12 +79,12 @@ var operations = []operation{
 		name: "import", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is room, "phononctl import`,
 		prepare: prepareImport,
-		run: func(ctx context.Context, s *scene) {
+		run: func(ctx context.Context, s *matrixHarness) {
 			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state", filepath.Join(s.dir, "import.json"))
 		},
-		outcome: func(s *scene, status client.Status) outcome {
+		outcome: func(s *matrixHarness, status client.Status) outcome {
 			o := byKeys("phononctl import")(s, status)
-			if o == underWay && !warns(status, "phononctl import") && s.ran("import --cancel") {
+			if o == inProgress && !warns(status, "phononctl import") && s.ran("import --cancel") {
 				return abandoned
 			}
 			return o
@@ -101,16 +101,16 @@ var operations = []operation{
 	{
 		name: "recover", regions: topology(2, 2, 2), goal: placement.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
 		losesNodes: true, prepare: prepareLoss,
-		run: func(ctx context.Context, s *scene) {
+		run: func(ctx context.Context, s *matrixHarness) {
 			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
 		},
-		outcome: func(*scene, client.Status) outcome { return forward },
+		outcome: func(*matrixHarness, client.Status) outcome { return forward },
 	},
 	{
 		name: "upgrade", regions: topology(2, 2, 2), goal: placement.GoalRegion, level: system.FeatureChunks, first: "east-1", target: "west-1", otherRegion: "west",
 		waitsFor: []faultKind{partition}, waitsWith: "run an older release or do not answer",
 		prepare: prepareKeys,
-		run: func(ctx context.Context, s *scene) {
+		run: func(ctx context.Context, s *matrixHarness) {
 			for _, node := range []string{"east-1", "west-1"} {
 				if !s.try(ctx, "node", "may-restart", node, "--wait", "--timeout", "15s") {
 					return
@@ -119,9 +119,9 @@ var operations = []operation{
 			}
 			s.try(ctx, "upgrade", "finish")
 		},
-		outcome: func(_ *scene, status client.Status) outcome {
+		outcome: func(_ *matrixHarness, status client.Status) outcome {
 			if status.BackTo != "" {
-				return underWay
+				return inProgress
 			}
 			return forward
 		},
@@ -144,35 +144,35 @@ func operationNamed(name string) operation {
 	return operations[slices.IndexFunc(operations, func(op operation) bool { return op.name == name })]
 }
 
-func command(line string) func(context.Context, *scene) {
-	return func(ctx context.Context, s *scene) { s.try(ctx, strings.Fields(line)...) }
+func command(line string) func(context.Context, *matrixHarness) {
+	return func(ctx context.Context, s *matrixHarness) { s.try(ctx, strings.Fields(line)...) }
 }
 
 // ran reports whether the operator has run a command.
-func (s *scene) ran(line string) bool {
+func (s *matrixHarness) ran(line string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.story, func(l string) bool { return strings.Contains(l, "$ phononctl "+line) })
+	return slices.ContainsFunc(s.transcript, func(l string) bool { return strings.Contains(l, "$ phononctl "+line) })
 }
 
 // prepareKeys prepares an operation that changes no key.
-func prepareKeys(s *scene) {
+func prepareKeys(s *matrixHarness) {
 	s.fillAll()
 	s.before = s.keys()
 	s.after = s.before
 }
 
-func (s *scene) backupFile() string { return filepath.Join(s.dir, "backup") }
+func (s *matrixHarness) backupFile() string { return filepath.Join(s.dir, "backup") }
 
 // backUp makes the backup that is to be restored.
-func (s *scene) backUp() {
+func (s *matrixHarness) backUp() {
 	s.fillAll()
 	s.after = s.keys()
 	s.must("backup", s.backupFile())
 }
 
 // prepareReplace changes, adds and deletes keys after the backup. One of the new keys lacks the prefix, and has to stay.
-func prepareReplace(s *scene) {
+func prepareReplace(s *matrixHarness) {
 	s.backUp()
 	fill(s.c, s.reachable(), "b", 4, 9)
 	s.do("DEL", "app:e2", "app:w2")
@@ -184,11 +184,11 @@ func prepareReplace(s *scene) {
 // sourceNode is the server from which keys are imported.
 const sourceNode = "source-1"
 
-func (s *scene) sourceURL() string {
+func (s *matrixHarness) sourceURL() string {
 	return "redis://:" + clustertest.Password + "@" + s.source.Addr(sourceNode)
 }
 
-func prepareImport(s *scene) {
+func prepareImport(s *matrixHarness) {
 	prepareKeys(s)
 	s.source = clustertest.New(s.t, clustertest.Region{Name: "source", Nodes: 1})
 	s.source.StartAll()
@@ -201,7 +201,7 @@ func prepareImport(s *scene) {
 }
 
 // prepareLoss loses the first region and one more node, and with them the quorum of the groups system and east.
-func prepareLoss(s *scene) {
+func prepareLoss(s *matrixHarness) {
 	prepareKeys(s)
 	s.c.CheckDigests() // all replicas have all keys, so the recovery may lose none
 	s.inject(nodeDies, "east-1", "east-2", "north-1")
@@ -209,10 +209,10 @@ func prepareLoss(s *scene) {
 }
 
 // byKeys tells the outcome of an operation that changes keys. While status has a warning that matches pending, it is under way.
-func byKeys(pending string) func(*scene, client.Status) outcome {
-	return func(s *scene, status client.Status) outcome {
+func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
+	return func(s *matrixHarness, status client.Status) outcome {
 		if warns(status, pending) {
-			return underWay
+			return inProgress
 		}
 		switch keys := s.keys(); {
 		case maps.Equal(keys, s.after):
@@ -221,16 +221,16 @@ func byKeys(pending string) func(*scene, client.Status) outcome {
 			return back
 		default:
 			s.note("keys that are not as before: %q; not as after: %q", keys.differing(s.before, s.before), keys.differing(s.after, s.after))
-			return underWay
+			return inProgress
 		}
 	}
 }
 
 // byMembers tells the outcome of an operation that takes nodes out of the cluster.
-func byMembers(s *scene, status client.Status) outcome {
+func byMembers(s *matrixHarness, status client.Status) outcome {
 	switch {
 	case warns(status, "is leaving"):
-		return underWay
+		return inProgress
 	case slices.ContainsFunc(s.members(), func(id string) bool { return slices.Contains(s.op.leaving, id) }):
 		return back
 	}

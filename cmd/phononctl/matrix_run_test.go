@@ -16,10 +16,10 @@ import (
 type outcome string
 
 const (
-	underWay  outcome = ""
-	forward   outcome = "forward"
-	back      outcome = "back"
-	abandoned outcome = "half way" // an import that the operator has given up: each key is as before, or imported
+	inProgress outcome = ""
+	forward    outcome = "forward"
+	back       outcome = "back"
+	abandoned  outcome = "half way" // an import that the operator has given up: each key is as before, or imported
 )
 
 type result struct {
@@ -29,17 +29,17 @@ type result struct {
 	repaired     bool // the operation could not end until the fault was repaired
 }
 
-func playCase(t *testing.T, op operation, c tableCase) (r result) {
-	withScene(t, op, func(s *scene) { r = s.play(c) })
+func runMatrixCase(t *testing.T, op operation, c tableCase) (r result) {
+	withMatrixHarness(t, op, func(s *matrixHarness) { r = s.runCase(c) })
 	return r
 }
 
-// play runs an operation, injects the fault, and follows the advice of status with the fault in force. The case fails if
+// runCase runs an operation, injects the fault, and follows the advice of status with the fault in force. The case fails if
 //   - advice is refused, or status has none while the operation does not end;
 //   - keys that the operation does not concern are unavailable while their groups have a quorum;
 //   - the cluster is not open at the end, or its keys are neither those before the operation nor those after it;
 //   - the cluster does not become healthy once the fault is repaired.
-func (s *scene) play(c tableCase) (r result) {
+func (s *matrixHarness) runCase(c tableCase) (r result) {
 	s.op.prepare(s)
 	r.steps = s.runUntil(c)
 	if c.step == 0 {
@@ -64,7 +64,7 @@ const quiet = 5 * time.Second
 
 // runUntil runs the operation, and injects the fault at the step of the case. The number of steps varies with the elections of a
 // run: if there are too few, the fault follows the last one.
-func (s *scene) runUntil(c tableCase) (steps []string) {
+func (s *matrixHarness) runUntil(c tableCase) (steps []string) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
 	s.mu.Lock()
@@ -106,7 +106,7 @@ func (s *scene) runUntil(c tableCase) (steps []string) {
 }
 
 // awaitQuiet returns at the step of the case, or when the cluster takes no more steps.
-func (s *scene) awaitQuiet() {
+func (s *matrixHarness) awaitQuiet() {
 	for {
 		s.mu.Lock()
 		left := quiet - time.Since(s.stepAt)
@@ -130,30 +130,30 @@ const (
 )
 
 // followAdvice plays the operator until the operation has ended.
-func (s *scene) followAdvice(choice int, r *result) {
+func (s *matrixHarness) followAdvice(choice int, r *result) {
 	var status client.Status
-	var offers [][]string
+	var suggestions [][]string
 	idle, wait := 0, 0
 	for range adviceRounds {
 		status = s.status()
 		s.note("status:\n    %s", strings.Join(status.Warnings, "\n    "))
 		if hasQuorum(status) {
 			s.checkOthers()
-			if r.outcome = s.op.outcome(s, status); r.outcome != underWay {
+			if r.outcome = s.op.outcome(s, status); r.outcome != inProgress {
 				return
 			}
 		}
-		if offers = s.advice(status); r.alternatives == 0 && len(offers) > 0 {
-			if r.alternatives = len(offers); s.op.background {
+		if suggestions = s.advice(status); r.alternatives == 0 && len(suggestions) > 0 {
+			if r.alternatives = len(suggestions); s.op.background {
 				r.alternatives++ // to let it continue
 			}
-			if choice %= r.alternatives; choice == len(offers) {
+			if choice %= r.alternatives; choice == len(suggestions) {
 				choice, wait = 0, idleRounds
 			}
 		}
 		switch {
-		case len(offers) > 0 && wait == 0:
-			s.follow(offers[choice])
+		case len(suggestions) > 0 && wait == 0:
+			s.follow(suggestions[choice])
 			choice, idle = 0, 0
 		case idle >= idleRounds && s.mayWaitForRepair(status):
 			if hasQuorum(status) {
@@ -166,11 +166,11 @@ func (s *scene) followAdvice(choice int, r *result) {
 			time.Sleep(adviceEvery)
 		}
 	}
-	s.t.Fatalf("the operation does not end; status advises %q", offers)
+	s.t.Fatalf("the operation does not end; status advises %q", suggestions)
 }
 
 // follow runs advice. It may be refused only if it was overtaken: status does not print it any more.
-func (s *scene) follow(command []string) {
+func (s *matrixHarness) follow(command []string) {
 	ok := s.try(s.t.Context(), command...)
 	time.Sleep(1500 * time.Millisecond) // status may ask another node, which takes up to a second to learn of a change
 	if !ok && slices.ContainsFunc(s.advice(s.status()), func(c []string) bool { return slices.Equal(c, command) }) {
@@ -185,7 +185,7 @@ var (
 
 // advice returns the commands in the warnings that change something, and whose conditions hold. It runs those that only show
 // something.
-func (s *scene) advice(status client.Status) (offers [][]string) {
+func (s *matrixHarness) advice(status client.Status) (suggestions [][]string) {
 	for _, warning := range status.Warnings {
 		for _, match := range quotedCommand.FindAllStringSubmatchIndex(warning, -1) {
 			text := warning[match[2]:match[3]]
@@ -194,15 +194,15 @@ func (s *scene) advice(status client.Status) (offers [][]string) {
 			switch {
 			case showsOnly.MatchString(text):
 				s.must(command...)
-			case s.holds(clause, command) && !slices.ContainsFunc(offers, func(c []string) bool { return slices.Equal(c, command) }):
-				offers = append(offers, command)
+			case s.conditionHolds(clause, command) && !slices.ContainsFunc(suggestions, func(c []string) bool { return slices.Equal(c, command) }):
+				suggestions = append(suggestions, command)
 			}
 		}
 	}
-	return offers
+	return suggestions
 }
 
-func (s *scene) split(line string) (args []string) {
+func (s *matrixHarness) split(line string) (args []string) {
 	split, ok := shell.Split([]byte(line))
 	if !ok {
 		s.t.Fatalf("unbalanced quotes in %s", line)
@@ -213,11 +213,11 @@ func (s *scene) split(line string) (args []string) {
 	return args
 }
 
-// holds reports whether the condition is true that a warning states before a command.
-func (s *scene) holds(clause string, command []string) bool {
+// conditionHolds reports whether the condition is true that a warning states before a command.
+func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	switch {
 	case strings.Contains(clause, "only if it will never come back"): // node remove NODE
-		return s.suffers(command[2]) == nodeDies
+		return s.faultOn(command[2]) == nodeDies
 	case strings.Contains(clause, "only if they are lost"): // recover GROUP
 		return s.op.losesNodes
 	}
@@ -234,15 +234,15 @@ func warns(status client.Status, pattern string) bool {
 
 // mayWaitForRepair reports whether status asks for the repair of the fault, and has a right to: the fault itself has cost a group
 // its quorum, or the operation is one that cannot do without what has failed. The death of one node must never cost the quorum.
-func (s *scene) mayWaitForRepair(status client.Status) bool {
+func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 	if !hasQuorum(status) {
-		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.inForce(nodeDies) || s.inForce(partition))
+		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.anyFault(nodeDies) || s.anyFault(partition))
 	}
-	return s.inForce(s.op.waitsFor...) && warns(status, s.op.waitsWith)
+	return s.anyFault(s.op.waitsFor...) && warns(status, s.op.waitsWith)
 }
 
 // awaitHealth waits until status has nothing to say about any operation or fault.
-func (s *scene) awaitHealth() {
+func (s *matrixHarness) awaitHealth() {
 	const trouble = `restore|move of keys|phononctl (import|place|recover|upgrade)|is leaving|^group \S+: |does not answer|were recovered`
 	var status client.Status
 	for range 120 {

@@ -30,7 +30,7 @@ type tally struct {
 }
 
 // TestOperationTable runs each long operation against a cluster in virtual time, injects a fault at one of its steps, and then
-// runs the advice that status prints. See [scene.play] for what is checked.
+// runs the advice that status prints. See [matrixHarness.runCase] for what is checked.
 //
 // By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the fault.
 func TestOperationTable(t *testing.T) {
@@ -41,7 +41,7 @@ func TestOperationTable(t *testing.T) {
 	})
 	for i, op := range tableRows() {
 		t.Run(op.name, func(t *testing.T) {
-			steps := playCase(t, op, tableCase{}).steps
+			steps := runMatrixCase(t, op, tableCase{}).steps
 			t.Logf("%d steps: %q", len(steps), steps)
 			if t.Failed() {
 				return
@@ -53,9 +53,9 @@ func TestOperationTable(t *testing.T) {
 			}
 			for _, c := range cases {
 				t.Run(fmt.Sprintf("step-%02d/%s", c.step, c.fault.name), func(t *testing.T) {
-					alternatives := n.play(t, op, c)
+					alternatives := n.runCase(t, op, c)
 					for c.choice = 1; *tableSample == 0 && c.choice < alternatives; c.choice++ {
-						n.play(t, op, c)
+						n.runCase(t, op, c)
 					}
 				})
 			}
@@ -63,8 +63,8 @@ func TestOperationTable(t *testing.T) {
 	}
 }
 
-// play runs and counts a case. It returns the number of alternatives that status offered at first.
-func (n *tally) play(t *testing.T, op operation, c tableCase) (alternatives int) {
+// runCase runs and counts a case. It returns the number of alternatives that status offered at first.
+func (n *tally) runCase(t *testing.T, op operation, c tableCase) (alternatives int) {
 	t.Run(fmt.Sprint("choice-", c.choice), func(t *testing.T) {
 		var r result
 		defer func() {
@@ -82,7 +82,7 @@ func (n *tally) play(t *testing.T, op operation, c tableCase) (alternatives int)
 			t.Logf("%s; waited for the repair: %t", r.outcome, r.repaired)
 			alternatives = r.alternatives
 		}()
-		r = playCase(t, op, c)
+		r = runMatrixCase(t, op, c)
 	})
 	return alternatives
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // expect runs phononctl, and checks its exit code and a part of its output.
-func (s *scene) expect(code int, text string, args ...string) {
+func (s *matrixHarness) expect(code int, text string, args ...string) {
 	s.t.Helper()
 	got, stdout, stderr := s.phononctl(s.t.Context(), args...)
 	if got != code || !strings.Contains(stdout+stderr, text) {
@@ -22,7 +22,7 @@ func (s *scene) expect(code int, text string, args ...string) {
 }
 
 func TestImportChecksCapacity(t *testing.T) {
-	withScene(t, operationNamed("import"), func(s *scene) {
+	withMatrixHarness(t, operationNamed("import"), func(s *matrixHarness) {
 		prepareImport(s)
 		args := []string{"import", "--from", s.sourceURL(), "--replace", "--state", filepath.Join(s.dir, "state")}
 		refused := func(why string) {
@@ -49,18 +49,18 @@ func TestImportChecksCapacity(t *testing.T) {
 
 // An import that stops at an existing key would stop there again, so status must not advise the same command.
 func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
-	withScene(t, operationNamed("import"), func(s *scene) {
+	withMatrixHarness(t, operationNamed("import"), func(s *matrixHarness) {
 		prepareImport(s)
 		s.expect(exitFailed, "the target has the key", "import", "--from", s.sourceURL(), "--match", "app:*", "--state", filepath.Join(s.dir, "my state"))
 		status := s.status()
 		if warns(status, clustertest.Password) {
 			s.t.Errorf("status shows the password of the source: %q", status.Warnings)
 		}
-		offers := s.advice(status)
-		if len(offers) != 2 || !slices.Contains(offers[0], "--skip") {
-			s.t.Fatalf("status advises %q", offers)
+		suggestions := s.advice(status)
+		if len(suggestions) != 2 || !slices.Contains(suggestions[0], "--skip") {
+			s.t.Fatalf("status advises %q", suggestions)
 		}
-		s.must(offers[0]...)
+		s.must(suggestions[0]...)
 		maps.Copy(s.after, s.before)
 		s.checkKeys(forward)
 		if status := s.status(); warns(status, "import") {
@@ -70,7 +70,7 @@ func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
 }
 
 func TestLeaveChecksTheNodesThatGetReplicas(t *testing.T) {
-	withScene(t, operationNamed("leave-node"), func(s *scene) {
+	withMatrixHarness(t, operationNamed("leave-node"), func(s *matrixHarness) {
 		prepareKeys(s)
 		for _, tt := range []struct {
 			kind faultKind
@@ -91,7 +91,7 @@ func TestLeaveChecksTheNodesThatGetReplicas(t *testing.T) {
 }
 
 func TestRecoverWarnsOfNodesWithoutRoom(t *testing.T) {
-	withScene(t, operationNamed("recover"), func(s *scene) {
+	withMatrixHarness(t, operationNamed("recover"), func(s *matrixHarness) {
 		prepareLoss(s)
 		s.must("recover", "system")
 		s.inject(diskLow, s.c.Names()...)
@@ -104,7 +104,7 @@ func TestRecoverWarnsOfNodesWithoutRoom(t *testing.T) {
 func TestRecoverDuringPartition(t *testing.T) {
 	op := operationNamed("recover")
 	op.regions = op.regions[:2]
-	withScene(t, op, func(s *scene) {
+	withMatrixHarness(t, op, func(s *matrixHarness) {
 		old, recovered := s.c.Client("east-1"), s.c.Client("west-1")
 		defer old.Close()
 		defer recovered.Close()
