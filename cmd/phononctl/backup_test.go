@@ -30,8 +30,8 @@ type backupHarness struct {
 
 const backupPassword = "secret"
 
-// TestBackupWithBadInput: an error says what is wrong and what to do, and neither keys nor files are lost.
-func TestBackupWithBadInput(t *testing.T) {
+// TestBackupAndRestoreFailuresLoseNoData: an error says what is wrong and what to do, and neither keys nor files are lost.
+func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 	r := &backupHarness{T: t, dir: t.TempDir()}
 	t.Setenv("PHONONCTL_PASSWORD", backupPassword)
 	r.start()

@@ -9,9 +9,9 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestCommandLinesOfRelease64484a1: command lines that are in use go on working, with flags before or after the
+// TestReleasedCommandLinesStillWork: command lines that are in use go on working, with flags before or after the
 // command, and with one dash or two.
-func TestCommandLinesOfRelease64484a1(t *testing.T) {
+func TestReleasedCommandLinesStillWork(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int
@@ -108,8 +108,8 @@ func TestCommandLinesOfRelease64484a1(t *testing.T) {
 	}
 }
 
-// TestFlagsBelongToTheirCommand: help and completion show only the flags of the command.
-func TestFlagsBelongToTheirCommand(t *testing.T) {
+// TestHelpAndCompletionShowOnlyCommandFlags: help and completion show only the flags of the command.
+func TestHelpAndCompletionShowOnlyCommandFlags(t *testing.T) {
 	for _, tt := range []struct{ args, has, lacks string }{
 		{"help", "--addr", "--ttl"},
 		{"help lock", "--ttl TIME", "--reason"},
@@ -134,8 +134,8 @@ func TestFlagsBelongToTheirCommand(t *testing.T) {
 	}
 }
 
-// TestACommandFollowsTheNameOfALock: as with flock, no -- is needed.
-func TestACommandFollowsTheNameOfALock(t *testing.T) {
+// TestLockAcceptsCommandWithoutDoubleDash: as with flock, no -- is needed.
+func TestLockAcceptsCommandWithoutDoubleDash(t *testing.T) {
 	for _, c := range []struct{ args, words, child string }{
 		{"lock nightly ls -l", "nightly", "ls -l"},
 		{"lock --try nightly --ttl 3s ls --ttl 5s", "nightly", "ls --ttl 5s"},

@@ -26,7 +26,7 @@ var named = map[string]any{
 	},
 }
 
-func TestCompletionAsksTheCluster(t *testing.T) {
+func TestShellCompletionQueriesCluster(t *testing.T) {
 	replies := maps.Clone(cluster)
 	maps.Copy(replies, named)
 	node := clienttest.Start(t, replies, clienttest.Password("secret"))
@@ -64,8 +64,8 @@ func TestCompletionAsksTheCluster(t *testing.T) {
 	}
 }
 
-// TestCompletionDoesNotWait: a person waits for the answer, so there is none if the cluster is silent.
-func TestCompletionDoesNotWait(t *testing.T) {
+// TestShellCompletionTimesOutQuickly: a person waits for the answer, so there is none if the cluster is silent.
+func TestShellCompletionTimesOutQuickly(t *testing.T) {
 	node := clienttest.Start(t, nil)
 	node.Hang()
 	for _, args := range [][]string{{"digest", ""}, {"lock", "info", "a"}, {"references", ""}} {
@@ -77,7 +77,7 @@ func TestCompletionDoesNotWait(t *testing.T) {
 	}
 }
 
-func TestCompletionOffersFewWords(t *testing.T) {
+func TestShellCompletionLimitsCandidates(t *testing.T) {
 	var list l
 	for range 1000 {
 		list = append(list, m{"key", "job", "native", 1})

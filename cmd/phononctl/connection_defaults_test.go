@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestDefaultsFromFile(t *testing.T) {
+func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, defaultsFile)
 	write := func(text string) {

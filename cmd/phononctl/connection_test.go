@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestPasswordFile: a node's file of passwords begins with the present one.
-func TestPasswordFile(t *testing.T) {
+// TestPasswordFileUsesFirstPassword: a node's file of passwords begins with the present one.
+func TestPasswordFileUsesFirstPassword(t *testing.T) {
 	for text, want := range map[string]string{
 		"sesame\n": "sesame", "new\r\nold\n": "new", "sesame": "sesame", "\xef\xbb\xbfsesame\r\n": "sesame", "\xff\xfeo\x00n\x00e\x00\n\x00": "one", "": "", "\nold\n": "old",
 		"# rotated in May\n \n#old\nnew \n": "new", "#only\n": "",
@@ -28,7 +28,7 @@ func TestPasswordFile(t *testing.T) {
 	}
 }
 
-func TestVariablesWithCarriageReturn(t *testing.T) {
+func TestPasswordVariablesDropCarriageReturn(t *testing.T) {
 	t.Setenv("PHONONCTL_PASSWORD", "sesame\r")
 	if got, err := new(connection).findPassword(); got != "sesame" || err != nil {
 		t.Errorf("the password is %q, %v", got, err)

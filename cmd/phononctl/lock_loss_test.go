@@ -49,9 +49,9 @@ func newTCPProxy(t *testing.T, node string) *tcpProxy {
 	return w
 }
 
-// TestACommandCleansUpBeforeTheNextHolder: if phononctl is cut off from the cluster, the command gets TERM early enough
+// TestPartitionedCommandExitsBeforeNextHolderStarts: if phononctl is cut off from the cluster, the command gets TERM early enough
 // to end before another holder gets the lock.
-func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
+func TestPartitionedCommandExitsBeforeNextHolderStarts(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	w := newTCPProxy(t, r.addr)
@@ -74,8 +74,8 @@ func TestACommandCleansUpBeforeTheNextHolder(t *testing.T) {
 	}
 }
 
-// TestALockIsHeldOn: --hold-at-least keeps the lock after a short command, even if others wait for the lock.
-func TestALockIsHeldOn(t *testing.T) {
+// TestHoldAtLeastKeepsLockAfterCommandExits: --hold-at-least keeps the lock after a short command, even if others wait for the lock.
+func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	more := filepath.Join(r.dir, "more")
@@ -107,8 +107,8 @@ func TestALockIsHeldOn(t *testing.T) {
 	}
 }
 
-// TestLockFailsClearly: with an exit code that is not the command's, the reason, and what to do.
-func TestLockFailsClearly(t *testing.T) {
+// TestLockErrorsExitWith125AndExplain: with an exit code that is not the command's, the reason, and what to do.
+func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{
 		"SESSION.OPEN":   clienttest.Error("CLUSTERDOWN group a has no leader that can be reached, the request was not applied"),
@@ -147,8 +147,8 @@ func TestLockFailsClearly(t *testing.T) {
 	}
 }
 
-// TestOnlyTheLastDoubtCounts: the session may have been in doubt and confirmed again before the command began.
-func TestOnlyTheLastDoubtCounts(t *testing.T) {
+// TestSessionJeopardyKeepsOnlyLatestState: the session may have been in doubt and confirmed again before the command began.
+func TestSessionJeopardyKeepsOnlyLatestState(t *testing.T) {
 	d := make(jeopardyChan, 1)
 	d.set(time.Now())
 	d.set(time.Time{})
@@ -157,9 +157,9 @@ func TestOnlyTheLastDoubtCounts(t *testing.T) {
 	}
 }
 
-// TestTimesFollowEachOther: if only --ttl or only --kill-after is given, phononctl
+// TestLockDerivesTTLAndKillAfterFromEachOther: if only --ttl or only --kill-after is given, phononctl
 // derives the missing time from the given one.
-func TestTimesFollowEachOther(t *testing.T) {
+func TestLockDerivesTTLAndKillAfterFromEachOther(t *testing.T) {
 	for args, want := range map[string][2]time.Duration{
 		"":                         {15 * time.Second, 5 * time.Second},
 		"--ttl 3s":                 {3 * time.Second, time.Second},

@@ -78,7 +78,7 @@ func alive(pid int) bool {
 	return err == nil && len(line) > 0
 }
 
-func TestAllThatACommandStartedEndsWithTheLock(t *testing.T) {
+func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	t.Parallel()
 	rig := newLockHarness(t)
 	for name, end := range map[string]func(*lockHarness){
@@ -111,8 +111,8 @@ func TestAllThatACommandStartedEndsWithTheLock(t *testing.T) {
 	}
 }
 
-// TestKeysOfATerminalReachTheCommand: the command reads from the terminal, and ctrl-C and ctrl-Z work.
-func TestKeysOfATerminalReachTheCommand(t *testing.T) {
+// TestLockedCommandGetsTerminalInputAndSignals: the command reads from the terminal, and ctrl-C and ctrl-Z work.
+func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	term := r.openTerminal()

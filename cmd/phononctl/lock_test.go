@@ -110,7 +110,7 @@ func (r *lockHarness) readWords(file string) string {
 	return strings.Join(strings.Fields(string(text)), " ")
 }
 
-func TestLockRunsACommand(t *testing.T) {
+func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	c, ctx := r.client, context.Background()

@@ -9,9 +9,9 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestListsHaveTheOrderThatPeopleExpect: what is oldest or largest comes first, in tables and in JSON. Nodes list
+// TestListsAreSortedOldestOrLargestFirst: what is oldest or largest comes first, in tables and in JSON. Nodes list
 // themselves as they joined, and keys in the order of their hashes.
-func TestListsHaveTheOrderThatPeopleExpect(t *testing.T) {
+func TestListsAreSortedOldestOrLargestFirst(t *testing.T) {
 	held := func(key string, ms ...int) m {
 		var holders l
 		for _, ms := range ms {
@@ -47,7 +47,7 @@ func TestListsHaveTheOrderThatPeopleExpect(t *testing.T) {
 	}
 }
 
-func TestReferences(t *testing.T) {
+func TestReferencesListsResourcesAndProcesses(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"REF.LIST COUNT 1000": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
 		"REF.INFO many":       m{"count", 1, "generation", 4, "processes", l{m{"process", "worker", "client", "10.0.0.1:5"}}},

@@ -81,9 +81,9 @@ func run(args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), err.String()
 }
 
-// TestOutput compares the output of the commands with testdata, as a table and as JSON, in both versions of the
+// TestOutputMatchesGoldenFiles compares the output of the commands with testdata, as a table and as JSON, in both versions of the
 // protocol. -update rewrites testdata.
-func TestOutput(t *testing.T) {
+func TestOutputMatchesGoldenFiles(t *testing.T) {
 	nodes := []*clienttest.Node{clienttest.Start(t, cluster), clienttest.Start(t, cluster, clienttest.RESP2())}
 	for name, args := range map[string]string{
 		"members": "members", "regions": "regions", "groups": "groups", "status": "status", "digest": "digest",
@@ -117,7 +117,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-func TestDigestsThatDifferFail(t *testing.T) {
+func TestDigestFailsWhenReplicasDiverge(t *testing.T) {
 	node := clienttest.Start(t, cluster)
 	for _, format := range []string{"table", "json"} {
 		code, stdout, stderr := run("--addr", node.Addr, "digest", "us-west-1", "-o", format)
@@ -128,7 +128,7 @@ func TestDigestsThatDifferFail(t *testing.T) {
 	}
 }
 
-func TestAnUnhealthyClusterFails(t *testing.T) {
+func TestStatusFailsWhenClusterIsUnhealthy(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"node", "a", "healthy", false}})
 	code, stdout, stderr := run("--addr", node.Addr, "status")
 	if code != exitFailed || !strings.Contains(stdout, "healthy") || !strings.Contains(stderr, "status: the cluster is not healthy") {
@@ -136,7 +136,7 @@ func TestAnUnhealthyClusterFails(t *testing.T) {
 	}
 }
 
-func TestFailuresSayWhatToDo(t *testing.T) {
+func TestErrorsIncludeAdvice(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	mustSucceed(t, err)
 	nobody := ln.Addr().String()
@@ -184,7 +184,7 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestUsageErrorsAndHelpOutput(t *testing.T) {
 	for args, wantText := range map[string]string{
 		"":                                   "Usage: phononctl [flags] COMMAND",
 		"unlock":                             `there is no command "unlock"`,
@@ -263,7 +263,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-func TestAURLNamesADatabase(t *testing.T) {
+func TestRedisURLSelectsDatabase(t *testing.T) {
 	for _, url := range []string{"redis://a/4", "redis://a?db=4", "redis://a/4?db=4", "rediss://a?skip_verify=true&db=4"} {
 		if _, db, err := redisServer(url, 1, nil); db != "4" || err != nil {
 			t.Errorf("%s: database %q, %v", url, db, err)
@@ -271,8 +271,8 @@ func TestAURLNamesADatabase(t *testing.T) {
 	}
 }
 
-// TestPasswordsStayInTheURL: the error for an invalid URL does not show it.
-func TestPasswordsStayInTheURL(t *testing.T) {
+// TestInvalidURLErrorHidesPassword: the error for an invalid URL does not show it.
+func TestInvalidURLErrorHidesPassword(t *testing.T) {
 	for _, url := range []string{"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port", "redis://:password@host?word=1", "password"} {
 		if code, _, stderr := run("import", "--from", url); code != exitUsage || strings.Contains(stderr, "pass/") || strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
 			t.Errorf("%s: exit code %d\n%s", url, code, stderr)
@@ -280,8 +280,8 @@ func TestPasswordsStayInTheURL(t *testing.T) {
 	}
 }
 
-// TestFlagsOfOtherCommandsAreNamed: they have no effect, so phononctl prints a warning.
-func TestFlagsOfOtherCommandsAreNamed(t *testing.T) {
+// TestFlagOfAnotherCommandWarns: they have no effect, so phononctl prints a warning.
+func TestFlagOfAnotherCommandWarns(t *testing.T) {
 	node := clienttest.Start(t, cluster)
 	code, stdout, stderr := run("--addr", node.Addr+", "+node.Addr, "members", "--limit", "3")
 	if code != exitOK || stdout == "" || stderr != "phononctl: --limit means nothing to members\n" {
@@ -296,7 +296,7 @@ func TestVersionNeedsNoNode(t *testing.T) {
 	}
 }
 
-func TestSeveral(t *testing.T) {
+func TestPluralAddsSuffixUnlessOne(t *testing.T) {
 	if one, two := plural(1, "region"), plural(2, "region"); one != "1 region" || two != "2 regions" {
 		t.Errorf("%s, %s", one, two)
 	}

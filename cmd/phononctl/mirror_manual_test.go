@@ -31,7 +31,7 @@ var payloads = []struct {
 	{1, "User.", "1", "User.1"},
 }
 
-func TestManualMirrorSettingsCoverEveryClient(t *testing.T) {
+func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
 	manual, err := os.ReadFile("../../docs/mirror.md")
 	mustSucceed(t, err)
 	find := func(expr string) string {
@@ -56,7 +56,7 @@ func TestManualMirrorSettingsCoverEveryClient(t *testing.T) {
 	}
 }
 
-func TestMirrorVerifyFindsUncoveredPayloads(t *testing.T) {
+func TestMirrorVerifyFindsPayloadsExcludedBySettings(t *testing.T) {
 	target := proctest.RunRedis(t)
 	node := startWithPayloads(t, fmt.Sprintf("mirror: {us-east-1: {addresses: [%q], databases: {1: 0}}}\n", target))
 	waitForCopy(t, target, 0, "User.1")

@@ -21,7 +21,7 @@ var mirrors = map[string]any{
 	"PHONON.MIRROR VERIFIED":         l{m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "compared", 1200, "keys", 1200, "took_ms", 31}},
 }
 
-func TestMirrorOutput(t *testing.T) {
+func TestMirrorOutputMatchesGoldenFiles(t *testing.T) {
 	node := clienttest.Start(t, mirrors)
 	for _, verb := range []string{"status", "resync", "verify"} {
 		for _, format := range []string{"table", "json"} {
@@ -34,8 +34,8 @@ func TestMirrorOutput(t *testing.T) {
 	}
 }
 
-// TestMirrorVerifyFails: if keys differ, if the comparison is incomplete, or if the mirror lags.
-func TestMirrorVerifyFails(t *testing.T) {
+// TestMirrorVerifyFailsOnDifferencesOrLag: if keys differ, if the comparison is incomplete, or if the mirror lags.
+func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 	east := func(pairs ...any) l {
 		return l{append(m{"region", "us-east-1", "node", "use1-a", "group", "us-west-1"}, pairs...)}
 	}
@@ -71,7 +71,7 @@ func TestMirrorVerifyFails(t *testing.T) {
 	}
 }
 
-func TestMirrorVerifyWarnsOfUncoveredPayloads(t *testing.T) {
+func TestMirrorVerifyWarnsOfUnmirroredPayloads(t *testing.T) {
 	const example = `database 0, "views_alice": add a pattern such as "views_*" to include`
 	replies := maps.Clone(mirrors)
 	replies["PHONON.MIRROR VERIFIED"] = l{
@@ -90,7 +90,7 @@ func TestMirrorVerifyWarnsOfUncoveredPayloads(t *testing.T) {
 	}
 }
 
-func TestMirrorUsage(t *testing.T) {
+func TestMirrorRejectsInvalidArguments(t *testing.T) {
 	for _, args := range []string{"mirror", "mirror start", "mirror status a b", "mirror verify a b"} {
 		if code, stdout, stderr := run(strings.Fields(args)...); code != exitUsage || stdout != "" || !strings.Contains(stderr, "usage: phononctl mirror status|resync|verify [REGION]") {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)

@@ -21,7 +21,7 @@ var nodeChanges = map[string]any{
 	"PHONON.NODE resume":                    clienttest.Status("OK"),
 }
 
-func TestNodeOutput(t *testing.T) {
+func TestNodeCommandsPrintReplicaChanges(t *testing.T) {
 	node := clienttest.Start(t, nodeChanges).Addr
 	for _, tt := range []struct {
 		args string
@@ -67,7 +67,7 @@ var restartable = map[string]any{
 	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c does not answer"}}}}},
 }
 
-func TestMayRestart(t *testing.T) {
+func TestMayRestartOutputAndExitCodes(t *testing.T) {
 	older := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}}
 	unreachable := func(node string) m { return m{"node", node, "voter", 1, "trouble", "does not answer"} }
 	partitioned := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a", "health",
@@ -98,8 +98,8 @@ func TestMayRestart(t *testing.T) {
 	}
 }
 
-// TestMayRestartDuringAnUpgrade: the first node runs an older release, so the next one is asked.
-func TestMayRestartDuringAnUpgrade(t *testing.T) {
+// TestMayRestartSkipsNodeWithOlderRelease: the first node runs an older release, so the next one is asked.
+func TestMayRestartSkipsNodeWithOlderRelease(t *testing.T) {
 	older := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}})
 	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart", "use1-b")
 	if code != exitFailed || !strings.HasPrefix(stdout, "no: group system") || stderr != "" {
@@ -116,7 +116,7 @@ func expectRun(t *testing.T, addr, args string, want int, text string) {
 	}
 }
 
-func TestRegionOutput(t *testing.T) {
+func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.REGION ADD eu":                 l{"group eu begins on the nodes use1-a, use1-b"},
 		"PHONON.REGION REMOVE us-west-1 FORCE": l{"group us-west-1: it is at home in region us-east-1, usw1-a leaves"},

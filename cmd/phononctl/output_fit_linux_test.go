@@ -10,8 +10,8 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestTablesFitTheTerminal: only there, and only if that leaves enough of each column.
-func TestTablesFitTheTerminal(t *testing.T) {
+// TestTablesAreTruncatedToTerminalWidth: only there, and only if that leaves enough of each column.
+func TestTablesAreTruncatedToTerminalWidth(t *testing.T) {
 	holder := m{"owner", "worker-7", "token", 281474976710658, "held-ms", 4264, "expires-in-ms", 25736, "client", "127.0.0.1:35494"}
 	node := clienttest.Start(t, map[string]any{"LOCK.LIST": l{"0", l{
 		m{"key", "tenants/" + strings.Repeat("0123456789", 10) + "/nightly", "mode", "exclusive", "holders", l{holder}},

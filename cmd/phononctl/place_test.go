@@ -6,7 +6,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-func TestPlaceOutput(t *testing.T) {
+func TestPlaceCommandOutputAndUsageErrors(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.PLACE PREFIX eu: eu-west-1 DRYRUN": l{"commands can use keys of one region only"},
 		"PHONON.PLACE PREFIX eu: eu-west-1":        l{"commands can use keys of one region only"},
@@ -40,7 +40,7 @@ func TestPlaceOutput(t *testing.T) {
 	}
 }
 
-func TestPlaceListProgress(t *testing.T) {
+func TestPlaceListShowsMigrationProgress(t *testing.T) {
 	for want, fields := range map[string]l{
 		"progress unknown: no answer from group us-east-1": {"moved_percent", 0, "unreachable", l{"us-east-1"}},
 		"the move is cancelled; 42 % have moved back":      {"moved_percent", 42, "cancelled", 1},

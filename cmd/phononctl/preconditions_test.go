@@ -69,7 +69,7 @@ func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
 	})
 }
 
-func TestLeaveChecksTheNodesThatGetReplicas(t *testing.T) {
+func TestNodeLeaveChecksCapacityOfReceivingNodes(t *testing.T) {
 	withMatrixHarness(t, operationNamed("leave-node"), func(s *matrixHarness) {
 		prepareKeys(s)
 		for _, tt := range []struct {
@@ -90,7 +90,7 @@ func TestLeaveChecksTheNodesThatGetReplicas(t *testing.T) {
 	})
 }
 
-func TestRecoverWarnsOfNodesWithoutRoom(t *testing.T) {
+func TestRecoverWarnsOfInsufficientCapacity(t *testing.T) {
 	withMatrixHarness(t, operationNamed("recover"), func(s *matrixHarness) {
 		prepareLoss(s)
 		s.must("recover", "system")
@@ -100,8 +100,8 @@ func TestRecoverWarnsOfNodesWithoutRoom(t *testing.T) {
 	})
 }
 
-// TestRecoverDuringPartition shows what docs/lost-region.md and the command say of an old side that was not stopped.
-func TestRecoverDuringPartition(t *testing.T) {
+// TestRecoverDuringPartitionDiscardsOldSideWrites shows what docs/lost-region.md and the command say of an old side that was not stopped.
+func TestRecoverDuringPartitionDiscardsOldSideWrites(t *testing.T) {
 	op := operationNamed("recover")
 	op.regions = op.regions[:2]
 	withMatrixHarness(t, op, func(s *matrixHarness) {

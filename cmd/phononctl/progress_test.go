@@ -7,8 +7,8 @@ import (
 	"phonond/cmd/phononctl/transfer"
 )
 
-// TestBarFits: if a terminal wrapped the line, the bar could not be cleared and would fill the screen.
-func TestBarFits(t *testing.T) {
+// TestProgressBarFitsOnOneLine: if a terminal wrapped the line, the bar could not be cleared and would fill the screen.
+func TestProgressBarFitsOnOneLine(t *testing.T) {
 	for _, done := range []int64{1, 999_999, 1_999_999_999} {
 		var w strings.Builder
 		p := progress{w: &w, bar: true}

@@ -6,7 +6,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-func TestUpgradeOutput(t *testing.T) {
+func TestUpgradePrintsRollbackStatus(t *testing.T) {
 	progress := func(back string, held bool, behind ...any) m {
 		return m{"features", 3, "newest", 4, "back_to", back, "held", held, "behind", l(behind)}
 	}
