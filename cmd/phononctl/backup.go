@@ -91,12 +91,12 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 			return usageError{errors.New("a backup has no text for a terminal: name a file, or send it to another program")}
 		}
 		signal.Ignore(syscall.SIGPIPE) // it would end phononctl without a word
-		if s, err = j.Make(ctx, a.stdout); errors.Is(err, syscall.EPIPE) {
+		if s, err = j.Create(ctx, a.stdout); errors.Is(err, syscall.EPIPE) {
 			err = errors.New("the program that reads it has ended too early")
 		}
 	} else {
 		err = replaceFile(name, func(w io.Writer) (err error) {
-			s, err = j.Make(ctx, w)
+			s, err = j.Create(ctx, w)
 			return err
 		})
 	}

@@ -37,8 +37,8 @@ func (j *Job) Progress() Progress {
 	return Progress{}
 }
 
-// show adds to the progress.
-func (j *Job) show(phase string, keys int) {
+// addProgress adds to the progress.
+func (j *Job) addProgress(phase string, keys int) {
 	p := j.Progress()
 	if p.Phase != phase {
 		p = Progress{Phase: phase}
@@ -71,8 +71,8 @@ func (s Summary) Keys() (n int64) {
 	return n
 }
 
-// opened is a group whose content a node keeps for this backup.
-type opened struct {
+// groupReader is a group whose content a node keeps for this backup.
+type groupReader struct {
 	Group
 	Reader string
 	Keys   int64
@@ -82,8 +82,8 @@ var errUnexpected = errors.New("the node sent a reply of an unexpected form")
 
 var errMoving = errors.New("keys are being moved between regions, and the backup could miss some: stop that with \"phononctl place --pause\", and go on after the backup with \"phononctl place --resume\"")
 
-// Make writes a backup of the cluster to w.
-func (j *Job) Make(ctx context.Context, w io.Writer) (s Summary, err error) {
+// Create writes a backup of the cluster to w.
+func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	began := time.Now()
 	admin := j.Client.Admin()
 	status, err := admin.Status(ctx)
@@ -135,10 +135,10 @@ func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err er
 		return 0, fmt.Errorf("functions: %w", err)
 	}
 	dump, _ := v.(string)
-	codes, fault := fsm.ParseLibraries([]byte(dump))
+	codes, errReply := fsm.ParseLibraries([]byte(dump))
 	switch {
-	case fault.IsError():
-		return 0, fmt.Errorf("functions: %s", fault.Str)
+	case errReply.IsError():
+		return 0, fmt.Errorf("functions: %s", errReply.Str)
 	case len(codes) == 0:
 		return 0, nil
 	}
@@ -153,10 +153,10 @@ func (j *Job) Done(ctx context.Context, s Summary) error {
 
 // group copies the content of a group into the backup.
 func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSummary, err error) {
-	err = j.read(ctx, name, func(g opened) error {
+	err = j.read(ctx, name, func(g groupReader) error {
 		s.Group = g.Group
 		return out.group(g.Group)
-	}, func(g opened, b fsm.Block) error {
+	}, func(g groupReader, b fsm.Block) error {
 		if err := b.Count(&s.BackupCounts); err != nil { // a restore would refuse the block
 			return fmt.Errorf("region %s: %w", name, err)
 		}
@@ -167,7 +167,7 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 }
 
 // read reads the present content of a group, which a node keeps until then.
-func (j *Job) read(ctx context.Context, name string, begin func(opened) error, block func(opened, fsm.Block) error) error {
+func (j *Job) read(ctx context.Context, name string, begin func(groupReader) error, block func(groupReader, fsm.Block) error) error {
 	g, err := j.open(ctx, name)
 	if err != nil {
 		return fmt.Errorf("region %s: %w", name, err)
@@ -191,7 +191,7 @@ func (j *Job) read(ctx context.Context, name string, begin func(opened) error, b
 	}
 }
 
-func (j *Job) open(ctx context.Context, name string) (g opened, err error) {
+func (j *Job) open(ctx context.Context, name string) (g groupReader, err error) {
 	args := []any{"PHONON.BACKUP", "OPEN", name}
 	if j.closedBy != "" {
 		args = append(args, j.closedBy)
@@ -200,7 +200,7 @@ func (j *Job) open(ctx context.Context, name string) (g opened, err error) {
 	if err != nil {
 		return g, err
 	}
-	m := mapping(v)
+	m := replyMap(v)
 	token, _ := m["token"].(int64)
 	g.Group.Group, g.Token = name, uint64(token)
 	g.TimeMs, _ = m["time-ms"].(int64)
@@ -211,8 +211,8 @@ func (j *Job) open(ctx context.Context, name string) (g opened, err error) {
 	return g, nil
 }
 
-// mapping converts a reply of alternating names and values.
-func mapping(reply any) map[string]any {
+// replyMap converts a reply of alternating names and values.
+func replyMap(reply any) map[string]any {
 	m := map[string]any{}
 	switch v := reply.(type) {
 	case []any:

@@ -79,7 +79,7 @@ func (p *plan) compare(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("region %s: %w", region.Name, err)
 			}
-			page := mapping(v)
+			page := replyMap(v)
 			cursor, _ = page["cursor"].(string)
 			p.addPresent(region.Name, page)
 		}
@@ -106,7 +106,7 @@ func (p *plan) addPresent(region string, page map[string]any) {
 			p.kept++
 		}
 	}
-	p.show("comparing", int(deleted))
+	p.addProgress("comparing", int(deleted))
 }
 
 // addBlock counts the keys in a block of the backup.

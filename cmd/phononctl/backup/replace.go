@@ -94,7 +94,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: a prefix is the beginning of a key, not a pattern", r.prefix)
 	}
 	r.closedBy = s.ID
-	if err = r.checkCapacity(ctx); redis.HasErrorPrefix(err, noCapacity) {
+	if err = r.checkCapacity(ctx); redis.HasErrorPrefix(err, errPrefixNoCapacity) {
 		return fmt.Errorf("%w\nThe backup is staged beside the present keys. Free some room, raise the limit, or restore it in parts with --prefix", err)
 	}
 	return err
@@ -108,10 +108,10 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	}
 	if err != nil {
 		switch failed := r.cancel(ctx); {
-		case redis.HasErrorPrefix(failed, committed): // only the reply was lost
-		case redis.HasErrorPrefix(err, ended):
+		case redis.HasErrorPrefix(failed, errPrefixCommitted): // only the reply was lost
+		case redis.HasErrorPrefix(err, errPrefixEnded):
 			return false, ErrRolledBack
-		case failed == nil || redis.HasErrorPrefix(failed, ended) || redis.HasErrorPrefix(failed, noRestore):
+		case failed == nil || redis.HasErrorPrefix(failed, errPrefixEnded) || redis.HasErrorPrefix(failed, errPrefixNoRestore):
 			return false, err
 		default:
 			return sent, err
@@ -139,7 +139,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 			return cmp.Or(err, ctx.Err())
 		}
 		number++
-		r.show("staging", n)
+		r.addProgress("staging", n)
 		_, err = r.step(ctx, "STAGE", r.id, number, []byte(b))
 		return err
 	})
@@ -150,7 +150,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 		return nil, err
 	}
 	if !r.Repeated { // else the file of the first attempt has all keys
-		err = save(func(w io.Writer) error { _, err := r.Make(ctx, w); return err })
+		err = save(func(w io.Writer) error { _, err := r.Create(ctx, w); return err })
 	}
 	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
 	if functions != nil && r.prefix == "" {
@@ -180,7 +180,7 @@ func (r *replacement) cancel(ctx context.Context) error {
 
 // await waits until the cluster has replaced the keys.
 func (r *replacement) await(ctx context.Context) (State, error) {
-	r.show("replacing", 0)
+	r.addProgress("replacing", 0)
 	for {
 		s, err := r.State(ctx)
 		if err != nil || s.InPlace != r.id {

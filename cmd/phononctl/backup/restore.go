@@ -33,8 +33,8 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 		s.Groups = append(s.Groups, GroupSummary{Group: g})
 		return nil
 	}, functions: func(dump []byte) error {
-		codes, fault := fsm.ParseLibraries(dump)
-		if fault.IsError() {
+		codes, errReply := fsm.ParseLibraries(dump)
+		if errReply.IsError() {
 			return fmt.Errorf("%w: its functions are damaged", ErrFile)
 		}
 		s.Libraries = len(codes)
@@ -91,7 +91,7 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		_, err = j.Client.Do(ctx, "PHONON.RESTORE", "END", id)
 	}
 	r.TookMs = time.Since(began).Milliseconds()
-	return r, !redis.HasErrorPrefix(err, ended), err
+	return r, !redis.HasErrorPrefix(err, errPrefixEnded), err
 }
 
 // checkEmpty verifies a backup, and returns an error if an empty cluster has no room for it.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestVerifyKnowsWhatARestoreRefuses: no cluster could go on above such a token. Tokens of any epoch are fine.
-func TestVerifyKnowsWhatARestoreRefuses(t *testing.T) {
+// TestVerifyRejectsFencingTokenTooHighToRestore: no cluster could go on above such a token. Tokens of any epoch are fine.
+func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer
 		out, err := newWriter(&file, Header{})

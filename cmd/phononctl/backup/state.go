@@ -13,10 +13,10 @@ import (
 
 // These begin the errors of nodes that a job tells apart.
 const (
-	ended      = "this restore has ended"
-	committed  = "the restore is committed"
-	noRestore  = "no restore is under way"
-	noCapacity = "not enough capacity"
+	errPrefixEnded      = "this restore has ended"
+	errPrefixCommitted  = "the restore is committed"
+	errPrefixNoRestore  = "no restore is under way"
+	errPrefixNoCapacity = "not enough capacity"
 )
 
 const (
@@ -68,7 +68,7 @@ func (s State) Partial() bool { return strings.HasPrefix(s.ID, "replacing ") }
 // State asks the cluster for the restore under way.
 func (j *Job) State(ctx context.Context) (s State, err error) {
 	v, err := j.step(ctx, "STATE")
-	m := mapping(v)
+	m := replyMap(v)
 	s.ID, _ = m["id"].(string)
 	s.InPlace, _ = m["in-place"].(string)
 	s.Doubtful, _ = m["doubtful"].(string)

@@ -30,7 +30,7 @@ func (c *Cluster) job(to string) (j *backup.Job, done func()) {
 func (c *Cluster) save(via string, w io.Writer) (backup.Summary, error) {
 	j, done := c.job(via)
 	defer done()
-	s, err := j.Make(context.Background(), w)
+	s, err := j.Create(context.Background(), w)
 	if err == nil {
 		err = j.Done(context.Background(), s)
 	}

@@ -187,11 +187,11 @@ func TestOtherCommandsDuringAMove(t *testing.T) {
 		}
 		j, done := c.job("east-1")
 		defer done()
-		if _, err := j.Make(t.Context(), io.Discard); err != nil {
+		if _, err := j.Create(t.Context(), io.Discard); err != nil {
 			t.Errorf("a backup while the move is paused: %v", err)
 		}
 		admin.Do("PHONON.PLACE", "RESUME")
-		if _, err := j.Make(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "phononctl place --pause") {
+		if _, err := j.Create(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "phononctl place --pause") {
 			t.Errorf("a backup while keys move: %v", err)
 		}
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {

@@ -99,7 +99,7 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 		}
 	}
 	if s.ask(store...) != nil || s.admin(s.anyNode(), func(c *client.Client) error {
-		_, err := (&backup.Job{Client: c}).Make(ctx, &file)
+		_, err := (&backup.Job{Client: c}).Create(ctx, &file)
 		return err
 	}) != nil {
 		return errNoEffect // other faults interfered

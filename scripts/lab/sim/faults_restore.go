@@ -129,7 +129,7 @@ func (m *restoreScenario) save() error {
 	ctx, cancel := context.WithTimeout(context.Background(), restoreTimeout)
 	defer cancel()
 	m.file.Reset()
-	_, err := j.Make(ctx, &m.file)
+	_, err := j.Create(ctx, &m.file)
 	return err
 }
 
