@@ -108,7 +108,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		o.From, o.To = cluster, other
 	}
 	show := newProgress(a.stderr)
-	o.Say = show.println
+	o.Log = show.println
 	record := &importRecord{a: a, flags: *m, source: other.Name, say: show.println}
 	if verb == "import" {
 		o.Prepare = record.prepare
@@ -133,7 +133,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
-	case errors.Is(err, transfer.ErrSilent):
+	case errors.Is(err, transfer.ErrTimeout):
 		return fmt.Errorf("%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://", err)
 	case errors.Is(err, transfer.ErrRestarted):
 		return fmt.Errorf("%w: run the same command again, which starts from the beginning", err)

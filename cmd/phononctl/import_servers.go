@@ -43,7 +43,7 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 	}
 	return transfer.Server{
 		Name: "cluster " + status.Cluster, ID: status.ClusterID,
-		Open: func(db int, _ transfer.Greeting) *redis.Client { return open(db).Redis() },
+		Open: func(db int, _ transfer.ConnectHook) *redis.Client { return open(db).Redis() },
 	}, nil
 }
 
@@ -80,7 +80,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 	o.ReadTimeout, o.ContextTimeoutEnabled = client.DefaultTimeout, true
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	host, port, _ := net.SplitHostPort(o.Addr)
-	return transfer.Server{Name: net.JoinHostPort(host, port), Open: func(db int, greet transfer.Greeting) *redis.Client {
+	return transfer.Server{Name: net.JoinHostPort(host, port), Open: func(db int, greet transfer.ConnectHook) *redis.Client {
 		o := *o
 		o.DB, o.OnConnect, o.DialTimeout = db, greet, redisDial
 		if o.Dialer = dial; dial == nil {

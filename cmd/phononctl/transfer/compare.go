@@ -16,11 +16,11 @@ import (
 type verdict int
 
 const (
-	same      verdict = iota
-	gone              // the source does not have the key any more, or the copy has skipped the key
-	missing           // the target does not have the key
-	different         // the values differ
-	otherTime         // the values are equal, the times to live differ
+	same         verdict = iota
+	gone                 // the source does not have the key any more, or the copy has skipped the key
+	missing              // the target does not have the key
+	different            // the values differ
+	differentTTL         // the values are equal, the times to live differ
 )
 
 // tolerance is the accepted difference of times to live, in ms.
@@ -33,7 +33,7 @@ const compareTries = 3
 // comparePage compares the keys of a page.
 func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
 	var known Tally // counts that the report of the copy already has, such as skipped keys
-	items, err := c.choose(ctx, p, &known)
+	items, err := c.selectKeys(ctx, p, &known)
 	if err != nil {
 		return t, err
 	}
@@ -95,13 +95,13 @@ func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places 
 		return err
 	}
 	for i, at := range places {
-		found[at] = judge(ours[i], theirs[i])
+		found[at] = compareValues(ours[i], theirs[i])
 	}
 	return nil
 }
 
-// judge compares two values.
-func judge(ours, theirs value) verdict {
+// compareValues compares two values.
+func compareValues(ours, theirs value) verdict {
 	a, b := remaining(ours.ttl, ours.at), remaining(theirs.ttl, theirs.at)
 	switch {
 	case ours.kind == "" || a <= 0 || theirs.kind == noSuchKey: // noSuchKey: the key is too long, which the copy has reported
@@ -113,7 +113,7 @@ func judge(ours, theirs value) verdict {
 	case !ours.equal(theirs):
 		return different
 	case a != b && max(a-b, b-a) > tolerance+ours.late+theirs.late:
-		return otherTime
+		return differentTTL
 	}
 	return same
 }
@@ -125,7 +125,7 @@ const (
 )
 
 // readAny reads keys like read. A key that has another type than expected gets the kind otherType, instead of an error.
-func (m *side) readAny(ctx context.Context, db int, items []item) ([]value, error) {
+func (m *endpoint) readAny(ctx context.Context, db int, items []item) ([]value, error) {
 	values, err := m.read(ctx, db, items)
 	if !errors.Is(err, errChanged) {
 		return values, err
@@ -151,8 +151,8 @@ var errDiffers = errors.New("the values differ")
 // and the lengths are equal.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
 	to, how := c.to.db(c.target(db)), upstream.Types[it.kind]
-	err := c.from.pieces(ctx, db, it, min(pieceBytes, c.to.maxArg), func(at int64, elems []string) error {
-		if err := c.takes(at, elems); err != nil {
+	err := c.from.readChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
+		if err := c.checkElementSize(at, elems); err != nil {
 			return err // the target does not accept a request with elements of this length
 		}
 		theirs, err := c.to.same(ctx, c.target(db), it, at, elems)
@@ -166,7 +166,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 		if failed != nil || there > 0 {
 			return different, failed
 		}
-		if err = c.from.pieces(ctx, db, it, pieceBytes, c.takes); err == nil {
+		if err = c.from.readChunks(ctx, db, it, chunkBytes, c.checkElementSize); err == nil {
 			return missing, nil
 		}
 	}
@@ -193,7 +193,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	case lengths[0] != lengths[1]:
 		return different, nil
 	case (ttls[0] < 0) != (ttls[1] < 0) || max(ttls[0]-ttls[1], ttls[1]-ttls[0]) > tolerance+time.Since(asked).Milliseconds():
-		return otherTime, nil
+		return differentTTL, nil
 	}
 	return same, nil
 }
@@ -201,7 +201,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 // same returns the elements of this side's value that correspond to elems, a piece of the other side's value. For a
 // string or list these are the elements at the same positions, from at on. For other types they are the elements with
 // the same names, without those that are missing.
-func (m *side) same(ctx context.Context, db int, it item, at int64, elems []string) ([]string, error) {
+func (m *endpoint) same(ctx context.Context, db int, it item, at int64, elems []string) ([]string, error) {
 	cl := m.db(db)
 	switch it.kind {
 	case "string":

@@ -29,8 +29,8 @@ var (
 	ErrRestarted = errors.New("was restarted or replaced during the copy")
 	// ErrTaken is returned when another copier uses the same state file.
 	ErrTaken = errors.New("another phononctl process has taken over the state file")
-	// ErrSilent is returned when a server does not reply, for example because only one of the two sides uses TLS.
-	ErrSilent = errors.New("did not reply in time")
+	// ErrTimeout is returned when a server does not reply, for example because only one of the two sides uses TLS.
+	ErrTimeout = errors.New("did not reply in time")
 	// ErrCluster is returned when the target is a Redis Cluster, where each server accepts only its own keys.
 	ErrCluster = errors.New("is part of a Redis Cluster: phononctl can copy keys only to a Redis without cluster mode")
 )
@@ -61,12 +61,12 @@ type Options struct {
 	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate of what the
 	// copy adds. An error ends the copy.
 	Prepare func(context.Context, []Growth) error
-	// Say is called with messages for people.
-	Say func(string)
+	// Log is called with messages for people.
+	Log func(string)
 	// Workers is the number of pages that are copied at the same time, over one connection each. Default 8.
 	Workers int
-	// Patience is the longest time that a server may be down. Default a minute.
-	Patience time.Duration
+	// RetryTimeout is the longest time that a server may be down. Default a minute.
+	RetryTimeout time.Duration
 }
 
 // The phases of a copy.
@@ -81,19 +81,19 @@ const pageKeys = 1000
 // Copier does one copy.
 type Copier struct {
 	o        Options
-	from, to *side
+	from, to *endpoint
 	dbs      []int
 	held     map[int][]string // by database: the locks that sessions hold in the source, sorted
 
 	libraries []Library
 
-	mu    sync.Mutex
-	all   Tally // counts of the pages that are done
-	lost  Tally // counts of the keys in databases that the target does not have
-	state state
-	total int64
-	parts []atomic.Int64 // for each worker the number of keys done in its current page
-	told  time.Time      // until this time, waits sends no further message
+	mu         sync.Mutex
+	all        Tally // counts of the pages that are done
+	lost       Tally // counts of the keys in databases that the target does not have
+	state      state
+	total      int64
+	parts      []atomic.Int64 // for each worker the number of keys done in its current page
+	quietUntil time.Time      // until this time, waits sends no further message
 
 	began  time.Time
 	before int64 // duration of the earlier runs, in ms
@@ -104,11 +104,11 @@ func New(o Options) *Copier {
 	if o.Workers <= 0 {
 		o.Workers = 8
 	}
-	if o.Patience <= 0 {
-		o.Patience = time.Minute
+	if o.RetryTimeout <= 0 {
+		o.RetryTimeout = time.Minute
 	}
-	if o.Say == nil {
-		o.Say = func(string) {}
+	if o.Log == nil {
+		o.Log = func(string) {}
 	}
 	return &Copier{o: o, held: map[int][]string{}, parts: make([]atomic.Int64, o.Workers)}
 }
@@ -117,9 +117,9 @@ func New(o Options) *Copier {
 // continue an interrupted copy, run a new Copier with the same options, which include the state file.
 func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	c.began = time.Now()
-	if c.from, err = meet(ctx, c.o.From); err == nil {
+	if c.from, err = connect(ctx, c.o.From); err == nil {
 		defer c.from.close()
-		if c.to, err = meet(ctx, c.o.To); err == nil {
+		if c.to, err = connect(ctx, c.o.To); err == nil {
 			defer c.to.close()
 			err = c.run(ctx)
 		}
@@ -142,7 +142,7 @@ func (c *Copier) run(ctx context.Context) error {
 		return fmt.Errorf("%s %w", c.to.Name, ErrCluster)
 	}
 	if c.from.cluster {
-		c.o.Say(c.from.Name + " is one of the servers of a Redis Cluster: only its own keys are copied. Copy from each of the masters.")
+		c.o.Log(c.from.Name + " is one of the servers of a Redis Cluster: only its own keys are copied. Copy from each of the masters.")
 	}
 	if err := c.open(); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (c *Copier) run(ctx context.Context) error {
 	if err := c.raiseTokens(ctx); err != nil {
 		return err
 	}
-	err := c.insist(ctx, func() (err error) {
+	err := c.retry(ctx, func() (err error) {
 		c.libraries, err = c.copyFunctions(ctx)
 		return err
 	})
@@ -168,7 +168,7 @@ func (c *Copier) run(ctx context.Context) error {
 			return err
 		}
 		if c.o.DryRun || c.o.NoVerify {
-			return c.forget()
+			return c.removeState()
 		}
 		c.mu.Lock()
 		c.state.Phase, c.state.Tally, c.state.Done = comparing, c.all.clone(), nil
@@ -177,7 +177,7 @@ func (c *Copier) run(ctx context.Context) error {
 	if err := c.walk(ctx, c.comparePage); err != nil {
 		return err
 	}
-	return c.forget()
+	return c.removeState()
 }
 
 // survey finds the databases to copy that the target has, too, and the locks in them that sessions hold.
@@ -185,7 +185,7 @@ func (c *Copier) survey(ctx context.Context) error {
 	dbs, total := c.from.plan(c.o.Databases)
 	for _, db := range slices.Sorted(maps.Keys(c.o.Databases)) {
 		if !slices.Contains(dbs, db) {
-			c.o.Say(fmt.Sprintf("The source has no keys in database %d.", db))
+			c.o.Log(fmt.Sprintf("The source has no keys in database %d.", db))
 		}
 	}
 	for _, db := range dbs {

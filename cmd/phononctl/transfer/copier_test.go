@@ -16,13 +16,13 @@ import (
 	"phonond/cluster/route"
 )
 
-// TestStateHasWhatIsDone checks that the state has exactly the pages that are done, in whatever order they end.
-func TestStateHasWhatIsDone(t *testing.T) {
+// TestStateRecordsPagesCompletedInAnyOrder checks that the state has exactly the pages that are done, in whatever order they end.
+func TestStateRecordsPagesCompletedInAnyOrder(t *testing.T) {
 	const pages = 200
 	c := New(Options{})
 	ended := [pages]bool{}
 	for n, i := range rand.Perm(pages) {
-		c.ended(page{from: place{Cursor: uint64(i)}, to: place{Cursor: uint64(i + 1)}, part: &c.parts[0]}, Tally{Keys: 1})
+		c.pageDone(page{from: scanPosition{Cursor: uint64(i)}, to: scanPosition{Cursor: uint64(i + 1)}, part: &c.parts[0]}, Tally{Keys: 1})
 		ended[i] = true
 		if got := c.state.sum().Keys; got != int64(n+1) || c.all.Keys != got {
 			t.Fatalf("%d pages have ended: the state has %d, all %d", n+1, got, c.all.Keys)
@@ -44,7 +44,7 @@ func TestStateHasWhatIsDone(t *testing.T) {
 	}
 }
 
-func TestBatches(t *testing.T) {
+func TestBatchesRespectSizeLimit(t *testing.T) {
 	small, half, large := item{size: 100}, item{size: largeBytes}, item{size: largeBytes + 1, large: true}
 	for _, tt := range []struct {
 		items []item
@@ -72,75 +72,75 @@ func TestBatches(t *testing.T) {
 	}
 }
 
-// TestScratchLivesWithItsKey checks that a temporary key is in the same slot as the final key, as RENAME requires. For
+// TestTempKeyHashesToSameSlot checks that a temporary key is in the same slot as the final key, as RENAME requires. For
 // the key {} that is impossible.
-func TestScratchLivesWithItsKey(t *testing.T) {
+func TestTempKeyHashesToSameSlot(t *testing.T) {
 	for _, key := range []string{"User.123", "{tag}key", "a{tag}{b}", "a{b", "phonon_", "{}"} {
-		if temp := scratch(key); temp == key || key != "{}" && string(route.Tag([]byte(temp))) != string(route.Tag([]byte(key))) {
+		if temp := tempKey(key); temp == key || key != "{}" && string(route.Tag([]byte(temp))) != string(route.Tag([]byte(key))) {
 			t.Errorf("%s is built as %s", key, temp)
 		}
 	}
-	if first := scratch("key"); first == scratch("key") { // a late piece of the first try must not get into the value of the second try
+	if first := tempKey("key"); first == tempKey("key") { // a late piece of the first try must not get into the value of the second try
 		t.Error("two values are built under one name")
 	}
 }
 
-// answer is an error reply.
-type answer string
+// errorReply is an error reply.
+type errorReply string
 
-func (a answer) Error() string { return string(a) }
-func (answer) RedisError()     {}
+func (a errorReply) Error() string { return string(a) }
+func (errorReply) RedisError()     {}
 
-// TestWhatIsTriedAgain checks that the copier retries after an error that another client may have caused by a write,
+// TestOnlyTransientErrorsAreRetried checks that the copier retries after an error that another client may have caused by a write,
 // but not after a permanent error.
-func TestWhatIsTriedAgain(t *testing.T) {
+func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	for text, want := range map[string]bool{
 		"WRONGTYPE Operation against a key holding the wrong kind of value": true, "NOPERM this user has no permissions": false,
 	} {
-		if got := passes(answer(text)); got != want {
+		if got := retryable(errorReply(text)); got != want {
 			t.Errorf("%s: %v", text, got)
 		}
 	}
 }
 
-// TestWaitsAreToldOnce checks that there is one message about waiting in each period of Patience, although every worker
+// TestRetryMessageIsRateLimited checks that there is one message about waiting in each period of Patience, although every worker
 // calls waits.
-func TestWaitsAreToldOnce(t *testing.T) {
+func TestRetryMessageIsRateLimited(t *testing.T) {
 	said := 0
-	c := New(Options{Say: func(string) { said++ }})
+	c := New(Options{Log: func(string) { said++ }})
 	now := time.Now()
-	for _, at := range []time.Duration{0, time.Second, c.o.Patience} {
-		c.waits(now.Add(at), answer("LOADING"))
+	for _, at := range []time.Duration{0, time.Second, c.o.RetryTimeout} {
+		c.reportRetry(now.Add(at), errorReply("LOADING"))
 	}
 	if said != 2 {
 		t.Errorf("it is said %d times", said)
 	}
 }
 
-// TestSilentServer checks the error for a server that accepts connections and never replies, as one that expects TLS
-// does. It must be ErrSilent, which explains more than a time-out.
-func TestSilentServer(t *testing.T) {
+// TestUnresponsiveServerYieldsErrTimeout checks the error for a server that accepts connections and never replies, as one that expects TLS
+// does. It must be ErrTimeout, which explains more than a time-out.
+func TestUnresponsiveServerYieldsErrTimeout(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	m, err := meet(t.Context(), Server{Name: "it", Open: func(int, Greeting) *redis.Client {
+	m, err := connect(t.Context(), Server{Name: "it", Open: func(int, ConnectHook) *redis.Client {
 		return redis.NewClient(&redis.Options{Addr: ln.Addr().String(), ReadTimeout: 10 * time.Millisecond, MaxRetries: -1})
 	}})
-	if m.close(); !errors.Is(err, ErrSilent) {
+	if m.close(); !errors.Is(err, ErrTimeout) {
 		t.Error(err)
 	}
 }
 
-// TestOneCopierForAState starts two copiers with the same state file. The first copier has to fail, and must not change
+// TestSecondCopierTakesOverStateFile starts two copiers with the same state file. The first copier has to fail, and must not change
 // the file any more: it belongs to the second copier.
-func TestOneCopierForAState(t *testing.T) {
+func TestSecondCopierTakesOverStateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.json")
 	var copiers [2]*Copier
 	for i := range copiers {
 		c := New(Options{State: file})
-		c.from, c.to = new(side), new(side)
+		c.from, c.to = new(endpoint), new(endpoint)
 		if err := errors.Join(c.open(), c.save()); err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestOneCopierForAState(t *testing.T) {
 	if err := copiers[0].save(); !errors.Is(err, ErrTaken) {
 		t.Error(err)
 	}
-	if err := errors.Join(copiers[0].forget(), copiers[1].save(), copiers[1].forget()); err != nil {
+	if err := errors.Join(copiers[0].removeState(), copiers[1].save(), copiers[1].removeState()); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
@@ -157,16 +157,16 @@ func TestOneCopierForAState(t *testing.T) {
 	}
 }
 
-// TestReplaceAfterSkip checks that a copy with Replace starts from the beginning if the interrupted copy has skipped
+// TestReplaceRestartsCopyThatSkippedKeys checks that a copy with Replace starts from the beginning if the interrupted copy has skipped
 // keys that exist in the target.
-func TestReplaceAfterSkip(t *testing.T) {
+func TestReplaceRestartsCopyThatSkippedKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.json")
 	for _, tt := range []struct {
 		existing Existing
 		want     int64 // number of keys that are already done when the run begins
 	}{{Skip, 0}, {Skip, 1}, {Replace, 0}, {Replace, 1}} {
 		c := New(Options{State: file, Existing: tt.existing})
-		c.from, c.to = new(side), new(side)
+		c.from, c.to = new(endpoint), new(endpoint)
 		if err := c.open(); err != nil || c.all.Keys != tt.want {
 			t.Errorf("%v: it goes on after %d keys, not %d: %v", tt, c.all.Keys, tt.want, err)
 		}
@@ -174,7 +174,7 @@ func TestReplaceAfterSkip(t *testing.T) {
 		if tt.existing == Skip {
 			done.skip(ErrExists.Error(), 0, "key")
 		}
-		c.ended(page{to: place{Cursor: 1}, part: &c.parts[0]}, done)
+		c.pageDone(page{to: scanPosition{Cursor: 1}, part: &c.parts[0]}, done)
 		if err := c.save(); err != nil {
 			t.Fatal(err)
 		}

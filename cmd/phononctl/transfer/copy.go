@@ -17,14 +17,14 @@ const reasonKeyLong = "the key is longer than the target takes"
 
 // copyPage copies the keys of a page.
 func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
-	items, err := c.choose(ctx, p, &t)
+	items, err := c.selectKeys(ctx, p, &t)
 	if err != nil {
 		return t, err
 	}
 	for _, batch := range batches(items) {
 		switch {
 		case c.o.DryRun:
-			err = c.rehearse(ctx, p.from.DB, batch, &t)
+			err = c.dryRun(ctx, p.from.DB, batch, &t)
 		case batch[0].large:
 			err = c.copyLarge(ctx, p.from.DB, batch[0], &t)
 		default:
@@ -38,8 +38,8 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 	return t, nil
 }
 
-// choose returns the keys of a page that are to be copied, and counts the others in t.
-func (c *Copier) choose(ctx context.Context, p page, t *Tally) ([]item, error) {
+// selectKeys returns the keys of a page that are to be copied, and counts the others in t.
+func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, error) {
 	t.Keys += int64(len(p.keys))
 	keys := make([]string, 0, len(p.keys))
 	var referenced map[string]bool
@@ -58,7 +58,7 @@ func (c *Copier) choose(ctx context.Context, p page, t *Tally) ([]item, error) {
 			keys = append(keys, k)
 		}
 	}
-	all, err := c.from.look(ctx, p.from.DB, keys)
+	all, err := c.from.inspect(ctx, p.from.DB, keys)
 	items := all[:0]
 	for _, it := range all {
 		_, known := upstream.Types[it.kind]
@@ -136,7 +136,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		return err
 	}
 	var busy []item
-	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > exact // the times to live began when the target had read the values
+	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency // the times to live began when the target had read the values
 	p = c.to.db(c.target(db)).Pipeline()
 	for i, cmd := range sent {
 		if cmd == nil {
@@ -167,7 +167,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			return err
 		}
 	}
-	return c.settle(ctx, db, busy, t)
+	return c.resolveExisting(ctx, db, busy, t)
 }
 
 // absoluteSince is the first version of Redis that has RESTORE ... ABSTTL.
@@ -177,9 +177,9 @@ func keyIsLong(err error) bool {
 	return upstream.IsReply(err) && strings.Contains(err.Error(), "key is too long")
 }
 
-// settle decides what to do with keys that exist in the target. A key with an equal value needs no copy: often an
+// resolveExisting decides what to do with keys that exist in the target. A key with an equal value needs no copy: often an
 // earlier try has written it. A key with another value is skipped, or ends the copy with ErrExists.
-func (c *Copier) settle(ctx context.Context, db int, items []item, t *Tally) error {
+func (c *Copier) resolveExisting(ctx context.Context, db int, items []item, t *Tally) error {
 	found, err := c.compare(ctx, db, items)
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func (c *Copier) settle(ctx context.Context, db int, items []item, t *Tally) err
 		switch found[i] {
 		case gone:
 			t.Gone++
-		case same, otherTime:
+		case same, differentTTL:
 			t.Equal++
 		case missing:
 			return errChanged // the target has deleted the key since: the next try will copy it
@@ -202,8 +202,8 @@ func (c *Copier) settle(ctx context.Context, db int, items []item, t *Tally) err
 	return nil
 }
 
-// rehearse counts the keys that would be copied.
-func (c *Copier) rehearse(ctx context.Context, db int, items []item, t *Tally) error {
+// dryRun counts the keys that would be copied.
+func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) error {
 	there, err := c.exists(ctx, db, items)
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (c *Copier) rehearse(ctx context.Context, db int, items []item, t *Tally) e
 			t.Copied, t.Bytes = t.Copied+1, t.Bytes+it.size
 		}
 	}
-	return c.settle(ctx, db, busy, t)
+	return c.resolveExisting(ctx, db, busy, t)
 }
 
 // exists sends EXISTS for each item to the target, in one pipeline.

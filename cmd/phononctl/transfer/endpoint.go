@@ -26,17 +26,17 @@ type Server struct {
 	ID   string // identifies the data of the server; empty: the run_id of INFO is used
 	// Open returns a client for one database. The client must use version 2 of the protocol, and must not retry
 	// commands. Unless the server has an ID, it must call greet for each new connection.
-	Open func(db int, greet Greeting) *redis.Client
+	Open func(db int, greet ConnectHook) *redis.Client
 }
 
-// Greeting is a function for OnConnect of go-redis.
-type Greeting = func(context.Context, *redis.Conn) error
+// ConnectHook is a function for OnConnect of go-redis.
+type ConnectHook = func(context.Context, *redis.Conn) error
 
 // longestInPhonond is the longest string that phonond accepts, whatever its settings: see "Limits" in docs/operate.md.
 const longestInPhonond = 16 << 20
 
-// side is a server and its properties.
-type side struct {
+// endpoint is a server and its properties.
+type endpoint struct {
 	Server
 	id        string
 	run       atomic.Pointer[string] // the run_id that the first connection has read
@@ -53,12 +53,12 @@ type side struct {
 	asked   time.Time // when clock was requested, by the clock of this machine
 }
 
-// meet connects to a server and reads its properties.
-func meet(ctx context.Context, s Server) (*side, error) {
-	m := &side{Server: s, clients: map[int]*redis.Client{}, databases: map[int]int64{}}
+// connect connects to a server and reads its properties.
+func connect(ctx context.Context, s Server) (*endpoint, error) {
+	m := &endpoint{Server: s, clients: map[int]*redis.Client{}, databases: map[int]int64{}}
 	text, err := m.db(0).Info(ctx).Result()
 	if late := net.Error(nil); errors.As(err, &late) && late.Timeout() {
-		return m, fmt.Errorf("%s %w", s.Name, ErrSilent)
+		return m, fmt.Errorf("%s %w", s.Name, ErrTimeout)
 	}
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", s.Name, err)
@@ -103,8 +103,8 @@ type restarted struct{ name string }
 func (e restarted) Error() string      { return e.name + " " + ErrRestarted.Error() }
 func (restarted) Is(target error) bool { return target == ErrRestarted }
 
-// greet returns an error if the server was restarted since the first connection.
-func (m *side) greet(ctx context.Context, c *redis.Conn) error {
+// checkNotRestarted returns an error if the server was restarted since the first connection.
+func (m *endpoint) checkNotRestarted(ctx context.Context, c *redis.Conn) error {
 	info, err := c.Info(ctx, "server").Result()
 	if err != nil {
 		return err
@@ -117,23 +117,23 @@ func (m *side) greet(ctx context.Context, c *redis.Conn) error {
 }
 
 // db returns the client for a database.
-func (m *side) db(n int) *redis.Client {
+func (m *endpoint) db(n int) *redis.Client {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.clients[n] == nil {
-		m.clients[n] = m.Open(n, m.greet)
+		m.clients[n] = m.Open(n, m.checkNotRestarted)
 	}
 	return m.clients[n]
 }
 
-func (m *side) close() {
+func (m *endpoint) close() {
 	for _, c := range m.clients {
 		c.Close()
 	}
 }
 
 // maxString is the length of the longest string that the server can hold.
-func (m *side) maxString() int64 {
+func (m *endpoint) maxString() int64 {
 	if m.phonond {
 		return longestInPhonond
 	}
@@ -149,7 +149,7 @@ const (
 
 // now returns the time of the server's clock, by which its keys expire. The result is never behind that clock, so that
 // no key expires early; it may be ahead by the round trip of the fastest reply.
-func (m *side) now(ctx context.Context) (time.Time, error) {
+func (m *endpoint) now(ctx context.Context) (time.Time, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Since(m.asked) > clockAge {
@@ -169,7 +169,7 @@ func (m *side) now(ctx context.Context) (time.Time, error) {
 }
 
 // plan returns the databases to copy, in order, and how many keys they have.
-func (m *side) plan(wanted map[int]int) (dbs []int, keys int64) {
+func (m *endpoint) plan(wanted map[int]int) (dbs []int, keys int64) {
 	for _, db := range slices.Sorted(maps.Keys(m.databases)) {
 		if _, ok := wanted[db]; ok || wanted == nil {
 			dbs, keys = append(dbs, db), keys+m.databases[db]

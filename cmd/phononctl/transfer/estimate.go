@@ -23,7 +23,7 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 			return nil, err
 		}
 		scale := max(float64(c.from.databases[db])/float64(max(len(sample), 1)), 1)
-		items, err := c.from.look(ctx, db, slices.DeleteFunc(sample, func(key string) bool { return !c.wanted(key) }))
+		items, err := c.from.inspect(ctx, db, slices.DeleteFunc(sample, func(key string) bool { return !c.wanted(key) }))
 		if err != nil {
 			return nil, err
 		}
@@ -47,7 +47,7 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 }
 
 // sample returns about one page of the keys of a database.
-func (m *side) sample(ctx context.Context, db int) (keys []string, err error) {
+func (m *endpoint) sample(ctx context.Context, db int) (keys []string, err error) {
 	var cursor uint64
 	for range sampleScans {
 		var page []string
@@ -67,7 +67,7 @@ func (c *Copier) prepare(ctx context.Context) error {
 		return nil
 	}
 	var growth []Growth
-	err := c.insist(ctx, func() (err error) {
+	err := c.retry(ctx, func() (err error) {
 		growth, err = c.estimate(ctx)
 		return err
 	})

@@ -27,9 +27,9 @@ type Library struct {
 func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) {
 	ours, err := c.from.libraries(ctx)
 	switch {
-	case refuses(err) && strings.Contains(strings.ToLower(err.Error()), "unknown"): // Redis has the command since 7.0
+	case isPermanent(err) && strings.Contains(strings.ToLower(err.Error()), "unknown"): // Redis has the command since 7.0
 		return nil, nil
-	case refuses(err):
+	case isPermanent(err):
 		return []Library{{"*", "the source refuses to list them: " + err.Error()}}, nil
 	case err != nil || len(ours) == 0:
 		return nil, err
@@ -43,7 +43,7 @@ func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) 
 		switch {
 		case errors.Is(err, ErrLibrary) && (c.o.Existing == Skip || c.o.DryRun):
 			reason = ErrLibrary.Error()
-		case refuses(err):
+		case isPermanent(err):
 			reason = "the target refuses it: " + err.Error()
 		case err != nil:
 			return nil, err
@@ -72,9 +72,9 @@ func (c *Copier) copyLibrary(ctx context.Context, l redis.Library, theirs []redi
 }
 
 // libraries returns the libraries of functions with their code.
-func (m *side) libraries(ctx context.Context) ([]redis.Library, error) {
+func (m *endpoint) libraries(ctx context.Context) ([]redis.Library, error) {
 	return m.db(0).FunctionList(ctx, redis.FunctionListQuery{WithCode: true}).Result()
 }
 
-// refuses reports whether an error is a reply that a retry would not change.
-func refuses(err error) bool { return upstream.IsReply(err) && !passes(err) }
+// isPermanent reports whether an error is a reply that a retry would not change.
+func isPermanent(err error) bool { return upstream.IsReply(err) && !retryable(err) }

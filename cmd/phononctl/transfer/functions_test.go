@@ -9,9 +9,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestFunctions copies libraries of functions from a Redis to a cluster, and from there to another Redis. A library with other code
+// TestImportAndExportCopyFunctionLibraries copies libraries of functions from a Redis to a cluster, and from there to another Redis. A library with other code
 // is overwritten only with --replace.
-func TestFunctions(t *testing.T) {
+func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	library := func(name, reply string) string {
 		return "#!lua name=" + name + "\nredis.register_function('" + name + "', function() return '" + reply + "' end)"
 	}

@@ -158,9 +158,9 @@ var readers = map[string][]string{
 	"stream": {"xrange", "-", "+"},
 }
 
-// holds returns the types with the values, and the times to live of keys. The server read the times to live at some
+// readValues returns the types with the values, and the times to live of keys. The server read the times to live at some
 // moment between the two times of during.
-func holds(t *testing.T, c *proctest.Conn, keys []string) (texts []string, ttls []int64, during [2]time.Time) {
+func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, ttls []int64, during [2]time.Time) {
 	t.Helper()
 	var types, reads [][]string
 	for _, k := range keys {
@@ -223,8 +223,8 @@ func compare(t *testing.T, a, b string) (keys int) {
 				names = append(names, e.Str)
 			}
 			if len(names) > 0 {
-				here, ttls, when := holds(t, ca, names)
-				there, ttls2, when2 := holds(t, cb, names)
+				here, ttls, when := readValues(t, ca, names)
+				there, ttls2, when2 := readValues(t, cb, names)
 				least, most := when2[0].Sub(when[1]).Milliseconds(), when2[1].Sub(when[0]).Milliseconds() // the least and the most time between the two reads
 				for i, k := range names {
 					if here[i] != there[i] {
@@ -258,8 +258,8 @@ func ctl(t *testing.T, dir, addr string, args ...string) (code int, stdout, stde
 	return cmd.ProcessState.ExitCode(), out.String(), complaints.String()
 }
 
-// aged starts a proxy to a Redis and returns its address. The proxy changes the version in the reply to INFO to 3.
-func aged(t *testing.T, addr string) string {
+// fakeRedis3 starts a proxy to a Redis and returns its address. The proxy changes the version in the reply to INFO to 3.
+func fakeRedis3(t *testing.T, addr string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

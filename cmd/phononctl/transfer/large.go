@@ -12,9 +12,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// scratch returns a temporary key under which a large value is built. The text in braces puts it into the same group as
+// tempKey returns a temporary key under which a large value is built. The text in braces puts it into the same group as
 // the key. Each try has its own temporary key, because a piece of a failed try may still arrive.
-func scratch(key string) string {
+func tempKey(key string) string {
 	tag := key
 	if _, rest, ok := strings.Cut(key, "{"); ok {
 		if inner, _, ok := strings.Cut(rest, "}"); ok && inner != "" {
@@ -24,8 +24,8 @@ func scratch(key string) string {
 	return fmt.Sprintf("{%s}phononctl-%016x", tag, rand.Uint64())
 }
 
-// scratchLife is the time to live of a temporary key. Each piece sets it again.
-const scratchLife = 30 * time.Second
+// tempKeyTTL is the time to live of a temporary key. Each piece sets it again.
+const tempKeyTTL = 30 * time.Second
 
 // adders are the commands that add elements to values of each type.
 var adders = map[string]string{"string": "append", "list": "rpush", "set": "sadd", "hash": "hmset", "zset": "zadd"}
@@ -37,7 +37,7 @@ var (
 
 // copyLarge copies a value in pieces. The value appears under its key only when it is complete.
 func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error {
-	to, temp := c.to.db(c.target(db)), scratch(it.key)
+	to, temp := c.to.db(c.target(db)), tempKey(it.key)
 	switch there, err := to.Exists(ctx, it.key).Result(); {
 	case keyIsLong(err):
 		t.skip(reasonKeyLong, db, it.key)
@@ -45,11 +45,11 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case err != nil:
 		return err
 	case there > 0 && c.o.Existing != Replace:
-		return c.settle(ctx, db, []item{it}, t)
+		return c.resolveExisting(ctx, db, []item{it}, t)
 	}
 	size, err := c.build(ctx, db, it, temp)
 	if err == nil && size > 0 {
-		err = c.reveal(ctx, db, it, temp)
+		err = c.publish(ctx, db, it, temp)
 	}
 	if err != nil {
 		to.Del(context.WithoutCancel(ctx), temp)
@@ -62,7 +62,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case errors.Is(err, errTooLong):
 		t.skip(fmt.Sprintf("an element is longer than the %d bytes that the target takes", c.to.maxArg), db, it.key)
 	case errors.Is(err, errBusy):
-		return c.settle(ctx, db, []item{it}, t)
+		return c.resolveExisting(ctx, db, []item{it}, t)
 	case redis.HasErrorPrefix(err, "CROSSSLOT") || keyIsLong(err):
 		return c.copyWhole(ctx, db, []item{it}, t) // a temporary key would be too long, or in another slot
 	default:
@@ -71,8 +71,8 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	return nil
 }
 
-// takes returns an error if an element is too long for the target.
-func (c *Copier) takes(_ int64, elems []string) error {
+// checkElementSize returns an error if an element is too long for the target.
+func (c *Copier) checkElementSize(_ int64, elems []string) error {
 	if longest(elems) > c.to.maxArg {
 		return errTooLong
 	}
@@ -82,8 +82,8 @@ func (c *Copier) takes(_ int64, elems []string) error {
 // build builds a value from its pieces under a temporary key. It returns the approximate size in bytes, and 0 only if
 // the key does not exist any more.
 func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size int64, err error) {
-	err = c.from.pieces(ctx, db, it, c.to.maxArg, func(at int64, elems []string) error {
-		if err := c.takes(at, elems); err != nil {
+	err = c.from.readChunks(ctx, db, it, c.to.maxArg, func(at int64, elems []string) error {
+		if err := c.checkElementSize(at, elems); err != nil {
 			return err
 		}
 		args, begun := []any{adders[it.kind], temp}, size > 0
@@ -97,7 +97,7 @@ func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size 
 		p := c.to.db(c.target(db)).TxPipeline() // one transaction, so that the key has an expiry time even if this process is killed
 		there := p.Exists(ctx, temp)
 		p.Do(ctx, args...)
-		p.PExpire(ctx, temp, scratchLife)
+		p.PExpire(ctx, temp, tempKeyTTL)
 		if err := transact(ctx, p); err != nil {
 			return err
 		}
@@ -124,14 +124,14 @@ func transact(ctx context.Context, p redis.Pipeliner) error {
 	return err
 }
 
-// reveal renames a complete value to its key, and sets its time to live.
-func (c *Copier) reveal(ctx context.Context, db int, it item, temp string) error {
+// publish renames a complete value to its key, and sets its time to live.
+func (c *Copier) publish(ctx context.Context, db int, it item, temp string) error {
 	now, err := c.to.now(ctx)
 	if err != nil {
 		return err
 	}
 	at, v := time.Now(), []value{{kind: it.kind, late: math.MaxInt64}}
-	if err := c.from.correct(ctx, db, []item{it}, v); err != nil {
+	if err := c.from.refreshTTLs(ctx, db, []item{it}, v); err != nil {
 		return err
 	}
 	p := c.to.db(c.target(db)).TxPipeline()

@@ -19,9 +19,9 @@ import (
 
 var manyKeys = flag.Int("keys", 20_000, "how many keys TestManyKeys imports; make import has a million")
 
-// others starts a client that sets a key every 10 ms. The function that it returns stops the client, deletes the key,
+// startLatencyProbe starts a client that sets a key every 10 ms. The function that it returns stops the client, deletes the key,
 // and returns a text with the latencies.
-func others(t *testing.T, addr string) (waits func() string) {
+func startLatencyProbe(t *testing.T, addr string) (waits func() string) {
 	stop, done := make(chan struct{}), make(chan []time.Duration)
 	c := dial(t, addr)
 	go func() {
@@ -74,12 +74,12 @@ func TestManyKeys(t *testing.T) {
 		t.Cleanup(func() { cmd.Process.Kill() })
 		return cmd, out, stderr
 	}
-	quiet := others(t, nodes[1].RESP)
+	quiet := startLatencyProbe(t, nodes[1].RESP)
 	time.Sleep(time.Second)
 	t.Logf("a client that sets a key every 10 ms waits for %s", quiet())
 	resident := func(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
 
-	busy := others(t, nodes[1].RESP)
+	busy := startLatencyProbe(t, nodes[1].RESP)
 	began := time.Now()
 	cmd, _, _ := start()
 	for !half() {

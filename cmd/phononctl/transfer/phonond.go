@@ -45,7 +45,7 @@ func bySession(holders any) bool {
 
 // heldLocks returns the locks and semaphores of a database that sessions hold, sorted. They must not be copied: the
 // sessions do not exist in the target, so nothing would release the locks there.
-func (m *side) heldLocks(ctx context.Context, db int) (keys []string, err error) {
+func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err error) {
 	for cursor := any("0"); ; {
 		page, err := m.db(db).Do(ctx, "lock.list", cursor, "count", pageKeys, "nottl").Slice()
 		if err != nil {
@@ -86,7 +86,7 @@ func resourceOf(key string) (resource string, ok bool) {
 }
 
 // referenced returns the keys of resources to which a session has a reference, or whose completion a session executes.
-func (m *side) referenced(ctx context.Context, db int, keys []string) (map[string]bool, error) {
+func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[string]bool, error) {
 	p := m.db(db).Pipeline()
 	asked := map[string]*redis.Cmd{}
 	for _, k := range keys {
@@ -137,7 +137,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 }
 
 // lastToken returns the highest fencing token that a cluster has given.
-func (m *side) lastToken(ctx context.Context) (last int64, err error) {
+func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 	regions, err := m.db(0).Do(ctx, "phonon.regions").Slice()
 	if err != nil {
 		return 0, err
@@ -147,7 +147,7 @@ func (m *side) lastToken(ctx context.Context) (last int64, err error) {
 		token, ok := region["token"].(int64)
 		if !ok {
 			slots, _ := region["slots"].(string)
-			if token, err = m.drawToken(ctx, slots); err != nil {
+			if token, err = m.probeToken(ctx, slots); err != nil {
 				return 0, err
 			}
 		}
@@ -156,9 +156,9 @@ func (m *side) lastToken(ctx context.Context) (last int64, err error) {
 	return last, nil
 }
 
-// drawToken acquires and releases a lock in the region with the given slots, and returns its token. It is needed for
+// probeToken acquires and releases a lock in the region with the given slots, and returns its token. It is needed for
 // release 0.1.0, which does not report the last token of a region.
-func (m *side) drawToken(ctx context.Context, slots string) (int64, error) {
+func (m *endpoint) probeToken(ctx context.Context, slots string) (int64, error) {
 	var first, last int64
 	if _, err := fmt.Sscanf(slots, "%d-%d", &first, &last); err != nil {
 		return 0, fmt.Errorf("the reply to PHONON.REGIONS, with the slots %q, %w", slots, errReply)

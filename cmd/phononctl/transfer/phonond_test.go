@@ -10,10 +10,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestFromAnotherCluster imports keys from another phonond cluster. It checks that the next fencing tokens of the
+// TestImportFromClusterRaisesTokensAndSkipsSessionKeys imports keys from another phonond cluster. It checks that the next fencing tokens of the
 // target are higher than those of the source, and that locks and references of sessions are not copied, because nothing
 // would release them in the target.
-func TestFromAnotherCluster(t *testing.T) {
+func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
 	source := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[0].RESP
 	target := startCluster(t, proctest.Region{Name: "c", Nodes: 1}).Nodes()[0].RESP
 	from, to := dial(t, source), dial(t, target)
@@ -53,9 +53,9 @@ func TestFromAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestWhatARedisSays checks that phononctl shows the reason if a Redis refuses a connection or a command. After
+// TestRedisRejectionReasonIsShown checks that phononctl shows the reason if a Redis refuses a connection or a command. After
 // refusing a connection, a Redis closes it at once.
-func TestWhatARedisSays(t *testing.T) {
+func TestRedisRejectionReasonIsShown(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
 	full := proctest.RunRedis(t, "--maxclients", "1")
 	pipe(t, dial(t, full), [][]string{{"ping"}})

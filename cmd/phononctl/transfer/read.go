@@ -24,8 +24,8 @@ type item struct {
 	large     bool  // the value is read in pieces
 }
 
-// look returns the types and sizes of keys. A key that does not exist any more has an empty kind.
-func (m *side) look(ctx context.Context, db int, keys []string) ([]item, error) {
+// inspect returns the types and sizes of keys. A key that does not exist any more has an empty kind.
+func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, error) {
 	p := m.db(db).Pipeline()
 	types, sizes := make([]*redis.StatusCmd, len(keys)), make([]*redis.IntCmd, len(keys))
 	for i, k := range keys {
@@ -77,7 +77,7 @@ func (m *side) look(ctx context.Context, db int, keys []string) ([]item, error) 
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
 // read returns the values of keys. From a Redis it reads them with their times to live in one transaction.
-func (m *side) read(ctx context.Context, db int, items []item) ([]value, error) {
+func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
 	p := m.db(db).TxPipeline()
 	if m.phonond { // all keys of a transaction must be in one group there, and a transaction for each key would be slow
 		p = m.db(db).Pipeline()
@@ -122,25 +122,25 @@ func (m *side) read(ctx context.Context, db int, items []item) ([]value, error) 
 		}
 		values[i] = v
 	}
-	return values, m.correct(ctx, db, items, values)
+	return values, m.refreshTTLs(ctx, db, items, values)
 }
 
-// exact is how many ms a reply with times to live may take.
-const exact = 100
+// maxTTLLatency is how many ms a reply with times to live may take.
+const maxTTLLatency = 100
 
-// correct asks for the times to live alone if the reply with the values took long, because the values are long or a machine is busy.
+// refreshTTLs asks for the times to live alone if the reply with the values took long, because the values are long or a machine is busy.
 // Otherwise the copies would live longer by that time. Of several replies it uses the fastest.
-func (m *side) correct(ctx context.Context, db int, items []item, values []value) error {
-	var mortal []int // the places of values that expire
+func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values []value) error {
+	var expiring []int // the places of values that expire
 	late := int64(0)
 	for i, v := range values {
 		if v.ttl >= 0 && v.kind != "" {
-			mortal, late = append(mortal, i), v.late
+			expiring, late = append(expiring, i), v.late
 		}
 	}
-	for try := 0; try < clockTries && late > exact && len(mortal) > 0; try++ {
-		p, ttls := m.db(db).Pipeline(), make([]*redis.IntCmd, len(mortal))
-		for i, at := range mortal {
+	for try := 0; try < clockTries && late > maxTTLLatency && len(expiring) > 0; try++ {
+		p, ttls := m.db(db).Pipeline(), make([]*redis.IntCmd, len(expiring))
+		for i, at := range expiring {
 			ttls[i] = redis.NewIntCmd(ctx, "pttl", items[at].key)
 			p.Process(ctx, ttls[i])
 		}
@@ -153,7 +153,7 @@ func (m *side) correct(ctx context.Context, db int, items []item, values []value
 			continue
 		}
 		late = now.Sub(asked).Milliseconds()
-		for i, at := range mortal {
+		for i, at := range expiring {
 			ttl, err := ttls[i].Result()
 			if err != nil {
 				return err
@@ -162,29 +162,29 @@ func (m *side) correct(ctx context.Context, db int, items []item, values []value
 				values[at] = value{} // the key has expired, or was deleted
 			}
 		}
-		mortal = slices.DeleteFunc(mortal, func(at int) bool { return values[at].ttl < 0 || values[at].kind == "" })
+		expiring = slices.DeleteFunc(expiring, func(at int) bool { return values[at].ttl < 0 || values[at].kind == "" })
 	}
 	return nil
 }
 
-// Limits of a piece of a large value. pieceBytes is approximate.
+// Limits of a piece of a large value. chunkBytes is approximate.
 const (
-	pieceBytes    = 512 << 10
-	pieceElements = 2000
+	chunkBytes    = 512 << 10
+	chunkElements = 2000
 )
 
-// pieces reads a value in pieces and calls take for each piece. at is the number of elements, or of bytes of a string,
+// readChunks reads a value in pieces and calls take for each piece. at is the number of elements, or of bytes of a string,
 // before the piece. The limit most is for pieces of strings, in bytes. An element of a set, hash or sorted set may be
 // in two pieces, because SCAN may return it twice.
-func (m *side) pieces(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
+func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
 	c, how := m.db(db), upstream.Types[it.kind]
 	length, err := c.Do(ctx, how.Length, it.key).Int64()
 	if err != nil || length == 0 {
 		return err
 	}
-	count := min(pieceBytes, most)
+	count := min(chunkBytes, most)
 	if it.kind != "string" {
-		count = min(max(length*pieceBytes/max(it.size, 1), 1), pieceElements)
+		count = min(max(length*chunkBytes/max(it.size, 1), 1), chunkElements)
 	}
 	cursor := uint64(0)
 	for at := int64(0); ; {

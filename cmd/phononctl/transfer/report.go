@@ -53,7 +53,7 @@ func (t *Tally) verdict(v verdict, db int, key string) {
 		t.Compared++
 	}
 	if text := map[verdict]string{
-		missing: "the target lacks the key", different: "the values differ", otherTime: "the times to live differ",
+		missing: "the target lacks the key", different: "the values differ", differentTTL: "the times to live differ",
 	}[v]; text != "" {
 		t.Differ = count(t.Differ, Keys{text, 1, []string{name(db, key)}})
 	}

@@ -15,17 +15,17 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// place is a position in the source: a database and a SCAN cursor.
-type place struct {
+// scanPosition is a position in the source: a database and a SCAN cursor.
+type scanPosition struct {
 	DB     int    `json:"db"`
 	Cursor uint64 `json:"cursor,string"`
 }
 
-// stretch is a part of the source that has been copied or compared.
-type stretch struct {
-	From  place `json:"from"`
-	To    place `json:"to"` // where the next stretch begins
-	Tally Tally `json:"tally"`
+// scanRange is a part of the source that has been copied or compared.
+type scanRange struct {
+	From  scanPosition `json:"from"`
+	To    scanPosition `json:"to"` // where the next stretch begins
+	Tally Tally        `json:"tally"`
 }
 
 // job identifies a copy. A state file is used only for the same job.
@@ -39,33 +39,33 @@ type job struct {
 	Exclude   []string    `json:"exclude,omitempty"`
 }
 
-// wants reports whether two jobs copy the same keys between the same servers. It ignores the names of the servers,
+// sameCopy reports whether two jobs copy the same keys between the same servers. It ignores the names of the servers,
 // because a cluster has many addresses.
-func (j job) wants(other job) bool {
+func (j job) sameCopy(other job) bool {
 	j.From, j.To = other.From, other.To
 	return reflect.DeepEqual(j, other)
 }
 
 // state is the state file: see docs/formats.md.
 type state struct {
-	Version int       `json:"version"`
-	Job     job       `json:"job"`
-	Phase   string    `json:"phase"`
-	Done    []stretch `json:"done"`  // the stretches that are done in this phase
-	Tally   Tally     `json:"tally"` // of the earlier phase
-	TookMs  int64     `json:"took_ms"`
-	Run     string    `json:"run"` // random, identifies the process that writes the file
+	Version int         `json:"version"`
+	Job     job         `json:"job"`
+	Phase   string      `json:"phase"`
+	Done    []scanRange `json:"done"`  // the stretches that are done in this phase
+	Tally   Tally       `json:"tally"` // of the earlier phase
+	TookMs  int64       `json:"took_ms"`
+	Run     string      `json:"run"` // random, identifies the process that writes the file
 }
 
 const stateVersion = 1
 
-// keepEvery is the interval at which the state is written. If the process is killed, the next run repeats the pages
+// checkpointInterval is the interval at which the state is written. If the process is killed, the next run repeats the pages
 // that were not in the last state: those of this interval, and those that were being copied.
-const keepEvery = time.Second
+const checkpointInterval = time.Second
 
 // open continues from the state file, if the file belongs to this job.
 func (c *Copier) open() error {
-	s, err := c.recall(state{Version: stateVersion, Phase: copying, Job: job{
+	s, err := c.loadState(state{Version: stateVersion, Phase: copying, Job: job{
 		From: c.from.Name, FromID: c.from.id, To: c.to.Name, ToID: c.to.id,
 		Databases: c.o.Databases, Match: c.o.Match, Exclude: c.o.Exclude,
 	}})
@@ -79,9 +79,9 @@ func (c *Copier) open() error {
 	return c.write() // fail now if the file cannot be written
 }
 
-// recall returns the state of the file, or fresh if the file does not belong to this job.
-func (c *Copier) recall(fresh state) (state, error) {
-	if !c.keeps() {
+// loadState returns the state of the file, or fresh if the file does not belong to this job.
+func (c *Copier) loadState(fresh state) (state, error) {
+	if !c.hasStateFile() {
 		return fresh, nil
 	}
 	data, err := atomicfile.Read(c.o.State)
@@ -102,22 +102,22 @@ func (c *Copier) recall(fresh state) (state, error) {
 		why = "the source is another server, or was restarted since"
 	case old.Job.ToID != fresh.Job.ToID:
 		why = "the target is another server, or was restarted since"
-	case !old.Job.wants(fresh.Job):
+	case !old.Job.sameCopy(fresh.Job):
 		why = "the interrupted copy selected other keys or databases"
 	case c.o.Existing == Replace && slices.ContainsFunc(old.sum().Skipped, func(k Keys) bool { return k.Reason == ErrExists.Error() }):
 		why = "the interrupted copy skipped keys that exist in the target, which --replace has to overwrite"
 	default:
 		if keys := old.sum().Keys; keys > 0 {
-			c.o.Say(fmt.Sprintf("Going on where it was interrupted, after %d keys.", keys))
+			c.o.Log(fmt.Sprintf("Going on where it was interrupted, after %d keys.", keys))
 		}
 		return old, nil
 	}
-	c.o.Say("The copy starts from the beginning. It cannot continue from " + c.o.State + ", because " + why + ".")
+	c.o.Log("The copy starts from the beginning. It cannot continue from " + c.o.State + ", because " + why + ".")
 	return fresh, nil
 }
 
-// keeps reports whether there is a state file.
-func (c *Copier) keeps() bool { return c.o.State != "" && !c.o.DryRun }
+// hasStateFile reports whether there is a state file.
+func (c *Copier) hasStateFile() bool { return c.o.State != "" && !c.o.DryRun }
 
 // save writes the state, unless another process uses the file.
 func (c *Copier) save() error {
@@ -129,7 +129,7 @@ func (c *Copier) save() error {
 
 // taken reports whether another process has written the state file since this one did.
 func (c *Copier) taken() bool {
-	if !c.keeps() {
+	if !c.hasStateFile() {
 		return false
 	}
 	var now state
@@ -138,7 +138,7 @@ func (c *Copier) taken() bool {
 }
 
 func (c *Copier) write() error {
-	if !c.keeps() {
+	if !c.hasStateFile() {
 		return nil
 	}
 	c.mu.Lock()
@@ -154,12 +154,12 @@ func (c *Copier) write() error {
 // took returns the duration of the copy in ms, earlier runs included.
 func (c *Copier) took() int64 { return c.before + time.Since(c.began).Milliseconds() }
 
-// keep saves the state regularly until stop is closed, and then once more.
-func (c *Copier) keep(stop <-chan struct{}, cancel context.CancelCauseFunc) {
+// checkpointLoop saves the state regularly until stop is closed, and then once more.
+func (c *Copier) checkpointLoop(stop <-chan struct{}, cancel context.CancelCauseFunc) {
 	for {
 		end := false
 		select {
-		case <-time.After(keepEvery):
+		case <-time.After(checkpointInterval):
 		case <-stop:
 			end = true
 		}
@@ -172,9 +172,9 @@ func (c *Copier) keep(stop <-chan struct{}, cancel context.CancelCauseFunc) {
 	}
 }
 
-// forget removes the state file after the copy is complete.
-func (c *Copier) forget() error {
-	if !c.keeps() || c.taken() {
+// removeState removes the state file after the copy is complete.
+func (c *Copier) removeState() error {
+	if !c.hasStateFile() || c.taken() {
 		return nil
 	}
 	return os.Remove(c.o.State)
@@ -191,8 +191,8 @@ func (s *state) sum() (t Tally) {
 
 // join adds a stretch to those that are done, and merges it with adjacent ones. So the list is hardly longer than the
 // number of workers.
-func (s *state) join(done stretch) {
-	s.Done = slices.DeleteFunc(s.Done, func(d stretch) bool {
+func (s *state) join(done scanRange) {
+	s.Done = slices.DeleteFunc(s.Done, func(d scanRange) bool {
 		switch {
 		case d.To == done.From:
 			done.From = d.From
@@ -207,11 +207,11 @@ func (s *state) join(done stretch) {
 	s.Done = append(s.Done, done)
 }
 
-// ended records that a page is done.
-func (c *Copier) ended(p page, t Tally) {
+// pageDone records that a page is done.
+func (c *Copier) pageDone(p page, t Tally) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all.add(t)
 	p.part.Store(0)
-	c.state.join(stretch{p.from, p.to, t.clone()})
+	c.state.join(scanRange{p.from, p.to, t.clone()})
 }

@@ -49,9 +49,9 @@ func large(t *testing.T, addr string) {
 	pipe(t, c, commands)
 }
 
-// TestThereAndBack imports keys of all types into a cluster, and exports them to another Redis, which must then have
+// TestImportExportRoundTripPreservesAllTypes imports keys of all types into a cluster, and exports them to another Redis, which must then have
 // the same keys. It repeats this with servers that lack some commands, as old and hosted ones do.
-func TestThereAndBack(t *testing.T) {
+func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[1].RESP
 	for _, old := range []bool{false, true} {
 		t.Run(fmt.Sprintf("old=%v", old), func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestThereAndBack(t *testing.T) {
 			reach := func(addr string) string { return addr }
 			if old {
 				lacks = []string{"--rename-command", "MEMORY", "", "--rename-command", "CONFIG", "", "--rename-command", "HELLO", "", "--rename-command", "CLIENT", ""}
-				reach = func(addr string) string { return aged(t, addr) }
+				reach = func(addr string) string { return fakeRedis3(t, addr) }
 			}
 			first, second, dir := proctest.RunRedis(t, lacks...), proctest.RunRedis(t, lacks...), t.TempDir()
 			fill(t, first, 5000, 1)
@@ -88,8 +88,8 @@ func TestThereAndBack(t *testing.T) {
 	}
 }
 
-// TestNarrowLimits checks that values are copied in pieces if they are too long for one command of the node.
-func TestNarrowLimits(t *testing.T) {
+// TestImportChunksValuesAboveArgumentLimit checks that values are copied in pieces if they are too long for one command of the node.
+func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 	cluster, redis := startWith(t, []string{"--resp-max-bulk", "64kb"}, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "21")
 	c := dial(t, redis)
 	pipe(t, c, [][]string{{"setrange", "string", "1000000", "end"}, {"set", "short", strings.Repeat("s", 60_000)}})
@@ -127,8 +127,8 @@ func report(t *testing.T, dir, addr string, args ...string) (r transfer.Report, 
 	return r, code, stderr
 }
 
-// TestWhatIsNotCopied checks the reasons in the report for keys that cannot be copied, with and without --dry-run.
-func TestWhatIsNotCopied(t *testing.T) {
+// TestImportReportsWhyKeysAreSkipped checks the reasons in the report for keys that cannot be copied, with and without --dry-run.
+func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "20"), t.TempDir()
 	c := dial(t, redis)
 	pipe(t, c, [][]string{
@@ -168,8 +168,8 @@ func TestWhatIsNotCopied(t *testing.T) {
 	}
 }
 
-// TestKeysThatAreThere checks that keys that exist in the target are overwritten only with --replace.
-func TestKeysThatAreThere(t *testing.T) {
+// TestImportOverwritesKeysOnlyWithReplace checks that keys that exist in the target are overwritten only with --replace.
+func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
 	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t), t.TempDir()
 	pipe(t, dial(t, redis), [][]string{{"set", "equal", "1"}, {"set", "key", "old"}, {"select", "1"}, {"hset", "new", "a", "b"}})
 	pipe(t, dial(t, cluster), [][]string{{"set", "equal", "1"}, {"lpush", "key", "new"}})
@@ -202,9 +202,9 @@ func TestKeysThatAreThere(t *testing.T) {
 	}
 }
 
-// TestKeysThatExpireMeanwhile imports keys that expire during the copy or soon after it. All of them must expire in the
+// TestKeysExpiringDuringImportExpireInCluster imports keys that expire during the copy or soon after it. All of them must expire in the
 // cluster, too.
-func TestKeysThatExpireMeanwhile(t *testing.T) {
+func TestKeysExpiringDuringImportExpireInCluster(t *testing.T) {
 	cluster, redis := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t)
 	var commands [][]string
 	for i := range 20_000 {
@@ -224,9 +224,9 @@ func TestKeysThatExpireMeanwhile(t *testing.T) {
 	})
 }
 
-// TestKilledAndResumed kills import and export several times at arbitrary moments. Each next run must continue the
+// TestKilledCopyResumesWithoutPartialValues kills import and export several times at arbitrary moments. Each next run must continue the
 // copy, and no reader may ever see a part of a value.
-func TestKilledAndResumed(t *testing.T) {
+func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 	cluster, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, t.TempDir()
 	first, second := proctest.RunRedis(t), proctest.RunRedis(t)
 	fill(t, first, 30_000, 2)
@@ -281,9 +281,9 @@ func TestKilledAndResumed(t *testing.T) {
 	}
 }
 
-// TestServersThatFail checks that a copy survives the loss of a node, and ends with an error if the Redis is restarted:
+// TestImportSurvivesNodeLossButNotRedisRestart checks that a copy survives the loss of a node, and ends with an error if the Redis is restarted:
 // the SCAN cursors are not valid in the new process.
-func TestServersThatFail(t *testing.T) {
+func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	c := startCluster(t, proctest.Region{Name: "a", Nodes: 2}, proctest.Region{Name: "b", Nodes: 2})
 	nodes, dir := c.Nodes(), t.TempDir()
 	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
@@ -353,8 +353,8 @@ func TestServersThatFail(t *testing.T) {
 	}
 }
 
-// TestSecondInterrupt checks that a second ctrl-C ends phononctl at once, even if a server hangs.
-func TestSecondInterrupt(t *testing.T) {
+// TestSecondInterruptExitsImmediately checks that a second ctrl-C ends phononctl at once, even if a server hangs.
+func TestSecondInterruptExitsImmediately(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

@@ -15,7 +15,7 @@ import (
 
 // page is the result of one SCAN.
 type page struct {
-	from, to place
+	from, to scanPosition
 	keys     []string
 	part     *atomic.Int64 // the number of keys in this page that are done, for Progress
 }
@@ -26,13 +26,13 @@ func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Ta
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	pages := make(chan page)
-	var workers, keeper sync.WaitGroup
+	var workers, checkpointer sync.WaitGroup
 	for i := range c.parts {
 		workers.Go(func() {
 			for p := range pages {
 				var t Tally
 				p.part = &c.parts[i]
-				err := c.insist(ctx, func() (err error) {
+				err := c.retry(ctx, func() (err error) {
 					p.part.Store(0)
 					t, err = visit(ctx, p)
 					return err
@@ -41,40 +41,40 @@ func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Ta
 					cancel(err)
 					return
 				}
-				c.ended(p, t)
+				c.pageDone(p, t)
 			}
 		})
 	}
 	stop := make(chan struct{})
-	keeper.Go(func() { c.keep(stop, cancel) })
+	checkpointer.Go(func() { c.checkpointLoop(stop, cancel) })
 	if err := c.scan(ctx, pages); err != nil {
 		cancel(err)
 	}
 	close(pages)
 	workers.Wait()
 	close(stop)
-	keeper.Wait()
+	checkpointer.Wait()
 	return context.Cause(ctx)
 }
 
 // scan reads the keys of all databases page by page, and sends the pages to the workers. It leaves out the pages that
 // an earlier run has done.
 func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
-	done := map[place]place{}
+	done := map[scanPosition]scanPosition{}
 	c.mu.Lock()
 	for _, d := range c.state.Done {
 		done[d.From] = d.To
 	}
 	c.mu.Unlock()
 	for _, db := range c.dbs {
-		for at := (place{DB: db}); at.DB == db; {
+		for at := (scanPosition{DB: db}); at.DB == db; {
 			if to, ok := done[at]; ok {
 				at = to
 				continue
 			}
 			p := page{from: at}
-			err := c.insist(ctx, func() (err error) {
-				p.to = place{DB: db}
+			err := c.retry(ctx, func() (err error) {
+				p.to = scanPosition{DB: db}
 				p.keys, p.to.Cursor, err = c.from.db(db).Scan(ctx, at.Cursor, "", pageKeys).Result()
 				return err
 			})
@@ -82,7 +82,7 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 				return err
 			}
 			if p.to.Cursor == 0 {
-				p.to = place{DB: db + 1}
+				p.to = scanPosition{DB: db + 1}
 			}
 			select {
 			case pages <- p:
@@ -95,22 +95,22 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 	return nil
 }
 
-// insist retries until try succeeds, fails for good, or has failed for longer than Patience.
-func (c *Copier) insist(ctx context.Context, try func() error) error {
+// retry retries until try succeeds, fails for good, or has failed for longer than Patience.
+func (c *Copier) retry(ctx context.Context, try func() error) error {
 	var end time.Time
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
 		err := try()
-		if err == nil || ctx.Err() != nil || !passes(err) {
+		if err == nil || ctx.Err() != nil || !retryable(err) {
 			return err
 		}
 		now := time.Now()
 		if end.IsZero() {
-			end = now.Add(c.o.Patience)
+			end = now.Add(c.o.RetryTimeout)
 		} else if now.After(end) {
-			return fmt.Errorf("gave up after retrying for %v: %w", c.o.Patience, err)
+			return fmt.Errorf("gave up after retrying for %v: %w", c.o.RetryTimeout, err)
 		}
-		if end.Sub(now) < c.o.Patience-silence {
-			c.waits(now, err)
+		if end.Sub(now) < c.o.RetryTimeout-quietRetries {
+			c.reportRetry(now, err)
 		}
 		select {
 		case <-time.After(wait):
@@ -120,24 +120,24 @@ func (c *Copier) insist(ctx context.Context, try func() error) error {
 	}
 }
 
-// silence is the time for which insist retries before it sends a message with the reason.
-const silence = 3 * time.Second
+// quietRetries is the time for which insist retries before it sends a message with the reason.
+const quietRetries = 3 * time.Second
 
-// waits sends a message with the reason for waiting. All workers together send one message in each period of Patience.
-func (c *Copier) waits(now time.Time, err error) {
+// reportRetry sends a message with the reason for waiting. All workers together send one message in each period of Patience.
+func (c *Copier) reportRetry(now time.Time, err error) {
 	c.mu.Lock()
-	again := now.Before(c.told)
+	again := now.Before(c.quietUntil)
 	if !again {
-		c.told = now.Add(c.o.Patience)
+		c.quietUntil = now.Add(c.o.RetryTimeout)
 	}
 	c.mu.Unlock()
 	if !again {
-		c.o.Say(fmt.Sprintf("Retrying for up to %v after an error: %v", c.o.Patience, err))
+		c.o.Log(fmt.Sprintf("Retrying for up to %v after an error: %v", c.o.RetryTimeout, err))
 	}
 }
 
-// passes reports whether a retry may succeed. Everything in this package can be repeated safely.
-func passes(err error) bool {
+// retryable reports whether a retry may succeed. Everything in this package can be repeated safely.
+func retryable(err error) bool {
 	if errors.Is(err, ErrRestarted) || errors.Is(err, ErrExists) || errors.Is(err, ErrLibrary) {
 		return false
 	}
