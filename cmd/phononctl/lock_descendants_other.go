@@ -4,9 +4,9 @@ package main
 
 import "syscall"
 
-// seesOrphans is false here: only the command itself, or its process group, can be signalled. Descendants with another
+// tracksOrphans is false here: only the command itself, or its process group, can be signalled. Descendants with another
 // process group run on after the lock is lost, so the resource that they write to must check the fencing token.
-const seesOrphans = false
+const tracksOrphans = false
 
 func adoptOrphans()                              {}
 func dieWithParent(*syscall.SysProcAttr)         {}
