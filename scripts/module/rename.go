@@ -49,7 +49,7 @@ func rename(work repository, name string) error {
 	}
 	slices.Sort(dirs)
 	dirs = slices.Compact(dirs)
-	slices.Reverse(dirs) // client/clienttest before client
+	slices.Reverse(dirs) // try longer paths first: client/clienttest before client
 	r.mentioned = regexp.MustCompile(`(^|[^\w./-])(?:` + regexp.QuoteMeta(r.old) + `|` + regexp.QuoteMeta(example) + `)/(` + strings.Join(dirs, "|") + `)\b`)
 
 	// git grep lists only text files, and no symbolic links.

@@ -13,7 +13,7 @@ func TestSlowdownStretchIsCapped(t *testing.T) {
 		{"no scheduler statistics", 0, 0, time.Second},
 		{"idle machine", time.Second, 0, time.Second},
 		{"a thread has exited", -time.Second, time.Second, time.Second},
-		{"a third of a processor", time.Second, 2 * time.Second, 3 * time.Second},
+		{"a third of a CPU", time.Second, 2 * time.Second, 3 * time.Second},
 		{"hung process", time.Microsecond, 10 * time.Millisecond, 5 * time.Second},
 	} {
 		if got := stretch(time.Second, tt.ran, tt.waited); got != tt.want {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Supervisor plays systemd's part in the sd_notify protocol for one node, including the watchdog.
+// Supervisor implements systemd's side of the sd_notify protocol for one node, including the watchdog.
 type Supervisor struct {
 	limit time.Duration
 	conn  *net.UnixConn

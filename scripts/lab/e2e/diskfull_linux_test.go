@@ -70,7 +70,7 @@ func fillDisk(t *testing.T, n *proctest.Node) {
 		if err == nil {
 			return
 		}
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EINTR) { // the node has written meanwhile, or a signal came
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EINTR) { // retry if the node wrote in between, or a signal interrupted the call
 			t.Fatal(err)
 		}
 	}
@@ -170,7 +170,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 			do(t, conn, "SET", fmt.Sprintf("one-%d-%d", i, j), "v")
 		}
 	}
-	awaitDiskLevel(t, leader, "low") // because it has released its reserve
+	awaitDiskLevel(t, leader, "low") // low rather than full, because the node has released its reserve file
 	freeDisk(t, leader)
 	awaitDiskOK(t, leader)
 	awaitConvergence(t, c)

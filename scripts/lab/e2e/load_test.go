@@ -49,7 +49,7 @@ func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
 		t.Errorf("reset shared counter: Check = %v, want a miscount", err)
 	}
 
-	load = run("cut off")
+	load = run("killed")
 	must(t, node.Kill())
 	if load.Stop() == nil {
 		t.Error("no client noticed that its node was killed")

@@ -44,7 +44,7 @@ func TestRecoveryAfterRegionLoss(t *testing.T) {
 			for i := range 100 {
 				do(t, conn, "SET", fmt.Sprint("key:", i), "value")
 			}
-			awaitConvergence(t, c) // so that the other region has them
+			awaitConvergence(t, c) // so that the surviving region has all writes
 			must(t, c.Kill(lost...))
 			recoverGroup(t, conn, "system")
 			recoverGroup(t, conn, lost[0].Region)

@@ -43,7 +43,7 @@ func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	}
 	awaitConvergence(t, c)
 
-	// New tokens are greater than those of the release.
+	// Fencing tokens continue above those that the old release granted.
 	newest := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.INFO", "new:exclusive").Field("holders").Elems[0].Field("token").Int
 	v := do(t, dial(t, c.Nodes()[0].RESP), "LOCK.ACQUIRE", "new:later", "worker", "1000")
 	if token := v.Elems[0].Int; token <= newest {
@@ -51,6 +51,6 @@ func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	}
 }
 
-// ordinaryString matches the release's LOCK.INFO of a string that was not stored as a lock, with the key and its token. LOCK.INFO refuses
+// ordinaryString matches the release's LOCK.INFO of a string that was not stored as a lock, with the key and its token. LOCK.INFO rejects
 // such a key, so LOCK.CHECK verifies the token.
 var ordinaryString = regexp.MustCompile(`> LOCK\.INFO (\S+)\n.*"native" 0 .*"token" (\d+) .*"held-ms" -1 .*\n`)

@@ -49,7 +49,7 @@ func startTwoRegions(ctx context.Context, program, dir, placementRules string) (
 	cluster, err = proctest.StartDev(ctx, program, dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
 		"--latency", fmt.Sprint("near:far=", roundTrip), "--placement-rules", placementRules)
 	return cluster, func() {
-		_ = cluster.Terminate() // it removes its data
+		_ = cluster.Terminate() // on SIGTERM, "phonond dev" removes its data
 		<-cluster.Done()
 	}, err
 }

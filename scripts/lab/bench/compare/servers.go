@@ -46,7 +46,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 		}
 	}()
 	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere }) {
-		return s, nil // these start clusters of their own
+		return s, nil // these two workloads start their own clusters
 	}
 	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
 		return s, err

@@ -19,7 +19,7 @@ import (
 const (
 	highConcurrency = "crowd"     // SET from many clients, with the ratio of p99 to p50
 	killing         = "kill"      // the longest wait after kill -9 of the leader
-	memory          = "memory"    // of many small keys, locks and sessions
+	memory          = "memory"    // memory per small key, lock and session
 	snapshots       = "snapshots" // the longest SET while snapshots of five million keys are written
 )
 
@@ -242,7 +242,7 @@ func (s *servers) compareSnapshots(ctx context.Context, _ options) error {
 		if err := t.snapshots(ctx); err != nil {
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
-		if _, err := proctest.Call(t.leader.RESP, "FLUSHALL"); err != nil { // the next cluster needs the disk
+		if _, err := proctest.Call(t.leader.RESP, "FLUSHALL"); err != nil { // free disk space for the next cluster
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
 	}

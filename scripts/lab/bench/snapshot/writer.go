@@ -22,9 +22,9 @@ const (
 
 // writer proposes requests to the group, as a node does.
 type writer struct {
-	g      *group.Group
-	origin uint64
-	seq    uint64
+	g        *group.Group
+	proposer uint64
+	seq      uint64
 }
 
 // result is the outcome of a request.
@@ -35,9 +35,9 @@ type result struct {
 }
 
 func newWriter(g *group.Group) (*writer, error) {
-	w := &writer{g: g, origin: rand.Uint64()}
+	w := &writer{g: g, proposer: rand.Uint64()}
 	out := make(chan result, 1)
-	w.send(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: w.origin, Node: "n1"}, time.Now(), out)
+	w.send(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: w.proposer, Node: "n1"}, time.Now(), out)
 	return w, (<-out).err
 }
 
@@ -50,7 +50,7 @@ func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
 // next returns the next request. acked is the lowest sequence number whose reply is still needed.
 func (w *writer) next(acked uint64, calls ...command.Call) fsm.Request {
 	w.seq++
-	return fsm.Request{Kind: fsm.Run, ProposerID: w.origin, Seq: w.seq, Acked: acked, Calls: calls}
+	return fsm.Request{Kind: fsm.Run, ProposerID: w.proposer, Seq: w.seq, Acked: acked, Calls: calls}
 }
 
 func call(args ...string) command.Call {

@@ -96,7 +96,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 			ctx, enough := context.WithCancel(ctx)
 			defer enough()
 			go func() {
-				_ = proctest.Until(ctx, func() error { // until somebody has subscribed
+				_ = proctest.Until(ctx, func() error { // publish until the subscriber has received a message
 					_, err := proctest.Call(r.other(), "PUBLISH", "news", "text")
 					return errors.Join(err, errors.New("message not received yet"))
 				})

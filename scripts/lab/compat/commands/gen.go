@@ -23,7 +23,7 @@ type node struct {
 	parts []node
 }
 
-// parse parses a shape.
+// parse parses a command template.
 func parse(template string) node {
 	n, rest := parseSeq(strings.Fields(template))
 	if len(rest) > 0 {

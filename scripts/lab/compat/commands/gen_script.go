@@ -160,7 +160,7 @@ func (w *scriptGenerator) call(how string) string {
 	}
 }
 
-// keyAt returns the index of a command's first key if its position is allowed here, or 0.
+// keyAt returns the index of a command's first key, or 0 if the command has too few arguments.
 func keyAt(args []string) int {
 	at := 1
 	switch nameOf(args) {

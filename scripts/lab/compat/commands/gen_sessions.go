@@ -18,7 +18,7 @@ var kinds = []kind{
 	{"untagged", 8, untaggedSession},
 	{"multi", 14, multiSession},
 	{"script", 10, scriptSession},
-	{"function", 1, functionSession}, // a change of the functions takes long
+	{"function", 1, functionSession}, // rare, because loading a library is slow
 	{"notify", 5, notifySession},
 	{"server", 5, serverSession},
 	{"pubsub", 4, pubsubSession},
@@ -58,7 +58,7 @@ func capTimeout(args []string) []string {
 	return args
 }
 
-// timeoutAt returns the index of a command's time-out, or 0.
+// timeoutAt returns the index of a command's timeout, or 0.
 func timeoutAt(args []string) int {
 	switch nameOf(args) {
 	case "client|pause":
@@ -208,7 +208,7 @@ func untaggedSession(d *generator) (steps []step) {
 				steps = append(steps, s)
 			}
 		default:
-			if s := pick(d, single); strings.ToUpper(s.args[0]) != "SORT" { // its patterns may use only one group
+			if s := pick(d, single); strings.ToUpper(s.args[0]) != "SORT" { // SORT's BY and GET patterns must stay within one group
 				steps = append(steps, s)
 			}
 		}

@@ -106,7 +106,7 @@ func (s *session) keysInOneGroup(st step, keys resp.Value) bool {
 	}
 	apart := slices.ContainsFunc(keys.Elems, func(k resp.Value) bool { return !strings.HasPrefix(k.Str, "{t}") })
 	if apart && strings.HasPrefix(strings.ToLower(st.args[0]), "sort") {
-		return false // its patterns have the tag
+		return false // SORT's patterns have the hash tag, so its key needs it too
 	}
 	return !apart || (s.kind == "data" || s.kind == "server") && len(keys.Elems) == 1
 }

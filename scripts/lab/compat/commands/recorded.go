@@ -108,7 +108,7 @@ func (l *harness) addHashTag(args []string) ([]string, error) {
 		return args, err
 	}
 	if strings.HasPrefix(strings.ToLower(args[0]), "sort") {
-		for i := range args { // its patterns stand for keys, too
+		for i := range args { // SORT's BY and GET patterns name keys too
 			if strings.Contains(args[i], "*") {
 				args[i] = "{t}" + args[i]
 			}

@@ -27,7 +27,7 @@ func newServer(name, addr string) (*server, error) {
 	s := &server{name: name, addr: addr, ctl: ctl}
 	list, err := ctl.do("PHONON.MEMBERS")
 	if err != nil || list.IsError() {
-		return s, err // an error reply counts as a reply
+		return s, err // redis-server has no such command
 	}
 	for _, node := range list.Elems {
 		c, err := dial(node.Field("resp_addr").Str, 2)

@@ -122,7 +122,7 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 		{"the disk of a node is slow", func() error { return slowDisk(nodes[2], nodes[0]) },
 			[]string{"PhonondGroupWithoutSpare", "PhonondNodeNotReady", "PhonondSlowDisk"}, nil},
 		{"that node is killed", kill(nodes[2]), []string{"PhonondNodeDown"}, []string{"PhonondNodeNotReady", "PhonondSlowDisk"}},
-		{"another one is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGroupWithoutSpare"}},
+		{"a second node is killed", kill(nodes[1]), []string{"PhonondGroupWithoutLeader", "PhonondNodeNotServing"}, []string{"PhonondGroupWithoutSpare"}},
 	} {
 		began := time.Now()
 		if err := s.do(); err != nil {

@@ -21,7 +21,7 @@ type settings struct {
 	nodes   []string
 	version *Version // of the clients
 	client  string
-	timeout time.Duration // for a worker's command, and for the cluster to become clean
+	timeout time.Duration // bounds each worker command, and the wait for all keys to be cleaned up
 
 	ttl, soft, hard time.Duration
 	size            int
@@ -65,7 +65,7 @@ func (c *experiment) prefix() string {
 	return "phonon_Update." + c.id + "."
 }
 
-// issue returns each record followed by a new event for it.
+// issue creates a new event for each record, and returns the flattened (record, event) pairs.
 func (c *experiment) issue(records []string) (pairs []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +83,7 @@ const (
 	completionsKey = "phonon_%s.completions"
 )
 
-// keys returns the keys of these kinds for all records.
+// keys expands the given key formats for all of the experiment's records.
 func (c *experiment) keys(kinds ...string) (keys []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -218,7 +218,7 @@ func (c *experiment) run(ctx context.Context, scenario func(context.Context) err
 		}
 	}
 	if len(v.hung) > 0 {
-		v.lost = nil // the scenario did not get to flush them
+		v.lost = nil // a hung worker could not flush, so its events do not count as lost
 	}
 	return v
 }

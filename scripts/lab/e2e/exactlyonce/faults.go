@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	// The asyncio API shares all but cancellation with the threaded one.
+	// The clients to which a fault applies. asyncio differs from the threaded Python API only in cancellation.
 	both     = []string{Go, Python}
 	all      = []string{Go, Python, asyncio}
 	threaded = []string{Python}

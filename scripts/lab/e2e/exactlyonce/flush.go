@@ -16,7 +16,7 @@ import (
 // record.
 type Flush struct {
 	Node     *proctest.Node // the leader
-	Version  *Version       // of the client, after [Version.BuildWorkers]
+	Version  *Version       // the client's version; call BuildWorkers first
 	Client   string         // [Go] or [Python]
 	Entries  int
 	Payloads bool          // every record has a payload already

@@ -17,7 +17,7 @@ type ledger struct {
 	mu          sync.Mutex
 	events      map[string]*event
 	order       []string
-	generations map[string]uint64 // the last one stored, by record
+	generations map[string]uint64 // last stored generation, by record
 	empty       []string          // records that were executed without an event
 	foreign     []string          // events that were stored in a record they were not issued for
 }
@@ -78,7 +78,7 @@ func (l *ledger) store(record string, generation uint64, ids ...string) {
 	}
 }
 
-// verdict is the result of a cell. Each list names violations.
+// verdict is the result of an experiment. Each list names violations.
 type verdict struct {
 	events int
 	unsent int // events lost with the cache of a killed worker, which is allowed
@@ -87,7 +87,7 @@ type verdict struct {
 	empty                  []string // records
 	stranded               []string // keys
 	hung                   []string // calls
-	errors                 []string // of a worker that crashed, or of the workload itself
+	errors                 []string // worker crashes, and failures of the workload itself
 }
 
 // verdict checks the store. An event must be stored exactly once if a node has merged it, or if a cache has

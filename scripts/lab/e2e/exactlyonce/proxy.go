@@ -201,7 +201,7 @@ func (l *connPair) answered(reply resp.Value) (m message, ok bool) {
 	return m, true
 }
 
-// batch is replies that are sent to the worker together.
+// batch is a group of replies that are sent to the worker together.
 type batch struct {
 	raw     []byte
 	replies int64

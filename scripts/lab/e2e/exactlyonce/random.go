@@ -57,7 +57,7 @@ func (r *random) run(ctx context.Context) verdict {
 func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (pause func()) {
 	f := faults[rand.N(len(faults))]
 	client := r.client
-	if client == asyncio && f.applies(Go, p) { // all but the signals for handlers
+	if client == asyncio && f.applies(Go, p) { // asyncio gets every fault except those for signal handlers
 		client = Go
 	}
 	if rand.N(faultOdds) > 0 || !f.applies(client, p) || strings.HasSuffix(f.name, faultNodelist) && !r.nodelists {
@@ -112,7 +112,7 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 	return r.awaitClean(ctx, r.timeout)
 }
 
-// over reports whether the cell has run for long enough.
+// over reports whether the experiment has run for long enough.
 func (r *random) over(end time.Time) bool {
 	r.state.Lock()
 	defer r.state.Unlock()

@@ -67,7 +67,7 @@ func (r *report) save(name string, trace []string) (err error) {
 	return os.WriteFile(filepath.Join(r.traces, strings.ReplaceAll(name, "/", "_")), []byte(strings.Join(trace, "\n")+"\n"), 0o600)
 }
 
-// print prints the table, and returns an error if a cell has failed.
+// print prints the table, and returns an error if an experiment has failed.
 func (r *report) print() error {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(table, "client\tfault\truns\tfailed\tfaults\tevents\tunsent\t%s\t\n", strings.Join(violationKinds, "\t"))

@@ -20,7 +20,7 @@ const (
 
 var scriptedRecords = []string{alone, shared, changed, contended, queued}
 
-// A client takes the common steps, and either those of REF.MERGE or those of a transaction. It may take the optional ones.
+// A client performs commonSteps, and either mergeSteps or transactionSteps. It may also perform optionalSteps.
 var (
 	commonSteps      = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
 	mergeSteps       = []step{{stepMerge, alone}, {stepMerge, shared}, {stepMerge, changed}, {stepRemerge, changed}, {stepRemerge, contended}}
@@ -55,7 +55,7 @@ type script struct {
 	fault *fault // nil for none
 	point point
 
-	unblock  func() // finishes the older completion of the record queued
+	unblock  func() // finishes the older completion of the record "queued"
 	injected chan struct{}
 
 	state    sync.Mutex
@@ -91,7 +91,7 @@ func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (
 		s.fired = true
 		return func() {
 			defer close(s.injected)
-			if p.name != stepAcquire { // the queue is still needed for the flush
+			if p.name != stepAcquire { // at acquire, keep the older completion pending for the flush
 				s.unblock()
 			}
 			s.fault.inject(ctx, w, p, l)
@@ -148,7 +148,7 @@ func (s *script) scenario(ctx context.Context) error {
 	return nil
 }
 
-// block makes this process the executor of a completion of the record queued, until unblock is called.
+// block makes this process the executor of a completion of the record "queued", until unblock is called.
 func (s *script) block(ctx context.Context) error {
 	resource := s.prefix() + queued
 	session, err := s.call(ctx, "SESSION.OPEN", fmt.Sprint(never.Milliseconds()), "ID", s.id)

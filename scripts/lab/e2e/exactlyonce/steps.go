@@ -16,9 +16,9 @@ const (
 	stepProbe   = "probe"   // REF.MERGE without an update, to learn whether the cluster has the command
 	stepMerge   = "merge"   // REF.MERGE that expects no payload
 	stepRemerge = "remerge" // REF.MERGE after the reply "changed"
-	stepWatch   = "watch"   // without REF.MERGE: the read,
-	stepExec    = "exec"    // the transaction,
-	stepReceipt = "receipt" // and the deletion of the receipt
+	stepWatch   = "watch"   // fallback without REF.MERGE: read the payload
+	stepExec    = "exec"    // fallback: commit the transaction
+	stepReceipt = "receipt" // fallback: delete the receipt
 	stepInspect = "inspect" // REF.INFO, before taking a completion
 	stepWait    = "wait"    // REF.WAITLAST
 	stepStore   = "store"   // the write to the store

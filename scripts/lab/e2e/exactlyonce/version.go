@@ -23,7 +23,7 @@ const (
 // Version is a source tree of phonond, and the binaries built from it.
 type Version struct {
 	source  string // the root of the source
-	workers string // the source of the workers, which is always that of this checkout
+	workers string // the workers' source, always from this checkout
 	dir     string // for the binaries
 }
 

@@ -97,7 +97,7 @@ func (w *worker) start() (stdout *os.File, err error) {
 	return stdout, err
 }
 
-// stderr adds what a worker logs to the trace of its cell.
+// stderr adds what a worker logs to the trace of its experiment.
 type stderr struct{ *worker }
 
 func (s stderr) Write(b []byte) (int, error) {
@@ -127,7 +127,7 @@ func (w *worker) read(stdout io.ReadCloser) {
 			w.cached = append(w.cached, words[1])
 			w.mu.Unlock()
 		case len(words) >= 4 && words[0] == "store":
-			generation, _ := strconv.ParseUint(words[3], 10, 64) // the store skips 0, so the events would be lost
+			generation, _ := strconv.ParseUint(words[3], 10, 64) // a malformed generation becomes 0, and its events are reported as lost
 			if w.experiment.noWait {
 				w.experiment.ledger.store(words[2], generation, words[4:]...)
 			} else {
@@ -162,7 +162,7 @@ func (w *worker) store(id, record string, generation uint64, events []string) {
 	fmt.Fprintln(w.stdin, "stored", id) // the worker may have exited
 }
 
-// inspect is called by the proxy.
+// inspect is the proxy's hook: it records sessions and confirmed merges, and pauses the worker at points.
 func (w *worker) inspect(m message) (pause func()) {
 	if m.args[0] == "SESSION.OPEN" && m.reply != nil && !m.reply.IsError() {
 		w.mu.Lock()

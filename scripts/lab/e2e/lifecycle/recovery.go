@@ -109,7 +109,7 @@ func (l *scenario) loseQuorum(ctx context.Context) error {
 	if err := l.c.Kill(nodes[1:]...); err != nil {
 		return err
 	}
-	if err := proctest.Until(ctx, func() error { // the survivor may have been the leader
+	if err := proctest.Until(ctx, func() error { // if the survivor was a leader, wait until it steps down
 		now, err := nodes[0].Groups()
 		for _, g := range now {
 			if g.Leader != "" {

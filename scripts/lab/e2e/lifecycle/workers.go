@@ -112,7 +112,7 @@ func (w *workers) lock(ctx context.Context, c *client.Client, progress *progress
 	}
 }
 
-// guard is called while the lock is held.
+// guard is the critical section: it checks mutual exclusion and the fencing token, and increments the counter.
 func (w *workers) guard(ctx context.Context, c *client.Client, l *client.Lock) error {
 	if err := w.mutex.Enter(int64(l.Token())); err != nil {
 		w.violation("%w", err)

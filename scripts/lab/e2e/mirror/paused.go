@@ -87,7 +87,7 @@ func (o paused) run(ctx context.Context, l *harness) error {
 // restartNode kills and immediately restarts a writer, which then replays entries whose changes it had already
 // copied.
 func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
-	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // so that there are entries to apply
+	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // let entries accumulate that the node will replay
 		return ctx.Err()
 	}
 	n, err := l.writer(t.region, t.region)
@@ -109,7 +109,7 @@ func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 
 // pauseNode suspends a writer until another node has taken over, and resumes it.
 func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest.Node, error) {
-	if !proctest.Sleep(ctx, time.Second) { // so that it is paused while it copies
+	if !proctest.Sleep(ctx, time.Second) { // let the writer get busy before it is suspended
 		return nil, ctx.Err()
 	}
 	old, err := l.writer(t.region, t.region)
@@ -144,7 +144,7 @@ func (o paused) count(ctx context.Context, l *harness) {
 			nodes := l.Nodes()
 			conn, err := nodes[len(nodes)-1-i%2].Dial()
 			if err != nil {
-				return // only the target's contents are checked
+				return // client errors do not matter: only the target's contents are checked
 			}
 			defer conn.Close()
 			for proctest.Sleep(ctx, clients*time.Second/time.Duration(o.rate)) {

@@ -18,7 +18,7 @@ import (
 const (
 	// convergeTimeout is how long after a fault the targets may differ from the cluster.
 	convergeTimeout = time.Minute
-	// stepTimeout bounds a fault. It includes the five minutes for which the alert waits.
+	// stepTimeout bounds one step, including the alert's five-minute delay.
 	stepTimeout = 8 * time.Minute
 	// Migrating keysPerPrefix values of valueBytes takes about a dozen steps.
 	keysPerPrefix, valueBytes = 3000, 1000

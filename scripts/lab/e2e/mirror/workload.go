@@ -206,8 +206,7 @@ func alter(r *rand.Rand, kind, key string) []string {
 	return choices[r.IntN(len(choices))]
 }
 
-// large returns a random change of a large value: of many elements at once, of one element, or its
-// deletion.
+// large returns a random write to a large value: a bulk insert, a small change, or a deletion.
 func large(r *rand.Rand) [][]string {
 	n := r.IntN(larges)
 	hash, text, list := fmt.Sprintf("Large.hash.%d", n), fmt.Sprintf("Large.string.%d", n), fmt.Sprintf("Large.list.%d", n)

@@ -93,7 +93,7 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 		return err
 	}
 	defer work.Close()
-	if _, err := work.Must("SET", "siege:value", strings.Repeat("x", nonReaderValueSize)); err != nil {
+	if _, err := work.Must("SET", "stress:value", strings.Repeat("x", nonReaderValueSize)); err != nil {
 		return err
 	}
 	var held connSet
@@ -115,7 +115,7 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 			}
 		}},
 		{func() string { return fmt.Sprintf("%d clients that never read", nonReading.Load()) }, func(ctx context.Context) {
-			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$11\r\nsiege:value\r\n"), nonReaderRequests)
+			asks := bytes.Repeat([]byte("*2\r\n$3\r\nGET\r\n$12\r\nstress:value\r\n"), nonReaderRequests)
 			var asking sync.WaitGroup
 			for range s.NonReading {
 				if c := held.join(ctx, n.Addr()); c != nil {
@@ -177,7 +177,7 @@ func (a attack) run(ctx context.Context, n *proctest.Node, work *proctest.Conn, 
 // slow runs one phase for each kind of slow client.
 func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *proctest.Conn, held *connSet, report func(Phase)) error {
 	for range longItems {
-		if _, err := work.Must("RPUSH", "siege:long", strings.Repeat("x", longItem)); err != nil {
+		if _, err := work.Must("RPUSH", "stress:long", strings.Repeat("x", longItem)); err != nil {
 			return err
 		}
 	}
@@ -190,7 +190,7 @@ func (s HostileClients) slow(ctx context.Context, n *proctest.Node, work *procte
 			return err
 		}
 	}
-	_, err := work.Must("DEL", "siege:long") // the next attacks are measured without it
+	_, err := work.Must("DEL", "stress:long") // keep the list out of later memory measurements
 	return err
 }
 
@@ -199,7 +199,7 @@ func (s HostileClients) runBusy(ctx context.Context, n *proctest.Node) (fewest, 
 	var all connSet
 	defer all.closeAll()
 	replies := make([]int64, s.Busy)
-	ask := respclient.AppendCommand(nil, "INCR", "siege:busy")
+	ask := respclient.AppendCommand(nil, "INCR", "stress:busy")
 	var working sync.WaitGroup
 	end := time.Now().Add(busyTime)
 	for i := range replies {
@@ -263,7 +263,7 @@ func (c *connSet) eval(ctx context.Context, addr, script string) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.Write(respclient.AppendCommand(nil, "EVAL", script, "1", "siege:hostile"))
+	conn.Write(respclient.AppendCommand(nil, "EVAL", script, "1", "stress:hostile"))
 	respclient.Read(bufio.NewReader(conn))
 }
 
@@ -274,7 +274,7 @@ func (c *connSet) readSlowly(ctx context.Context, addr string, slow time.Duratio
 		return
 	}
 	defer conn.Close()
-	conn.Write(respclient.AppendCommand(nil, "LRANGE", "siege:long", "0", "-1"))
+	conn.Write(respclient.AppendCommand(nil, "LRANGE", "stress:long", "0", "-1"))
 	portion := make([]byte, 64<<10)
 	spreadOver(ctx, slow, LongReply/len(portion), func() error {
 		_, err := io.ReadFull(conn, portion)
@@ -336,7 +336,7 @@ func sendGarbage(r *rand.Rand, addr string, garbage *atomic.Int64) {
 	switch r.IntN(4) {
 	case 0: // random bytes only
 	case 1:
-		opening = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16000000\r\n" // a command that never ends
+		opening = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16000000\r\n" // an unterminated command
 	case 2:
 		opening, chunk = "*1000000\r\n", bytes.Repeat([]byte("$1\r\nx\r\n"), 9000)
 	case 3:

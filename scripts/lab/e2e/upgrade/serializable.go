@@ -41,7 +41,7 @@ type serializable struct {
 	began   time.Time
 
 	histories int
-	total     appends.Report // of the histories that began with an old node
+	total     appends.Report // totals over the histories that started with an old node
 }
 
 func (s *serializable) now() time.Duration { return time.Since(s.began) }

@@ -8,7 +8,7 @@ import { check, contend, node, otherNode, Witness } from './check.mjs';
 const workers = 8;
 const rounds = 5;
 const ttl = 10_000;
-const patient = { retryCount: -1, retryDelay: 20, retryJitter: 20, automaticExtensionThreshold: 100 };
+const retryForever = { retryCount: -1, retryDelay: 20, retryJitter: 20, automaticExtensionThreshold: 100 };
 const hasty = { retryCount: 0 };
 // Each worker has a connection of its own.
 const clients = Array.from({ length: workers }, () => new Redis(node));
@@ -36,7 +36,7 @@ const make = {
 
 for (const version of [4, 5]) {
   const name = `redlock:${version}`;
-  const redlocks = clients.map((client) => make[version](client, patient));
+  const redlocks = clients.map((client) => make[version](client, retryForever));
 
   await check(`redlock ${version}: extend and release`, async () => {
     const [one] = redlocks;
@@ -67,7 +67,7 @@ for (const version of [4, 5]) {
 
 await check('redlock 5: using() extends by itself', async () => {
   const held = 'redlock:using';
-  await make[5](clients[0], patient).using([held], 500, async (signal) => {
+  await make[5](clients[0], retryForever).using([held], 500, async (signal) => {
     for (const start = Date.now(); Date.now() - start < 1_200; ) {
       assert.equal(await watching.exists(held), 1, 'the lock while it is used');
       assert.ok(!signal.aborted, String(signal.error));

@@ -42,8 +42,8 @@ await check(`semaphore of 3: ${workers} workers, never four holders`, () =>
 await check(`semaphore of 5 by twos: ${workers} workers, never three holders`, () =>
   contend(new Witness(watching, 'semaphore:multi:witness', 2), workers, rounds, holding((client) => new MultiSemaphore(client, 'semaphore:multi', 5, 2, options))));
 
-// holding returns a hold function for contend, which creates a new lock with make for each
-// one.
+// holding returns a hold function for contend, which creates a new lock with make for
+// each acquisition.
 function holding(make) {
   return async (worker, section) => {
     const lock = make(clients[worker]);

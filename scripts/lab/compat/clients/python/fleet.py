@@ -1,6 +1,6 @@
 """Repeatedly acquires a lock with redis-py, contending with other clients: see mixedlock.go.
 
-Arguments: a node, HOST:PORT, the key, and for how many seconds. Says "enter TOKEN" and
+Arguments: a node, HOST:PORT, the key, and a duration in seconds. Prints "enter TOKEN" and
 "leave" while it has the lock, and waits for a line after each.
 """
 

@@ -1,6 +1,6 @@
-"""A program that works while it has a lock, with redis-py's default settings: see hung.go.
+"""Acquires and releases a lock with redis-py's default settings: see hung.go.
 
-Usage: lock.py HOST:PORT KEY. For each line of input it takes the lock, then gives it back.
+Usage: lock.py HOST:PORT KEY. For each line of input it alternately acquires and releases the lock.
 """
 import sys
 import time

@@ -1,7 +1,7 @@
 """Exercises redis-py: locks, pipelines, scripts, Pub/Sub.
 
-Arguments: the nodes, HOST:PORT. The first one is used, the last is a second way
-in. Ends with a code above 0 at the first check that fails.
+Arguments: the nodes, HOST:PORT. The client uses the first, and cross-checks through
+the last. Exits non-zero at the first check that fails.
 """
 
 import sys

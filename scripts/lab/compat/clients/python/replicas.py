@@ -1,6 +1,6 @@
 """redis-py's own settings for reading from replicas, in its mode for a Redis Cluster.
 
-Arguments: the nodes, HOST:PORT. Only the first one is used. Ends with a code above 0 at the
+Arguments: the nodes, HOST:PORT. Only the first one is used. Exits non-zero at the
 first check that fails.
 """
 

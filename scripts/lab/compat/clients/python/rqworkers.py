@@ -1,7 +1,7 @@
 """RQ with its own worker program, which runs each job in a process that it forks.
 
 Arguments: the nodes, HOST:PORT. Jobs are enqueued at the first one, and the workers use the last
-one. The program ends with a code above 0 at the first check that fails.
+one. Exits non-zero at the first check that fails.
 """
 
 import os

@@ -34,7 +34,7 @@ var (
 
 const (
 	retryEvery = 50 * time.Millisecond
-	fillers    = 32 // goroutines of the command fill
+	fillers    = 32 // goroutines that execute the command "fill"
 )
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

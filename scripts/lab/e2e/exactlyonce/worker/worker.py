@@ -1,6 +1,6 @@
 """Collects events in a cache of the Python package, as the manual describes.
 
-The Go package updates starts it and documents its protocol. It uses only the API of release b77a793.
+The Go package exactlyonce starts it and documents its protocol. It uses only the API of release b77a793.
 """
 
 import argparse
@@ -184,7 +184,7 @@ async def serve_async(client: phonond.Client) -> None:
         await process.close()
 
 
-# The reply timeout is that of the Go client: it has to outlast the proxy's pauses.
+# Use the Go client's reply timeout, which outlasts the proxy's pauses.
 with phonond.Client(options.addr, reply_timeout=15) as connections:
     if options.asyncio:
         asyncio.run(serve_async(connections))
