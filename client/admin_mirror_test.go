@@ -40,7 +40,7 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 				t.Error(err)
 			}
 			if err := admin.ResyncMirror(ctx, "b"); err == nil || !strings.Contains(err.Error(), "only a") {
-				t.Errorf("resync of a region without a mirror: %v", err)
+				t.Errorf("ResyncMirror of a region without a mirror = %v, want the node's error", err)
 			}
 		})
 	}

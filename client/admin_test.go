@@ -70,16 +70,16 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 			digests, err := admin.Digest(ctx, "a")
 			check(t, err, digests, []Digest{{"a", "a1", 90, "00000000000000ff"}})
 			if digests, err = admin.Digest(ctx, ""); err != nil || len(digests) != 2 {
-				t.Errorf("all digests: %v, %v", digests, err)
+				t.Errorf("Digest of all groups = %v, %v; want 2 digests", digests, err)
 			}
 			if err := errors.Join(admin.TransferLeader(ctx, "a", ""), admin.TransferLeader(ctx, "a", "b1")); err != nil {
 				t.Error(err)
 			}
 			if err := admin.TransferLeader(ctx, "nosuch", ""); err == nil || err.Error() != "ERR no such group" {
-				t.Errorf("got %v", err)
+				t.Errorf("TransferLeader of an unknown group = %v, want the error reply", err)
 			}
 			if err := admin.TransferLeader(ctx, "a", "stuck"); !errors.Is(err, ErrNotApplied) {
-				t.Errorf("got %v", err)
+				t.Errorf("TransferLeader during a transfer = %v, want ErrNotApplied", err)
 			}
 		})
 	}
@@ -124,13 +124,13 @@ func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
 	node := clienttest.Start(t, views, clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
 	if regions, err := admin.Regions(t.Context()); err != nil || len(regions) != 1 {
-		t.Errorf("got %v, %v", regions, err)
+		t.Errorf("Regions after a lost reply = %v, %v; want one region", regions, err)
 	}
 	if err := admin.TransferLeader(t.Context(), "a", ""); !errors.Is(err, ErrUnknownOutcome) {
 		t.Errorf("TransferLeader with a lost reply = %v, want ErrUnknownOutcome", err)
 	}
 	if got := strings.Join(node.Received(), ", "); got != "PHONON.REGIONS, PHONON.REGIONS, PHONON.TRANSFER-LEADER a" {
-		t.Errorf("sent: %s", got)
+		t.Errorf("node received %s, want only the read retried", got)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestLockNamesFiltersByLiteralPrefix(t *testing.T) {
 	for count, want := range map[int][]string{1: {"a*1"}, 2: {"a*1", "a*2.lock"}, 3: {"a*1", "a*2.lock"}} {
 		names, err := admin.LockNames(t.Context(), "a*", count)
 		if !slices.Equal(names, want) || (err != nil) != (count > len(want)) {
-			t.Errorf("up to %d: %q, %v", count, names, err)
+			t.Errorf("unexpected result of LockNames with count %d: %q, %v", count, names, err)
 		}
 	}
 }

@@ -84,7 +84,7 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed fail
 	return slices.Concat(results...)
 }
 
-// flushBatch flushes those of the entries that are still in the cache. The error is that of [Process.mergeAll].
+// flushBatch flushes the entries of batch that are still cached. stalled is the error from [Process.mergeAll].
 func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed failures, stalled error) {
 	batch, failed = c.claim(ctx, batch)
 	merges := make([]*merge, len(batch))

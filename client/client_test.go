@@ -107,7 +107,7 @@ func TestClientPrefersOwnRegion(t *testing.T) {
 	for region := range regions {
 		c := open(t, Config{Regions: regions, Region: region, Addrs: []string{namedNode(t, "stray")}})
 		if got, err := c.Do(t.Context(), "WHO"); err != nil || got != region {
-			t.Errorf("a client in %s talks to %v: %v", region, got, err)
+			t.Errorf("client in region %s connected to %v, %v; want its own region", region, got, err)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func TestDialSkipsUnhealthyNodes(t *testing.T) {
 		defer cancel()
 		// On a busy machine, the good node may need longer than DialTimeout, too.
 		if got, err := retry(ctx, func() (any, error) { return c.Do(ctx, "WHO") }); err != nil || got != "b" {
-			t.Errorf("a node that is %s: got %v, %v", name, got, err)
+			t.Errorf("with an unusable local node (%s): got %v, %v; want failover to b", name, got, err)
 		}
 	}
 }
@@ -140,13 +140,13 @@ func TestDialErrorListsEveryNodeTried(t *testing.T) {
 	_, err := c.Do(t.Context(), "WHO")
 	var dial *DialError
 	if !errors.As(err, &dial) || !errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnknownOutcome) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Do without a reachable node = %v, want a DialError and ErrNotApplied", err)
 	}
 	if len(dial.Attempts) != 2 || dial.Attempts[0].Addr != here || dial.Attempts[1].Addr != there {
-		t.Errorf("attempts: %v", dial.Attempts)
+		t.Errorf("dial attempts = %v, want the local node and then the remote one", dial.Attempts)
 	}
 	if s := err.Error(); !strings.Contains(s, here+": dial tcp") || !strings.Contains(s, there+": LOADING the node is starting") {
-		t.Errorf("the error says %q", s)
+		t.Errorf("error %q does not give each node's reason", s)
 	}
 }
 
@@ -158,22 +158,22 @@ func TestRecentlyFailedNodeIsDialedLast(t *testing.T) {
 	now := time.Now()
 	order := func(after time.Duration) string { return strings.Join(d.order(now.Add(after)), " ") }
 	if got := order(0); got != "a:1 b:1" {
-		t.Errorf("at first: %s", got)
+		t.Errorf("initial dial order = %s, want a:1 first", got)
 	}
 	d.failed["a:1"] = now
 	if got := order(failureBackoff - 1); got != "b:1 a:1" {
-		t.Errorf("after a failure: %s", got)
+		t.Errorf("dial order after a:1 failed = %s, want b:1 first", got)
 	}
 	if got := order(failureBackoff); got != "a:1 b:1" {
-		t.Errorf("later: %s", got)
+		t.Errorf("dial order after the backoff = %s, want a:1 first", got)
 	}
 	d.failed["b:1"] = now
 	if got := order(0); got != "a:1 b:1" {
-		t.Errorf("when all failed: %s", got)
+		t.Errorf("dial order after all failed = %s, want a:1 first", got)
 	}
 	d.note("a:1", nil)
 	if got := order(0); got != "a:1 b:1" || len(d.failed) != 1 {
-		t.Errorf("after success: %s, %v", got, d.failed)
+		t.Errorf("dial order after a:1 recovered = %s, failed = %v; want a:1 first", got, d.failed)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestAddrsAreDialedInOrder(t *testing.T) {
 	addrs := manyAddrs(20)
 	d, err := newDialer(Config{Addrs: addrs, Regions: map[string][]string{"a": {"a:1"}, "b": {"b:1"}}, Region: "a"})
 	if want := slices.Concat([]string{"a:1"}, addrs, []string{"b:1"}); err != nil || !slices.Equal(d.addrs, want) {
-		t.Errorf("got %v, %v", d.addrs, err)
+		t.Errorf("dial order = %v, %v; want %v", d.addrs, err, want)
 	}
 }
 
@@ -242,7 +242,7 @@ func TestDoClassifiesErrorsByOutcome(t *testing.T) {
 		switch {
 		case command == "TYPE":
 			if !errors.As(err, &reply) || errors.Is(err, ErrNotApplied) || errors.Is(err, ErrUnknownOutcome) {
-				t.Errorf("%s: %v", command, err)
+				t.Errorf("%s = %v, want a plain error reply", command, err)
 			}
 		case !errors.Is(err, want) || errors.Is(err, ErrNotApplied) && errors.Is(err, ErrUnknownOutcome):
 			t.Errorf("%s: got %v, want %v", command, err, want)
@@ -250,11 +250,11 @@ func TestDoClassifiesErrorsByOutcome(t *testing.T) {
 	}
 	// The client does not repeat a command whose connection broke.
 	if n := strings.Count(strings.Join(node.Received(), " "), "CUT"); n != 1 {
-		t.Errorf("CUT was sent %d times", n)
+		t.Errorf("command was sent %d times after its connection broke, want 1", n)
 	}
 	c.Close()
 	if _, err := c.Do(t.Context(), "GET"); !errors.Is(err, ErrNotApplied) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("Do after Close = %v, want ErrNotApplied", err)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 		cancel()
 	}
 	if !errors.Is(err, ErrUnknownOutcome) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("Do after a timeout = %v, want ErrUnknownOutcome and DeadlineExceeded", err)
 	}
 }
 
@@ -286,10 +286,10 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 func TestOpenProcessFailsOnShortTTLOrNoNode(t *testing.T) {
 	c := open(t, Config{Addrs: []string{unusedAddr(t)}, Timeout: 100 * time.Millisecond})
 	if _, err := c.OpenProcess(t.Context(), ProcessOptions{TTL: time.Millisecond}); !errors.Is(err, ErrConfig) {
-		t.Errorf("a time to live that is too short: %v", err)
+		t.Errorf("OpenProcess with a 1 ms TTL = %v, want ErrConfig", err)
 	}
 	if _, err := c.OpenProcess(t.Context(), ProcessOptions{}); !errors.Is(err, ErrNotApplied) {
-		t.Errorf("with no node, and no deadline: %v", err)
+		t.Errorf("OpenProcess without a reachable node = %v, want ErrNotApplied", err)
 	}
 }
 
@@ -312,11 +312,11 @@ func TestClientAuthenticatesInRESP2AndRESP3(t *testing.T) {
 		addr := namedNode(t, "a", options...)
 		good := open(t, Config{Addrs: []string{addr}, Password: "secret", DB: 1})
 		if got, err := good.Do(t.Context(), "WHO"); err != nil || got != "a" {
-			t.Errorf("%s: got %v, %v", name, got, err)
+			t.Errorf("%s: authenticated command = %v, %v; want a", name, got, err)
 		}
 		bad := open(t, Config{Addrs: []string{addr}, Password: "guess"})
 		if _, err := bad.Do(t.Context(), "WHO"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-			t.Errorf("%s, wrong password: %v", name, err)
+			t.Errorf("%s: command with a wrong password = %v, want WRONGPASS", name, err)
 		}
 		none := open(t, Config{Addrs: []string{addr}})
 		if _, err := none.Do(t.Context(), "WHO"); err == nil {
@@ -349,7 +349,7 @@ func TestClientVerifiesServerCertificate(t *testing.T) {
 	roots.AddCert(cert)
 	trusting := open(t, Config{Addrs: []string{node.Addr}, TLS: &tls.Config{RootCAs: roots}})
 	if got, err := trusting.Do(t.Context(), "WHO"); err != nil || got != "a" {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("command over TLS = %v, %v; want a", got, err)
 	}
 	strange := open(t, Config{Addrs: []string{node.Addr}, TLS: &tls.Config{RootCAs: x509.NewCertPool()}})
 	if _, err := strange.Do(t.Context(), "WHO"); !errors.As(err, new(*tls.CertificateVerificationError)) {

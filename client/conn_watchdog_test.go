@@ -112,7 +112,7 @@ func TestBlockingCommandFailsWhenNodeHangs(t *testing.T) {
 	select {
 	case err := <-failed:
 		if !errors.Is(err, errHangs) || !errors.Is(Classify(err), ErrUnknownOutcome) {
-			t.Errorf("got %v", err)
+			t.Errorf("BLPOP on a hung node = %v, want errHangs with an unknown outcome", err)
 		}
 	case <-time.After(testTimeout):
 		t.Error("BLPOP still waits for a node that hangs")

@@ -89,7 +89,7 @@ func ExampleClient_OpenProcess_goOn() {
 		err := once()
 		switch {
 		case errors.Is(err, client.ErrSessionLost), errors.Is(err, client.ErrLost):
-			fmt.Println("the lock is lost: once more")
+			fmt.Println("lock lost, retrying")
 		case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
 			<-time.After(time.Second) // no node has answered: try again
 		default:
@@ -98,6 +98,6 @@ func ExampleClient_OpenProcess_goOn() {
 		}
 	}
 	// Output:
-	// the lock is lost: once more
+	// lock lost, retrying
 	// done: <nil>
 }

@@ -156,7 +156,7 @@ func (s Semaphore) Acquire(ctx context.Context, n int) (*Permits, error) {
 	return s.acquire(ctx, n, true)
 }
 
-// TryAcquire acquires n permits, or returns [ErrNotAcquired] at once if fewer are free.
+// TryAcquire acquires n permits, or returns [ErrNotAcquired] without waiting if fewer are free.
 func (s Semaphore) TryAcquire(ctx context.Context, n int) (*Permits, error) {
 	return s.acquire(ctx, n, false)
 }

@@ -21,10 +21,10 @@ func TestWithLockTakesOptions(t *testing.T) {
 	ran := false
 	f := func(context.Context, *Lock) error { ran = true; return nil }
 	if err := p.WithLock(t.Context(), "k", f, LockOptions{Shared: true, Meta: "report"}); err != nil || !ran {
-		t.Errorf("ran: %v, %v", ran, err)
+		t.Errorf("WithLock: ran = %v, error %v; want true, nil", ran, err)
 	}
 	if !slices.ContainsFunc(node.Received(), func(s string) bool { return strings.HasSuffix(s, "SHARED META report") }) {
-		t.Errorf("sent: %q", node.Received())
+		t.Errorf("node received %q, want the options SHARED META report", node.Received())
 	}
 	if err := p.WithLock(t.Context(), "k", f, LockOptions{}, LockOptions{}); !errors.Is(err, ErrConfig) {
 		t.Errorf("WithLock with two options = %v, want ErrConfig", err)
@@ -36,7 +36,7 @@ func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}})
 	if _, err := c.wait(t.Context(), "LOCK.ACQUIRE", "k", "owner", 1000, "WAIT", 0); !errors.Is(err, ErrUnknownOutcome) || len(node.Received()) != 1 {
-		t.Errorf("got %v after %q", err, node.Received())
+		t.Errorf("wait = %v after sending %q, want ErrUnknownOutcome and no retry", err, node.Received())
 	}
 }
 
@@ -58,7 +58,7 @@ func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 				t.Fatal(err)
 			}
 			slept.Store(int64(time.Hour))
-			defer timeLimit(t, 3*time.Second)() // even if stretched, before the next keep-alive is due
+			defer timeLimit(t, 3*time.Second)() // shorter than the heartbeat interval, even on a busy machine
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testTimeout):

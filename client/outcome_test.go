@@ -72,7 +72,7 @@ func TestOpenProcessFailsFastWithoutANode(t *testing.T) {
 		_, err := refusing(t).OpenProcess(t.Context(), ProcessOptions{})
 		var dial *DialError
 		if took := time.Since(began); !errors.Is(err, ErrNotApplied) || !errors.As(err, &dial) || took > DefaultDialTimeout+retryMax {
-			t.Errorf("after %v: %v", took, err)
+			t.Errorf("OpenProcess returned after %v with %v, want a DialError soon after the dial timeout", took, err)
 		}
 		if n := logged.connPool.Load(); n > 0 {
 			t.Errorf("go-redis has logged %d lines", n)

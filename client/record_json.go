@@ -72,7 +72,7 @@ func checkFields(v reflect.Value, untyped bool, depth int) error {
 	for _, f := range jsonFieldsOf(v.Type()) {
 		value, err := v.FieldByIndexErr(f.index)
 		switch {
-		case err != nil, value.IsZero(): // the error is that of a nil embedded pointer
+		case err != nil, value.IsZero(): // err means a nil embedded pointer
 		case f.dropped != "":
 			return fmt.Errorf("JSON would drop the %s field %s of %v: encode it, or tag it `json:\"-\"`", f.dropped, f.name, v.Type())
 		default:

@@ -78,7 +78,7 @@ func TestKeysAndScanHideUnreadableKeys(t *testing.T) {
 		} {
 			got := converse(t, addr, lines(append([]string{"AUTH bob pw"}, wrap(command)...)...))
 			if !strings.Contains(got, want) {
-				t.Errorf("%q: %q", wrap(command), got)
+				t.Errorf("commands %q replied %q, want only keys that the user may read", wrap(command), got)
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func TestACLChangesApplyToOpenConnections(t *testing.T) {
 	user.exchange(lines("EXEC"), "-NOPERM this user's permissions have changed since MULTI: it may not execute 'get' with these arguments\r\n")
 	user.exchange(lines("GET a"), "-NOPERM this user has no permissions to run the 'get' command\r\n")
 	if got := converse(t, addr, lines("ACL LOG")); !strings.Contains(got, "\r\nbob\r\n") || !strings.Contains(got, "\r\nget\r\n") {
-		t.Errorf("ACL LOG: %q", got)
+		t.Errorf("ACL LOG = %q, want bob's denied GET", got)
 	}
 	user.exchange(lines("ACL DELUSER bob"), ":1\r\n") // a user that deletes itself still gets the reply
 	user.wantEnd()
@@ -118,12 +118,12 @@ func TestACLRejectsRemovingLastAdmin(t *testing.T) {
 		{"ACL SETUSER root on >pw ~* &* +@all", "+OK"}, {"ACL SETUSER default off", "+OK"},
 	} {
 		if got := converse(t, addr, lines(step.command)); !strings.HasPrefix(got, step.want) {
-			t.Errorf("%s: %q", step.command, got)
+			t.Errorf("%s replied %q; only changes that remove the last admin must be rejected", step.command, got)
 		}
 	}
 	for _, command := range []string{"ACL DELUSER root", "ACL SETUSER root off", "ACL SETUSER root reset"} {
 		if got := converse(t, addr, lines("AUTH root pw", command)); !strings.HasPrefix(got, "+OK\r\n"+refused) {
-			t.Errorf("%s: %q", command, got)
+			t.Errorf("%s replied %q; only changes that remove the last admin must be rejected", command, got)
 		}
 	}
 }

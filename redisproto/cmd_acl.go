@@ -129,7 +129,7 @@ func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 		users[line.User] = u.String()
 	}
 	if !s.hasAdmin(users) {
-		return nil, errors.New("none of these users can log in and execute ACL SETUSER: add one that can, or nobody could change the users later")
+		return nil, errors.New("none of these users can log in and execute ACL SETUSER: add one that can, or the users could never be changed")
 	}
 	return users, nil
 }

@@ -18,7 +18,7 @@ func monitored(t *testing.T, addr, script string) string {
 	for !strings.Contains(text.String(), sentinel) {
 		line, err := m.ReadString('\n')
 		if err != nil {
-			t.Fatalf("%q, then %v", text.String(), err)
+			t.Fatalf("read monitor output after %q: %v", text.String(), err)
 		}
 		text.WriteString(line)
 	}
@@ -64,11 +64,11 @@ func TestRepliesToMonitorClientMatchRedis(t *testing.T) {
 	p.exchange(cmd("MONITOR"), "+OK\r\n")
 	p.exchange(cmd("PING"), "+PONG\r\n+")
 	if line, err := p.ReadString('\n'); err != nil || !strings.HasSuffix(line, `] "PING"`+"\r\n") {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("monitor line = %q, %v; want the client's own PING", line, err)
 	}
 	q := dial(t, mine)
 	if line := clientLine(t, q, int(lastID(t, q))-1); !strings.Contains(line, " flags=O ") {
-		t.Errorf("CLIENT LIST: %s", line)
+		t.Errorf("CLIENT LIST = %s, want flags=O", line)
 	}
 }
 

@@ -22,7 +22,7 @@ func TestPersistenceCommandRepliesMatchRedis(t *testing.T) {
 	p.exchange(lines("BGSAVE", "BGREWRITEAOF"), "+Background saving started\r\n+Background append only file rewriting started\r\n")
 	before := time.Now().Unix()
 	if last := lastSave(nil, nil).Int; last < before || last > time.Now().Unix() {
-		t.Errorf("the last save was at %d, now it is %d", last, before)
+		t.Errorf("LASTSAVE = %d, want the current time %d", last, before)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestShutdownAndReplicaOfCommandsAreRejected(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	for _, command := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "REPLICAOF 127.0.0.1 6379"} {
 		if text := converse(t, addr, lines(command, "PING")); !strings.HasPrefix(text, "-ERR ") || !strings.HasSuffix(text, "+PONG\r\n") {
-			t.Errorf("%s: %q", command, text)
+			t.Errorf("%s then PING = %q, want an error and PONG", command, text)
 		}
 	}
 }
@@ -53,6 +53,6 @@ func TestErrorStatsEscapeInfoSeparators(t *testing.T) {
 	defer srv.Close()
 	srv.meter.countError(resp.Err("my:own#error happened"))
 	if list := srv.InfoErrorStats(); len(list) != 1 || list[0].Name != "errorstat_my_own_error" {
-		t.Errorf("%v", list)
+		t.Errorf("errorstats = %v, want only errorstat_my_own_error", list)
 	}
 }

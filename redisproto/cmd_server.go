@@ -142,7 +142,7 @@ func debugCmd(c *Client, args [][]byte) resp.Value {
 // local reports whether the client is on this machine.
 func (c *Client) local() bool {
 	ap, err := netip.ParseAddrPort(c.addr)
-	return err != nil || ap.Addr().Unmap().IsLoopback() // an address without a port is that of a Unix socket
+	return err != nil || ap.Addr().Unmap().IsLoopback() // an address without a port is a Unix socket
 }
 
 // Memory is the memory that the process uses, in bytes.

@@ -77,7 +77,7 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 		`{latency_percentiles_usec_get p50=\d+\.\d{3},p99=\d+\.\d{3},p99\.9=\d+\.\d{3}}`, `{keyspace_hits 2} {keyspace_misses 1}`,
 	} {
 		if !regexp.MustCompile(want).MatchString(all) {
-			t.Errorf("INFO lacks %s: %s", want, all)
+			t.Errorf("INFO does not match %s: %s", want, all)
 		}
 	}
 	got := converse(t, addr, lines("LATENCY LATEST", "LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY HISTOGRAM object get", "LATENCY DOCTOR",
@@ -92,7 +92,7 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 	}
 	p.exchange(cmd("CONFIG", "RESETSTAT"), "+OK\r\n")
 	if left := srv.InfoCommandStats(); len(left) != 1 || left[0].Name != "cmdstat_config|resetstat" || len(srv.InfoErrorStats()) > 0 {
-		t.Errorf("after CONFIG RESETSTAT: %v, %v", left, srv.InfoErrorStats())
+		t.Errorf("stats remain after CONFIG RESETSTAT: %v, %v", left, srv.InfoErrorStats())
 	}
 }
 
@@ -106,6 +106,6 @@ func TestContainerMergesBackendAndLocalSubcommands(t *testing.T) {
 	_, addr := start(t, cfg, newMemBackend())
 	dial(t, addr).exchange(cmd("OBJECT", "ENCODING", "k")+cmd("OBJECT", "HERE"), "+object|encoding\r\n+here\r\n")
 	if help := converse(t, addr, cmd("OBJECT", "HELP")); !strings.Contains(help, "+HERE\r\n") || !strings.Contains(help, "+ENCODING\r\n") {
-		t.Errorf("HELP is %q", help)
+		t.Errorf("OBJECT HELP = %q, want both subcommands", help)
 	}
 }

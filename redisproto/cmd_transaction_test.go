@@ -77,7 +77,7 @@ func TestTransactionIsOneBackendCallWithinLimits(t *testing.T) {
 	// WATCH sees the version after the SET before it in the pipeline.
 	p.exchange(lines("SET a 2", "WATCH a", "MULTI", "GET a", "EXEC"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n2\r\n")
 	if got := fmt.Sprint(m.execs); got != "[3 0 1]" {
-		t.Errorf("calls of Exec: %v", got)
+		t.Errorf("Exec batch sizes = %v, want [3 0 1]", got)
 	}
 	crossed := "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
 	p.exchange(lines("WATCH elsewhere"), crossed)
@@ -120,13 +120,13 @@ func TestClientListShowsTransactions(t *testing.T) {
 		p.exchange(tt.send, tt.reply)
 		line := clientLine(t, q, 1)
 		if !strings.Contains(line, tt.want) {
-			t.Errorf("after %q: %s", tt.send, line)
+			t.Errorf("wrong flags or multi count in CLIENT LIST after %q: %s", tt.send, line)
 		}
 	}
 	p.send(lines("MULTI", "CLIENT INFO", "EXEC", "QUIT"))
 	rest, _ := io.ReadAll(p)
 	if !strings.Contains(string(rest), " flags=x ") || !strings.Contains(string(rest), " multi=1 ") {
-		t.Errorf("inside EXEC: %s", rest)
+		t.Errorf("CLIENT INFO inside EXEC = %s, want flags=x and multi=1", rest)
 	}
 }
 

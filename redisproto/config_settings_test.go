@@ -50,7 +50,7 @@ func TestConfigSetAppliesToOpenConnections(t *testing.T) {
 	began := time.Now()
 	admin.wantEnd()
 	if d := time.Since(began); d < 500*time.Millisecond {
-		t.Errorf("closed after %v", d)
+		t.Errorf("idle client closed after %v, want about 1s", d)
 	}
 }
 

@@ -46,7 +46,7 @@ func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 		p.send("NG\r\n" + cmd("ECHO", "late"))
 		q.exchange(cmd("PING"), "+PONG\r\n")
 		if line := clientLine(t, q, 1); !strings.Contains(line, " flags=b ") || !strings.Contains(line, " cmd=blpop ") {
-			t.Errorf("CLIENT LIST: %s", line)
+			t.Errorf("CLIENT LIST = %s, want flags=b and cmd=blpop", line)
 		}
 		q.exchange(cmd("RPUSH", "q", "x"), ":1\r\n")
 		p.want(popped + "$1\r\n1\r\n+PONG\r\n$4\r\nlate\r\n")

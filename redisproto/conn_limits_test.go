@@ -74,10 +74,10 @@ func TestHTTPAndTLSOnPlainPortAreClosed(t *testing.T) {
 		p.send(in)
 		rest, err := io.ReadAll(p)
 		if len(rest) > 0 || err != nil && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%q: got %q, %v", in, rest, err)
+			t.Errorf("input %q got %q, %v; want the connection closed without a reply", in, rest, err)
 		}
 		if n := srv.Stats().ProtocolErrors.Load(); n != int64(i+1) {
-			t.Errorf("%q: %d protocol errors counted", in, n)
+			t.Errorf("after input %q: ProtocolErrors = %d, want one more", in, n)
 		}
 	}
 	if len(m.data) > 0 {
@@ -170,7 +170,7 @@ func TestIdleClientsAreClosed(t *testing.T) {
 	p.exchange(cmd("PING"), "+PONG\r\n")
 	p.wantEnd()
 	if n := srv.Stats().IdleTimeouts.Load(); n != 1 {
-		t.Errorf("connection counter = %d", n)
+		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestLongKeysAreRejected(t *testing.T) {
 		cmd("EVAL", long, "1", ok)+cmd("EVAL", "x", "1", long),
 		"+OK\r\n$65\r\n"+long+"\r\n"+refused+refused+"+OK\r\n:2\r\n+eval\r\n"+refused)
 	if n := srv.Stats().KeyLimit.Load(); n != 3 {
-		t.Errorf("rejection counter = %d", n)
+		t.Errorf("statistics count %d rejections, which does not match the error replies", n)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestValueLimitRejectionsAreCounted(t *testing.T) {
 	p.exchange(cmd("FILL", "1000000000")+cmd("FILL", "1")+cmd("MULTI")+cmd("FILL", "1000000000")+cmd("EXEC"),
 		refused+"$1\r\nx\r\n+OK\r\n+QUEUED\r\n*1\r\n"+refused)
 	if n := srv.Stats().ValueLimit.Load(); n != 2 {
-		t.Errorf("rejection counter = %d", n)
+		t.Errorf("statistics count %d rejections, which does not match the error replies", n)
 	}
 }
 
@@ -228,7 +228,7 @@ func TestSlowReaderDoesNotStopItsPipeline(t *testing.T) {
 	p.exchange(cmd("QUIT"), "+OK\r\n")
 	p.wantEnd()
 	if n := srv.Stats().OutputLimit.Load(); n != 0 {
-		t.Errorf("%d connections closed", n)
+		t.Errorf("OutputLimit = %d, want 0", n)
 	}
 }
 
@@ -250,7 +250,7 @@ func TestSlowReaderReceivesWholeLongReply(t *testing.T) {
 		eventually(t, "the queue to be full", func() bool { return srv.ClientBuffers() >= min(int64(left), 1<<20)-int64(2*len(part)) })
 		n, err := here.Read(part)
 		if left -= n; err != nil {
-			t.Fatalf("%d bytes are missing: %v", left, err)
+			t.Fatalf("read reply with %d bytes outstanding: %v", left, err)
 		}
 	}
 }
@@ -264,7 +264,7 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 1 {
-		t.Errorf("connection counter = %d", n)
+		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}
 }
 
@@ -280,7 +280,7 @@ func TestWriteTimeoutClosesStalledReader(t *testing.T) {
 		t.Errorf("connection closed by the output limit, want the write timeout")
 	}
 	if n := srv.Stats().WriteTimeouts.Load(); n != 1 {
-		t.Errorf("connection counter = %d", n)
+		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}
 }
 
@@ -299,7 +299,7 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	}
 	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
 	if n := srv.Stats().OutputLimit.Load(); n != 1 {
-		t.Errorf("connection counter = %d", n)
+		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}
 }
 
@@ -317,7 +317,7 @@ func TestClientWithLargestBuffersIsEvictedFirst(t *testing.T) {
 	p := dial(t, addr)
 	p.exchange(cmd("SET", "k", strings.Repeat("x", 3_000_000)), "+OK\r\n")
 	if n := srv.Stats().Evicted.Load(); n != 1 {
-		t.Errorf("%d clients were disconnected", n)
+		t.Errorf("Evicted = %d, want 1", n)
 	}
 }
 
@@ -359,7 +359,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 	eventually(t, "most clients to be evicted", func() bool {
 		// The memory of a client being evicted may be handed to others before it is freed.
 		if held := srv.ClientBuffers(); held > 2*8<<20+20*2*bufferShare {
-			t.Fatalf("%d bytes are held", held)
+			t.Fatalf("client buffers hold %d bytes, more than twice MaxBuffers", held)
 		}
 		well.exchange(cmd("SET", "k", "v")+cmd("GET", "k"), "+OK\r\n$1\r\nv\r\n")
 		return srv.Stats().Evicted.Load() >= 10
@@ -390,6 +390,6 @@ func TestLargeCommandBufferIsReleased(t *testing.T) {
 	p.exchange(cmd("COUNT", strings.Repeat("x", 1<<20))+cmd("COUNT", strings.Repeat("x", 1<<20)), ":2\r\n:2\r\n")
 	p.exchange("count\r\n", ":1\r\n")
 	if n := srv.Stats().ProtocolErrors.Load(); n != 0 {
-		t.Fatalf("%d protocol errors", n)
+		t.Fatalf("ProtocolErrors = %d, want 0", n)
 	}
 }

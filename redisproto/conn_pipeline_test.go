@@ -35,7 +35,7 @@ func TestPipelineIsBatchedAndRepliesInOrder(t *testing.T) {
 	p.send(cmd("GET", "nosuch") + cmd("HELLO", "3") + cmd("GET", "nosuch") + cmd("QUIT"))
 	p.want("$-1\r\n%7\r\n")
 	if rest, err := io.ReadAll(p); err != nil || !strings.HasSuffix(string(rest), "*0\r\n_\r\n+OK\r\n") {
-		t.Errorf("got %q, %v", rest, err)
+		t.Errorf("replies after HELLO 3 = %q, %v; want RESP3", rest, err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestReadBufferDoesNotLimitBatchSize(t *testing.T) {
 		most, sum = max(most, calls), sum+calls
 	}
 	if sum != n+1 || most < 200 || most > maxCalls {
-		t.Errorf("%d calls, largest batch %d", sum, most)
+		t.Errorf("%d calls, largest batch %d; want every call, in batches of 200 to maxCalls", sum, most)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestPipelineIsNotSplitAtBufferBoundary(t *testing.T) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.calls) != pipelines {
-		t.Errorf("%d pipelines were %d calls to the backend", pipelines, len(m.calls))
+		t.Errorf("%d pipelines caused %d backend calls, want one each", pipelines, len(m.calls))
 	}
 }
 
@@ -106,7 +106,7 @@ func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	p.wantEnd()
 	other.exchange(cmd("PING"), "+PONG\r\n")
 	if n := srv.Stats().Panics.Load(); n != 1 {
-		t.Errorf("%d panics counted", n)
+		t.Errorf("Panics = %d, want 1", n)
 	}
 }
 

@@ -19,7 +19,7 @@ const (
 	closeGrace = 5 * time.Second
 	closeTime  = time.Minute
 	// writeChunk is the number of bytes that the client has to accept within the write
-	// time-out.
+	// timeout.
 	writeChunk = 64 << 10
 	// maxUnauthOutput is the output limit before AUTH, where a client could otherwise pile up unread error
 	// replies.

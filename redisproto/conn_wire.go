@@ -35,11 +35,11 @@ type wire struct {
 	in               codec.Reader
 	stats            *Stats
 	tune             *tunables
-	handshakeTimeout time.Duration // time-out of the TLS handshake
+	handshakeTimeout time.Duration // timeout of the TLS handshake
 
 	held          atomic.Int64 // size of the read buffer, as counted in Server.buffers
 	handshakeDone bool
-	timed         bool         // the read deadline is that of the idle time-out
+	timed         bool         // the idle timeout has set the read deadline
 	ahead         []byte       // bytes received while a command was blocked; see readAhead
 	drainBy       atomic.Int64 // unix nanoseconds of the deadline that drain has set, or 0
 }
@@ -97,7 +97,7 @@ func (w *wire) plain() *socket {
 	return nil
 }
 
-// limitIdle sets the read deadline to that of the idle time-out, if there is one.
+// limitIdle applies the idle timeout, if any, to the read deadline.
 func (w *wire) limitIdle() {
 	if idle := time.Duration(w.tune.idle.Load()); idle > 0 && !w.client.listening() {
 		w.readBy(time.Now().Add(idle))
@@ -108,7 +108,7 @@ func (w *wire) limitIdle() {
 	}
 }
 
-// expired reports whether err says that the idle time-out is over.
+// expired reports whether err is the idle timeout.
 func (w *wire) expired(err error) bool {
 	return w.timed && w.drainBy.Load() == 0 && errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -16,7 +16,7 @@ import (
 
 // eventLoop serves request-response clients that send only simple commands. In each iteration, one goroutine
 // reads from all ready clients, passes their commands to the backend in batches, and writes the replies. That
-// needs far fewer wake-ups than a goroutine per client, and yields larger log entries.
+// needs fromLeader fewer wake-ups than a goroutine per client, and yields larger log entries.
 //
 // A client gets its own goroutine if it uses TLS, subscribes, blocks, is in a transaction, sends long pipelines
 // or does not read its replies. The event loop never blocks on a client.
@@ -494,21 +494,21 @@ func (r *loopBatch) do(s *Server) (replies []resp.Value) {
 	if replies, ok := s.cfg.ReadLatest(s.ctx, r.calls, false); ok {
 		return replies
 	}
-	near := make([][]resp.Value, len(r.clients)) // nil for clients whose calls must go to the leader
+	local := make([][]resp.Value, len(r.clients)) // nil for clients whose calls must go to the leader
 	var left []command.Call
 	for i, c := range r.clients {
 		var ok bool
-		if near[i], ok = s.cfg.ReadLatest(s.ctx, c.batch.calls, false); !ok {
-			near[i], left = nil, append(left, c.batch.calls...)
+		if local[i], ok = s.cfg.ReadLatest(s.ctx, c.batch.calls, false); !ok {
+			local[i], left = nil, append(left, c.batch.calls...)
 		}
 	}
-	far := s.do(s.ctx, left)
+	fromLeader := s.do(s.ctx, left)
 	for i, c := range r.clients {
-		if near[i] == nil {
+		if local[i] == nil {
 			n := len(c.batch.calls)
-			near[i], far = far[:n], far[n:]
+			local[i], fromLeader = fromLeader[:n], fromLeader[n:]
 		}
-		replies = append(replies, near[i]...)
+		replies = append(replies, local[i]...)
 	}
 	return replies
 }

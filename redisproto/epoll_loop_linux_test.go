@@ -184,7 +184,7 @@ func TestReplyLargerThanOutputLimitIsDelivered(t *testing.T) {
 		p.send(cmd("FILL", strconv.Itoa(size)))
 		eventually(t, "the node to wait for the client", func() bool { return srv.ClientBuffers() > 1<<20 })
 		if n, err := io.CopyN(io.Discard, p, size); err != nil {
-			t.Errorf("served by %s: %d of %d bytes, %v", served, n, size, err)
+			t.Errorf("client served by %s received %d of %d bytes: %v", served, n, size, err)
 		}
 		p.Close()
 		eventually(t, "the memory to be free", func() bool { return srv.ClientBuffers() < 1<<20 })
@@ -216,7 +216,7 @@ func TestEventLoopRemovesClosedConnections(t *testing.T) {
 		srv.tune.idle.Store(0)
 	}
 	if idle, panics := srv.Stats().IdleTimeouts.Load(), srv.Stats().Panics.Load(); idle != 1 || panics != 1 {
-		t.Errorf("%d idle time-outs and %d panics counted", idle, panics)
+		t.Errorf("IdleTimeouts = %d and Panics = %d, want 1 each", idle, panics)
 	}
 }
 
@@ -250,7 +250,7 @@ func TestClientsSwitchBetweenEventLoopAndGoroutines(t *testing.T) {
 	}
 	clients.Wait()
 	if n := srv.Stats().Commands.Load(); n < 16*1500 {
-		t.Errorf("%d commands counted", n)
+		t.Errorf("Commands = %d, want at least one per request", n)
 	}
 }
 

@@ -33,7 +33,7 @@ type stream interface {
 	SetWriteDeadline(time.Time) error
 }
 
-// detachable returns a connection that the loop can take over, if conn has a file descriptor.
+// detachable returns a connection that the event loop can adopt, if conn has a file descriptor.
 func detachable(conn net.Conn) net.Conn {
 	if s, ok := conn.(stream); ok {
 		return &socket{Conn: conn, stream: s, fd: -1}

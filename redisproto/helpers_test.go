@@ -190,7 +190,7 @@ func startOn(t testing.TB, cfg Config, backend Backend, ln net.Listener) *Server
 			t.Errorf("Serve: %v", err)
 		}
 		if n := srv.ClientCount(); n != 0 {
-			t.Errorf("%d clients after Close", n)
+			t.Errorf("%d clients remain after Close, want 0", n)
 		}
 		eventually(t, "all goroutines to end", func() bool { return runtime.NumGoroutine() <= before })
 	})

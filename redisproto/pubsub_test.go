@@ -61,7 +61,7 @@ func TestPublishReachesSubscribersOnAllNodes(t *testing.T) {
 	p.exchange(lines("PUBLISH a 1", "PING", "PUBLISH b 2", "SET k v", "PUBLISH c 3", "PUBSUB CHANNELS", "PUBSUB NUMSUB a c b", "PUBSUB NUMPAT"),
 		":4\r\n+PONG\r\n:2\r\n+OK\r\n:0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n*6\r\n$1\r\na\r\n:2\r\n$1\r\nc\r\n:0\r\n$1\r\nb\r\n:1\r\n:2\r\n")
 	if got := fmt.Sprint(m.publishes); got != "[2 1]" {
-		t.Errorf("calls of Publish: %v", got)
+		t.Errorf("Publish batch sizes = %v, want [2 1]", got)
 	}
 	near.want(message("a", "1"))
 	far.want(message("a", "1"))
@@ -72,7 +72,7 @@ func TestPublishReachesSubscribersOnAllNodes(t *testing.T) {
 		return line == ":1\r\n"
 	})
 	if line := clientLine(t, p, 1); !strings.Contains(line, " flags=P db=0 sub=1 psub=0 ssub=0 ") {
-		t.Errorf("CLIENT LIST: %s", line)
+		t.Errorf("CLIENT LIST = %s, want flags=P and sub=1", line)
 	}
 	p.exchange(cmd("CLIENT", "KILL", "TYPE", "pubsub"), ":1\r\n")
 }
@@ -103,7 +103,7 @@ func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 			}
 			var wg sync.WaitGroup
 			stop := make(chan struct{})
-			unread := make(chan struct{}, 1000) // one token per unread message; the bound keeps them within the limit of the reply queue
+			unread := make(chan struct{}, 1000) // semaphore that keeps unread messages within the output limit
 			for publisher := range 2 {
 				wg.Go(func() {
 					for i := 0; ; i++ {
@@ -123,7 +123,7 @@ func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 					}
 				})
 			}
-			ahead := make(chan struct{}, 50) // one token per round with unread replies; the bound keeps them within the limit of the reply queue
+			ahead := make(chan struct{}, 50) // semaphore that keeps unread replies within the output limit
 			wg.Go(func() {
 				for range n {
 					ahead <- struct{}{}
@@ -156,7 +156,7 @@ func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 				case v.IsError():
 					t.Fatal(v.Str)
 				case v.Kind == resp.Array && len(v.Elems) != 2:
-					t.Fatalf("EXEC: %d replies", len(v.Elems))
+					t.Fatalf("EXEC returned %d replies, want 2", len(v.Elems))
 				}
 			}
 			close(stop)
@@ -228,7 +228,7 @@ func TestShutdownClosesSubscribers(t *testing.T) {
 	}
 	p.wantEnd()
 	if n := srv.Deliver([]Message{{Channel: "a"}})[0]; n != 0 {
-		t.Errorf("%d clients got a message", n)
+		t.Errorf("%d clients got a message after Shutdown, want 0", n)
 	}
 }
 

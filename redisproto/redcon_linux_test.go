@@ -80,7 +80,7 @@ func TestAllConnectionTypesUseRedcon(t *testing.T) {
 		"func AppendBulkString(b []byte, bulk string) []byte {\n": `if bulk == "unwritable" { return b }`,
 	} {
 		if strings.Count(broken, after) != 1 {
-			t.Fatalf("redcon has changed: %q", after)
+			t.Fatalf("cannot patch redcon: %q does not occur exactly once", after)
 		}
 		broken = strings.Replace(broken, after, after+added+"\n", 1)
 	}

@@ -217,7 +217,7 @@ func TestClientListFieldsMatchRedis(t *testing.T) {
 	for _, f := range []string{" addr=" + p.LocalAddr().String() + " ", " laddr=" + mine + " ", " name=joe ", " age=0 ", " flags=T ", " db=3 ",
 		" cmd=client|info ", " user=default ", " resp=3 ", " lib-name=go-redis ", " lib-ver=9.0\n"} {
 		if !strings.Contains(string(all), f) {
-			t.Errorf("CLIENT INFO lacks %q: %s", f, all)
+			t.Errorf("CLIENT INFO does not contain %q: %s", f, all)
 		}
 	}
 }
@@ -227,6 +227,6 @@ func TestHelloReportsServerMode(t *testing.T) {
 	cfg.Mode = "cluster"
 	_, addr := start(t, cfg, newMemBackend())
 	if text := converse(t, addr, lines("HELLO 2")); !strings.Contains(text, "$4\r\nmode\r\n$7\r\ncluster\r\n") {
-		t.Errorf("%q", text)
+		t.Errorf("HELLO 2 = %q, want mode cluster", text)
 	}
 }

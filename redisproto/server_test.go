@@ -157,7 +157,7 @@ func TestNewRejectsInvalidConfig(t *testing.T) {
 		cfg := DefaultConfig()
 		spoil(&cfg)
 		if _, err := New(cfg, newMemBackend()); !errors.Is(err, ErrBadConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New with invalid %s = %v, want ErrBadConfig", name, err)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func TestNewPanicsOnInvalidCommandTable(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("no panic for %s", rows[0].Name)
+					t.Errorf("New accepted invalid command %s, want a panic", rows[0].Name)
 				}
 			}()
 			cfg := DefaultConfig()
@@ -213,7 +213,7 @@ func TestConcurrentClientsAreCountedAndRemoved(t *testing.T) {
 	}
 	wg.Wait()
 	if n := srv.Stats().Connections.Load(); n != 200 {
-		t.Errorf("connection counter = %d", n)
+		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}
 	eventually(t, "all clients to disconnect", func() bool { return srv.ClientCount() == 0 })
 }

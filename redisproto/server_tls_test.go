@@ -99,7 +99,7 @@ func TestQuitOverTLSDeliversQueuedReplies(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	p := dialTLS(t, addr, client)
-	const size = 12_000_000 // more than sockets hold
+	const size = 12_000_000 // more than socket buffers hold
 	p.send(cmd("FILL", "12000000") + cmd("QUIT"))
 	eventually(t, "the server to end its side", func() bool { return srv.ClientCount() == 0 })
 	p.want("$12000000\r\n" + strings.Repeat("x", size) + "\r\n+OK\r\n")
@@ -114,7 +114,7 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 	silent, plain := dial(t, addr), dial(t, addr)
 	plain.send(cmd("PING"))
 	if line, err := plain.ReadString('\n'); strings.Contains(line, "PONG") {
-		t.Errorf("a plain client got %q, %v", line, err)
+		t.Errorf("plaintext client on the TLS port got %q, %v; want no reply", line, err)
 	}
 	silent.wantEnd()
 	eventually(t, "both clients to disconnect", func() bool { return srv.ClientCount() == 0 })

@@ -21,7 +21,7 @@ const maxErrorKinds = 128
 // meter counts and times the commands of this node's clients. Times include forwarding to other nodes.
 type meter struct {
 	commands map[*command.Spec]*commandStats // all commands; the map does not change after init
-	hits     atomic.Int64                    // keys that reads found
+	hits     atomic.Int64                    // keyspace hits
 	misses   atomic.Int64
 
 	mu         sync.Mutex

@@ -101,7 +101,7 @@ func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	select {
 	case <-conn.closed:
 	case <-time.After(time.Minute):
-		t.Fatalf("the connection does not end:\n%q", conn.out.String())
+		t.Fatalf("server did not close the connection; output:\n%q", conn.out.String())
 	}
 	if err := srv.Close(); err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func FuzzStream(f *testing.F) {
 		want := pending.ReplaceAllString(answers(t, cfg, bytes.Clone(in)), "")
 		got := pending.ReplaceAllString(answers(t, cfg, split(bytes.Clone(in), seed)...), "")
 		if got != want {
-			t.Fatalf("%q\nin pieces %q\nhas the replies %q\nin one piece    %q", in, split(bytes.Clone(in), seed), got, want)
+			t.Fatalf("input %q\nsplit as %q\n got %q\nwant %q", in, split(bytes.Clone(in), seed), got, want)
 		}
 	})
 }
@@ -165,7 +165,7 @@ var streamInputs = []string{
 	cmd("SET", "k", string(bytes.Repeat([]byte("x"), 5000))) + cmd("GET", "k") + cmd("GET", "k") + "*33\r\n",
 }
 
-// split cuts in into pieces of random lengths. Equal seeds give equal pieces.
+// split divides the input into reads of random length, determined by seed.
 func split(in []byte, seed uint64) [][]byte {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	var pieces [][]byte

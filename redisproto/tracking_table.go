@@ -46,14 +46,14 @@ func (s *Server) Tracking() int64 { return s.trackingTable.count.Load() }
 // Invalidate sends invalidations for changed keys to the clients that may have cached them. It does not block.
 func (s *Server) Invalidate(changes []command.KeyChange) {
 	t := &s.trackingTable
-	told := map[*tracker][]string{}
+	pending := map[*tracker][]string{}
 	t.mu.Lock()
 	for _, c := range changes {
-		t.takeReaders(c, told)
-		t.findListeners(c, told)
+		t.takeReaders(c, pending)
+		t.findListeners(c, pending)
 	}
 	t.mu.Unlock()
-	for tr, keys := range told {
+	for tr, keys := range pending {
 		tr.invalidate(keys)
 	}
 }
@@ -73,9 +73,9 @@ func (s *Server) InvalidateAll() {
 	}
 }
 
-// takeReaders adds a changed key to told for each of its readers, and drops them from the table. A NOLOOP
+// takeReaders adds a changed key to pending for each of its readers, and drops them from the table. A NOLOOP
 // client that made the change is kept, since it may have reread the key. mu must be held.
-func (t *trackingTable) takeReaders(c command.KeyChange, told map[*tracker][]string) {
+func (t *trackingTable) takeReaders(c command.KeyChange, pending map[*tracker][]string) {
 	ids := t.readers[c.Key]
 	if ids == nil {
 		return
@@ -90,20 +90,20 @@ func (t *trackingTable) takeReaders(c command.KeyChange, told map[*tracker][]str
 		case tr.isOwnChange(c):
 			t.addReader(c.Key, id)
 		default:
-			told[tr] = append(told[tr], c.Key)
+			pending[tr] = append(pending[tr], c.Key)
 		}
 	}
 }
 
-// findListeners adds a changed key to told for each matching BCAST client. mu must be held.
-func (t *trackingTable) findListeners(c command.KeyChange, told map[*tracker][]string) {
+// findListeners adds a changed key to pending for each matching BCAST client. mu must be held.
+func (t *trackingTable) findListeners(c command.KeyChange, pending map[*tracker][]string) {
 	if len(t.listeners) == 0 {
 		return
 	}
 	for n := range min(len(c.Key), t.longest) + 1 {
 		for tr := range t.listeners[c.Key[:n]] {
 			if !tr.isOwnChange(c) && tr.client.mayRead(c.Key) {
-				told[tr] = append(told[tr], c.Key)
+				pending[tr] = append(pending[tr], c.Key)
 			}
 		}
 	}
@@ -118,16 +118,16 @@ func (c *Client) mayRead(key string) bool {
 // remember records that a client is about to read keys. If the table is full, it evicts and invalidates other
 // keys.
 func (t *trackingTable) remember(id int64, keys [][]byte) {
-	told := map[*tracker][]string{}
+	pending := map[*tracker][]string{}
 	t.mu.Lock()
 	for _, key := range keys {
 		if _, found := slices.BinarySearch(t.readers[string(key)], id); !found {
 			t.addReader(string(key), id)
 		}
 	}
-	t.evict(told)
+	t.evict(pending)
 	t.mu.Unlock()
-	for tr, keys := range told {
+	for tr, keys := range pending {
 		tr.invalidate(keys)
 	}
 }
@@ -145,13 +145,13 @@ func (t *trackingTable) addReader(key string, id int64) {
 func (t *trackingTable) forgetReaders() { t.readers, t.items, t.long = map[string][]int64{}, 0, 0 }
 
 // evict drops random keys until the table is within its limit. mu must be held.
-func (t *trackingTable) evict(told map[*tracker][]string) {
+func (t *trackingTable) evict(pending map[*tracker][]string) {
 	limit := t.limit.Load()
 	if limit == 0 || t.items+t.long <= limit {
 		return
 	}
 	for key := range t.readers { // map order is random
-		t.takeReaders(command.KeyChange{Key: key}, told)
+		t.takeReaders(command.KeyChange{Key: key}, pending)
 		if t.items+t.long <= limit {
 			return
 		}

@@ -157,12 +157,12 @@ func TestTrackingEnabledInMultiInvalidatesAllKeys(t *testing.T) {
 	p.runStep("a: HELLO 3")
 	for _, options := range []string{"", " optin", ""} { // the last one changes the options of a client that tracks keys
 		if got := p.runStep("a: MULTI; CLIENT TRACKING on" + options + "; GET k; EXEC"); !strings.Contains(got, "everything") {
-			t.Errorf("with the options%q the client got %s", options, got)
+			t.Errorf("TRACKING ON%q in MULTI: clients got %s, want all keys invalidated", options, got)
 		}
 	}
 	p.runStep("a: GET k")
 	if got := p.runStep("b: SET k 1"); !strings.Contains(got, "key k") {
-		t.Errorf("after a change the client got %s", got)
+		t.Errorf("after SET k the clients got %s, want an invalidation of k", got)
 	}
 }
 
@@ -180,10 +180,10 @@ func TestTrackingReportsBrokenRedirect(t *testing.T) {
 		t.Errorf("missing invalidation or notice in %s", got)
 	}
 	if got := p.runStep("a: CLIENT TRACKINGINFO"); !strings.Contains(got, "broken_redirect") {
-		t.Errorf("the state is %s", got)
+		t.Errorf("CLIENT TRACKINGINFO = %s, want broken_redirect", got)
 	}
 	if got := p.runStep("b: CLIENT LIST"); !strings.Contains(got, "flags=tR") || !strings.Contains(got, "redir="+p.ids["s"]) {
-		t.Errorf("the connections are %s", got)
+		t.Errorf("CLIENT LIST = %s, want flags=tR and the redirect id", got)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestTrackingRedirectTargetLeavesEventLoop(t *testing.T) {
 	})
 	p.runStep("a: CLIENT TRACKING on redirect {s}")
 	if to.wire.out.looped() {
-		t.Error("the loop still serves the client")
+		t.Error("REDIRECT target is still in the event loop")
 	}
 	for i := range 20 {
 		p.runStep("a: GET k")

@@ -49,7 +49,7 @@ func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 			t.Errorf("sine of %v: %v is off by %.4f", x, sine(x), d)
 		}
 		if sine(-x) != -sine(x) {
-			t.Errorf("sine of %v: %v", -x, sine(-x))
+			t.Errorf("sine(%v) = %v, want -sine(-x)", -x, sine(-x))
 		}
 	}
 	for _, x := range angles(1.5) {
@@ -91,12 +91,12 @@ func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 	} {
 		score := c.p.Score()
 		if at := At(score); score != c.score || at != c.at || at.Geohash() != c.geohash {
-			t.Errorf("%v has the score %v, which is %v, %s", c.p, score, at, at.Geohash())
+			t.Errorf("wrong encoding of %v: score %v, decoded %v, geohash %s", c.p, score, at, at.Geohash())
 		}
 	}
 	for _, p := range []Point{{180.0001, 0}, {-181, 0}, {0, 85.06}, {0, -90}, {math.NaN(), 0}, {0, math.NaN()}, {math.Inf(1), 0}} {
 		if p.Valid() {
-			t.Errorf("%v is valid", p)
+			t.Errorf("Valid(%v) = true, want false", p)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 func TestAnyScoreDecodesToValidPoint(t *testing.T) {
 	for _, score := range []float64{-1, -1e300, 1e300, math.Inf(1), math.Inf(-1), 1 << 60, 1 << 63, 1<<64 - 1<<11, 0.5} {
 		if p := At(score); !p.Valid() {
-			t.Errorf("%v: %v", score, p)
+			t.Errorf("At(%v) = %v, want a valid point", score, p)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestScoreRangesCoverSearchArea(t *testing.T) {
 			}
 		}
 		if found != 1 {
-			t.Fatalf("%+v: %v is in %d of the ranges", a, p, found)
+			t.Fatalf("area %+v: point %v is in %d ranges, want 1", a, p, found)
 		}
 	}
 	if inside < 5000 {

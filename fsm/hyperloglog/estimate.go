@@ -2,7 +2,7 @@ package hyperloglog
 
 import "math"
 
-// histogram says how many registers have each value.
+// histogram counts the registers with each value.
 type histogram [1 << registerBits]int
 
 // estimate returns the estimated cardinality, by algorithm 6 of Otmar Ertl, "New cardinality estimation
@@ -41,7 +41,7 @@ func sigma(x float64) float64 {
 	}
 }
 
-// tau corrects the estimate for registers with the largest value. The share x is that of the others.
+// tau corrects the estimate for saturated registers. x is the share of unsaturated ones.
 func tau(x float64) float64 {
 	if x == 0 || x == 1 {
 		return 0

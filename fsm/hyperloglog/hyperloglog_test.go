@@ -28,7 +28,7 @@ func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
 	for value, dense := range map[byte]bool{maxSparseValue: false, maxSparseValue + 1: true} {
 		s := New()
 		if changed, err := s.raise(5, value); err != nil || !changed || s.Dense() != dense {
-			t.Errorf("value %d: dense is %v, %v", value, s.Dense(), err)
+			t.Errorf("after register value %d: Dense = %v, %v; want dense only above maxSparseValue", value, s.Dense(), err)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestViewRejectsNonSketchStrings(t *testing.T) {
 	whole := string(New())
 	for _, text := range []string{"", "HYLL", whole[:headerSize-1], "hyll" + whole[4:], "HYLL\x02" + whole[5:], "HYLL\x00" + whole[5:]} {
 		if _, err := View(text); !errors.Is(err, ErrNotSketch) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("View(%q) = %v, want ErrNotSketch", text, err)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func FuzzSketch(f *testing.F) {
 			t.Fatal(err)
 		}
 		if has, err := s.Has(element); whole && (!has || err != nil) {
-			t.Fatalf("the element is not there: %v", err)
+			t.Fatalf("Has = false after Add: %v", err)
 		}
 		if err := s.Merge(&values); whole && err != nil {
 			t.Fatal(err)

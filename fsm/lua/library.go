@@ -28,7 +28,7 @@ var functionFlags = []string{"no-writes", "allow-oom", "allow-stale", "no-cluste
 // the library.
 const maxLoadSteps = 100_000
 
-// The global variables that a library has while it is loaded, and those of its functions.
+// The globals visible while a library loads, and while its functions run.
 var (
 	loadGlobals     = libraryGlobals()
 	functionGlobals = sharedGlobals()

@@ -159,7 +159,7 @@ func TestFunctionCallsShareNoState(t *testing.T) {
 			t.Errorf("FCALL = %v, want 1: state leaked from an earlier call", v)
 		}
 		if v := runScript(e, host, "return KEYS[2] .. type(redis.debug)"); v.Str != "k2function" {
-			t.Errorf("a script after a function: %v", v)
+			t.Errorf("script run after FCALL = %v, want k2function", v)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func TestRunawayLibrariesHitLimits(t *testing.T) {
 		"local i = 0 while true do i = i + 1 redis.register_function{function_name='f' .. i, callback=redis.log, description=('x'):rep(100000)} end",
 	} {
 		if _, v := load(e, host, "#!lua name=lib\n"+body); !strings.HasPrefix(v.Str, "ERR Error registering functions: ERR script ") {
-			t.Errorf("%s: %v", body, v)
+			t.Errorf("loading library %s replied %v, want a limit error", body, v)
 		}
 	}
 	for _, body := range []string{"while true do end", "local t = {} while true do t[#t + 1] = ('x'):rep(100000) .. #t end"} {
@@ -183,7 +183,7 @@ func TestRunawayLibrariesHitLimits(t *testing.T) {
 			t.Fatal(v)
 		}
 		if v, _ := e.Call(context.Background(), host, l, "f", nil, nil); !strings.HasPrefix(v.Str, "ERR script ") {
-			t.Errorf("%s in a function: %v", body, v)
+			t.Errorf("function with body %s replied %v, want a limit error", body, v)
 		}
 	}
 }

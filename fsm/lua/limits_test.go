@@ -92,19 +92,19 @@ func TestRunawayScriptsHitLimits(t *testing.T) {
 			done.Store(true)
 			<-watched
 			if !strings.HasPrefix(reply.Str, "ERR ") || reply.Kind != resp.Error {
-				t.Errorf("reply %.100q", codec.AppendReply(nil, reply, 2))
+				t.Errorf("reply = %.100q, want an error", codec.AppendReply(nil, reply, 2))
 			}
 			if took > limit {
-				t.Errorf("took %v: %s", took, reply.Str)
+				t.Errorf("script took too long (%v): %s", took, reply.Str)
 			}
 			grown := int64(most.HeapInuse+most.StackInuse) - int64(before.HeapInuse+before.StackInuse)
 			if grown > 224<<20 {
-				t.Errorf("took %d MiB: %s", grown>>20, reply.Str)
+				t.Errorf("script used %d MiB, want at most 224: %s", grown>>20, reply.Str)
 			}
 		})
 	}
 	if got := runScript(e, echo{}, "return 1"); got.Int != 1 {
-		t.Errorf("afterwards: %q", codec.AppendReply(nil, got, 2))
+		t.Errorf("return 1 after the runaway scripts = %q, want 1", codec.AppendReply(nil, got, 2))
 	}
 }
 
@@ -116,7 +116,7 @@ func TestStepLimitIsDeterministic(t *testing.T) {
 	for i := range counts {
 		host := counter{n: &counts[i]}
 		if reply := runScript(e, host, script); !strings.Contains(reply.Str, "steps") {
-			t.Fatalf("reply %q", reply.Str)
+			t.Fatalf("reply = %q, want the step limit error", reply.Str)
 		}
 	}
 	if counts[0] == 0 || counts[0] != counts[1] || counts[1] != counts[2] {
@@ -231,7 +231,7 @@ func FuzzScript(f *testing.F) {
 		start := time.Now()
 		codec.AppendReply(nil, runScript(e, echo{}, script), 3)
 		if took := time.Since(start); took > 5*time.Second {
-			t.Errorf("took %v", took)
+			t.Errorf("script took %v, want at most 5s", took)
 		}
 	})
 }
@@ -276,7 +276,7 @@ func TestRunReportsAbortByLimit(t *testing.T) {
 		}
 		slow := hook{call: func() { time.Sleep(60 * time.Millisecond) }}
 		if reply, completed := e.Run(context.Background(), slow, "slow", `return redis.call('x')`, nil, nil); completed {
-			t.Errorf("a script that takes too long: %q", reply.Str)
+			t.Errorf("script over the time limit completed with %q, want an abort", reply.Str)
 		}
 	})
 }
@@ -303,7 +303,7 @@ func TestDefaultLimitsAllowDeletingManyKeys(t *testing.T) {
 	deleted := 0
 	script := `for _, k in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', k) end`
 	if reply := runScript(New(Limits{}), manyKeys{deleted: &deleted}, script); reply.IsError() || deleted != 400_000 {
-		t.Errorf("%d were deleted: %s", deleted, reply.Str)
+		t.Errorf("script deleted %d keys, want 400000: %s", deleted, reply.Str)
 	}
 }
 
@@ -316,7 +316,7 @@ func TestDefaultLimitsAllowEncodingMegabytes(t *testing.T) {
 		`return #cmsgpack.unpack(cmsgpack.pack({string.rep('x', 1e7)}))[1] == 1e7`,
 	} {
 		if reply := runScript(e, echo{}, script); reply.Int != 1 {
-			t.Errorf("%s: %+v", script, reply)
+			t.Errorf("script %s = %+v, want 1", script, reply)
 		}
 	}
 }

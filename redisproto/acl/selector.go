@@ -178,7 +178,7 @@ type Call struct {
 type Key struct {
 	Name   string
 	Access Access
-	// Prefix says that the call uses all keys that begin with Name.
+	// Prefix is set if the call uses all keys that start with Name.
 	Prefix bool
 }
 

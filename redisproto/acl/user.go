@@ -26,8 +26,8 @@ func (c *Catalog) New(name string) *User {
 	return &User{Name: name, catalog: c, selectors: []selector{{allowed: c.none()}}}
 }
 
-// Parse returns a user with these rules. The rules come from [User.String], perhaps from that of another release: unknown
-// commands and categories are ignored.
+// Parse returns a user with rules from [User.String]. They may come from another release, so unknown commands
+// and categories are ignored.
 func (c *Catalog) Parse(name, rules string) (*User, error) {
 	u := c.New(name)
 	words, err := Split(rules)

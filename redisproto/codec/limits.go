@@ -121,7 +121,7 @@ func (r *Reader) validateLength() (valid bool, err error) {
 	return true, nil
 }
 
-// redisBulk is how long an argument may be for a Redis, by default.
+// redisBulk is Redis's default proto-max-bulk-len.
 const redisBulk = 512 << 20
 
 // tooLong returns the error for an oversized argument of n bytes. It names the limit if Redis would accept the

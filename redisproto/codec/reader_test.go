@@ -151,7 +151,7 @@ func referenceCount(in []byte, tooBig, invalid string) (n int64, rest []byte, er
 	return n, in[i+2:], nil
 }
 
-// split cuts in into pieces of random lengths. Equal seeds give equal pieces.
+// split divides the input into reads of random length, determined by seed.
 func split(in []byte, seed uint64) [][]byte {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	var pieces [][]byte
@@ -174,7 +174,7 @@ func check(t *testing.T, lim Limits, auth bool, in []byte, seed uint64) {
 	}
 }
 
-// FuzzReader checks that the parser finds the same commands as reference, however the input is cut into pieces.
+// FuzzReader checks that Reader agrees with reference, however the input is split into reads.
 func FuzzReader(f *testing.F) {
 	for _, in := range parserInputs {
 		f.Add([]byte(in), uint64(1), true)
@@ -205,7 +205,7 @@ func TestReaderMatchesReferenceParser(t *testing.T) {
 		}
 	}
 	rnd := rand.New(rand.NewPCG(7, 7))
-	for seed := range uint64(2000) { // inputs joined at random, some of them cut off
+	for seed := range uint64(2000) { // random concatenations of inputs, some truncated
 		var in []byte
 		for range 1 + rnd.IntN(5) {
 			part := parserInputs[rnd.IntN(len(parserInputs))]
@@ -236,7 +236,7 @@ func TestReaderIsLinearOnFragmentedInput(t *testing.T) {
 	}
 	got, err := commands(testLimits, true, pieces...)
 	if err != nil || len(got) != 2 {
-		t.Fatalf("%d commands, %v", len(got), err)
+		t.Fatalf("parsed an unexpected %d commands, error %v", len(got), err)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestReaderReleasesLargeBuffers(t *testing.T) {
 		}
 		p.ReadBuffer()
 		if p.Size() > 2*maxRead {
-			t.Fatalf("%d bytes kept", p.Size())
+			t.Fatalf("reader keeps a buffer of %d bytes, want at most 2*maxRead", p.Size())
 		}
 	}
 }
@@ -267,10 +267,10 @@ func TestLongInlineCommandUsesBoundedMemory(t *testing.T) {
 	got, err := parse(testLimits, false, in)
 	runtime.ReadMemStats(&after)
 	if err != nil || len(got) != 1 || len(got[0]) != 32<<10-1 {
-		t.Fatalf("%d commands, %v", len(got), err)
+		t.Fatalf("parsed an unexpected %d commands, error %v", len(got), err)
 	}
 	if took := after.TotalAlloc - before.TotalAlloc; took > 10<<20 {
-		t.Errorf("a line of %d bytes takes %d bytes of memory", len(in), took)
+		t.Errorf("inline command of %d bytes allocated %d bytes, want at most 10 MiB", len(in), took)
 	}
 }
 

@@ -42,10 +42,10 @@ var every = []struct {
 func TestReplyEncodingInRESP2AndRESP3(t *testing.T) {
 	for _, tt := range every {
 		if got := string(AppendReply(nil, tt.v, 2)); got != tt.resp2 {
-			t.Errorf("%+v in RESP2: %q", tt.v, got)
+			t.Errorf("wrong RESP2 encoding of %+v: %q", tt.v, got)
 		}
 		if got := string(AppendReply(nil, tt.v, 3)); got != tt.resp3 {
-			t.Errorf("%+v in RESP3: %q", tt.v, got)
+			t.Errorf("wrong RESP3 encoding of %+v: %q", tt.v, got)
 		}
 	}
 }
@@ -69,11 +69,11 @@ func TestLongRepliesAreEncodedInChunks(t *testing.T) {
 			var got parts
 			got = append(got, AppendReplyParts(nil, v, proto, &got))
 			if !bytes.Equal(bytes.Join(got, nil), AppendReply(nil, v, proto)) {
-				t.Errorf("a reply of kind %d is different in parts, in RESP%d", v.Kind, proto)
+				t.Errorf("chunked encoding of kind %d differs from the plain one in RESP%d", v.Kind, proto)
 			}
 			for _, part := range got {
 				if len(part) > 2*resp.PartSize {
-					t.Errorf("a part of a reply of kind %d has %d bytes", v.Kind, len(part))
+					t.Errorf("chunk of a reply of kind %d has %d bytes, want at most 2*PartSize", v.Kind, len(part))
 				}
 			}
 		}
@@ -85,17 +85,17 @@ func TestEncodedRepliesRoundTrip(t *testing.T) {
 		for _, wire := range []string{tt.resp2, tt.resp3} {
 			v, err := respclient.Read(bufio.NewReader(strings.NewReader(wire)))
 			if err != nil {
-				t.Errorf("%q: %v", wire, err)
+				t.Errorf("parse reply %q: %v", wire, err)
 				continue
 			}
 			if got := string(AppendReply(nil, v, 3)); wire == tt.resp3 && got != wire {
-				t.Errorf("%q was read as %q", wire, got)
+				t.Errorf("%q re-encodes as %q", wire, got)
 			}
 		}
 	}
 	for _, bad := range []string{"x\r\n", "$5\r\nab\r\n", "*-2\r\n", ":1x\r\n", "+no end", "$99999999999\r\n", "=2\r\nab\r\n"} {
 		if v, err := respclient.Read(bufio.NewReader(strings.NewReader(bad))); err == nil {
-			t.Errorf("%q was read as %+v", bad, v)
+			t.Errorf("invalid reply %q parsed as %+v, want an error", bad, v)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func FuzzReply(f *testing.F) {
 			var got parts
 			got = append(got, AppendReplyParts(nil, v, proto, &got))
 			if string(bytes.Join(got, nil)) != want {
-				t.Fatalf("%+v is different in parts, in RESP%d", v, proto)
+				t.Fatalf("chunked encoding of %+v differs from the plain one in RESP%d", v, proto)
 			}
 			if strings.ContainsAny(numbers(v), "\r\n") {
 				continue // a double containing a line end, which phonond never produces

@@ -10,7 +10,7 @@ func TestNewAdminCommandIsAuditedWithoutArguments(t *testing.T) {
 	s := Spec{Name: "phonon.new|thing", Arity: -3, Flags: Admin}
 	args := bytes.Fields([]byte("phonon.new thing s3cret DRYRUN"))
 	if text := s.AuditText(args); !s.Audits(args, false) || text != "PHONON.NEW THING (2 hidden)" {
-		t.Errorf("audited: %t, as %q", s.Audits(args, false), text)
+		t.Errorf("audited = %t, as %q; want true, with the arguments hidden", s.Audits(args, false), text)
 	}
 }
 
@@ -22,7 +22,7 @@ func TestAuditTextIsOneBoundedLine(t *testing.T) {
 	}
 	text := s.AuditText(args)
 	if !strings.HasPrefix(text, `X "(denied)" "" "\n\x1b\xff`) || len(text) > 2*maxAuditText || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
-		t.Errorf("%d bytes: %q", len(text), text)
+		t.Errorf("audit text has %d bytes, want one bounded printable line: %q", len(text), text)
 	}
 }
 
@@ -31,7 +31,7 @@ func TestWithAccountPreservesSignatureFields(t *testing.T) {
 		plain := Call{Client: new(Signature("host:1", "name", "", mark))}
 		c := Call{Client: new(WithAccount(*plain.Client, "root"))}
 		if c.Sender() != "host:1 name" || c.User() != "" || c.TrackingID() != mark || c.Account() != "root" || plain.Account() != "" {
-			t.Errorf("%q: sender %q, user %q, mark %q, account %q", *c.Client, c.Sender(), c.User(), c.TrackingID(), c.Account())
+			t.Errorf("signature %q decodes to sender %q, user %q, tracking id %q, account %q", *c.Client, c.Sender(), c.User(), c.TrackingID(), c.Account())
 		}
 	}
 }

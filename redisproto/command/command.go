@@ -11,7 +11,7 @@ type Flags uint32
 const (
 	Write          Flags = 1 << iota // may change the data set
 	ReadOnly                         // reads the data set and changes nothing
-	DenyOOM                          // may grow the data set: refused when memory is full
+	DenyOOM                          // may grow the data set: rejected when memory is full
 	Admin                            // for operators
 	Fast                             // takes constant or logarithmic time
 	NoScript                         // not callable from scripts
@@ -39,7 +39,7 @@ const (
 	Random                           // chooses elements at random
 )
 
-// Scatter says how to execute a command whose keys are in several groups.
+// Scatter is the strategy for a command whose keys span groups.
 type Scatter byte
 
 const (
@@ -66,8 +66,7 @@ const (
 	InAll
 )
 
-// Wakes says which waiters a writing command may serve, besides the waiters of the keys that it
-// names.
+// Wakes selects the waiters that a write may serve, in addition to those of the keys that it names.
 type Wakes byte
 
 const (
@@ -84,7 +83,7 @@ const (
 	SessionWaiters
 )
 
-// Scripting says what a command does with scripts.
+// Scripting is a command's operation on scripts.
 type Scripting byte
 
 const (

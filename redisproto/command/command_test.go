@@ -37,7 +37,7 @@ func TestSpecExtractsKeysFromArguments(t *testing.T) {
 			got = append(got, string(k))
 		}
 		if ok != tt.ok || strings.Join(got, " ") != tt.keys {
-			t.Errorf("%s: keys %q, %v", tt.args, got, ok)
+			t.Errorf("wrong keys for %s: %q, ok = %v", tt.args, got, ok)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestCallSignatureRoundTrips(t *testing.T) {
 	} {
 		c := Call{Client: new(Signature("1.2.3.4:5", tt.name, tt.user, tt.mark))}
 		if c.Sender() != tt.sender || c.User() != tt.user || c.TrackingID() != tt.mark {
-			t.Errorf("%+v: sender %q, user %q, mark %q", tt, c.Sender(), c.User(), c.TrackingID())
+			t.Errorf("signature of %+v decodes to sender %q, user %q, tracking id %q", tt, c.Sender(), c.User(), c.TrackingID())
 		}
 	}
 	if c := (Call{}); c.Sender()+c.User()+c.TrackingID() != "" {

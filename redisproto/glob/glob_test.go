@@ -171,7 +171,7 @@ func FuzzMatch(f *testing.F) {
 			t.Fatalf("Match(%q, %q) = %v, want %v", pattern, s, got, want)
 		}
 		if most := len(pattern) * (len(s) + 1); steps > most {
-			t.Fatalf("Match(%q, %q) looks at %d bytes, more than %d", pattern, s, steps, most)
+			t.Fatalf("Match(%q, %q) took %d steps, want at most %d", pattern, s, steps, most)
 		}
 	})
 }
@@ -189,7 +189,7 @@ func TestCheckRejectsUnterminatedPatterns(t *testing.T) {
 	} {
 		err := Check(pattern)
 		if (err == nil) != (end == "") || err != nil && err.Error() != fmt.Sprintf("%q ends within %q", pattern, end) {
-			t.Errorf("%q: %v", pattern, err)
+			t.Errorf("Check(%q) = %v, want an error exactly for an unterminated element", pattern, err)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestBinaryEncodingRoundTripsEveryKind(t *testing.T) {
 		rest = after
 	}
 	if len(rest) > 0 {
-		t.Errorf("%d bytes are left", len(rest))
+		t.Errorf("%d trailing bytes after decoding, want 0", len(rest))
 	}
 }
 
@@ -62,8 +62,7 @@ func TestDecodeBinaryLimitsNesting(t *testing.T) {
 	}
 }
 
-// FuzzDecodeBinary checks that any bytes are either refused, or decoded to a value that is
-// encoded to the same bytes.
+// FuzzDecodeBinary checks that every input is either rejected or round-trips to the same bytes.
 func FuzzDecodeBinary(f *testing.F) {
 	for _, v := range every {
 		f.Add(v.AppendBinary(nil))
@@ -76,12 +75,12 @@ func FuzzDecodeBinary(f *testing.F) {
 		v, rest, err := DecodeBinary(b)
 		if err != nil {
 			if !errors.Is(err, ErrBadValue) {
-				t.Errorf("error of another kind: %v", err)
+				t.Errorf("DecodeBinary error = %v, want ErrBadValue", err)
 			}
 			return
 		}
 		if used := b[:len(b)-len(rest)]; !bytes.Equal(v.AppendBinary(nil), used) {
-			t.Errorf("%q was read as %+v, which is written %q", used, v, v.AppendBinary(nil))
+			t.Errorf("%q decodes to %+v, which re-encodes as %q", used, v, v.AppendBinary(nil))
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestConnErrorIncludesServerCloseReason(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			for err == nil { // the network decides whether a write or a read fails first
+			for err == nil { // either a write or a read may fail first
 				if _, err = io.WriteString(c, ping); err == nil && tc.commands > 0 {
 					_, err = io.ReadAll(c)
 					if err == nil {
@@ -62,7 +62,7 @@ func TestConnErrorIncludesServerCloseReason(t *testing.T) {
 			}
 			var said *Error
 			if got := errors.As(err, &said); got != (tc.want != "") || got && said.Said != tc.want {
-				t.Errorf("%v", err)
+				t.Errorf("connection error = %v, want the server's reason exactly if it sent a single error", err)
 			}
 		})
 	}

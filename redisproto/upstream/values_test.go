@@ -19,7 +19,7 @@ func TestEqualIgnoresOrderOnlyForUnorderedTypes(t *testing.T) {
 		{"set", nil, nil, true},
 	} {
 		if got := Equal(c.kind, c.a, c.b); got != c.want {
-			t.Errorf("%s %q and %q: %v", c.kind, c.a, c.b, got)
+			t.Errorf("Equal(%s, %q, %q) = %v, want the opposite", c.kind, c.a, c.b, got)
 		}
 	}
 }
@@ -28,6 +28,6 @@ func TestTidyScoresNormalizesFormat(t *testing.T) {
 	elems := []string{"1.0", "1.0", "a", "-0", "b", "1e+2", "c", "inf"}
 	TidyScores(elems)
 	if !Equal("list", elems, []string{"1.0", "1", "a", "0", "b", "100", "c", "+Inf"}) {
-		t.Error(elems)
+		t.Errorf("TidyScores left scores unnormalized: %q", elems)
 	}
 }

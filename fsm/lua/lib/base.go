@@ -157,7 +157,7 @@ func load(st *vm.State, s, name string) []vm.Value {
 	return st.Return(f)
 }
 
-// pcall behaves like that of Redis: if the error is a table with a text, it returns the text.
+// pcall is Redis's variant of pcall: for an error table with an err field, it returns that field.
 func pcall(st *vm.State, args []vm.Value) []vm.Value {
 	if len(args) == 0 {
 		st.ArgError(1, "value expected")

@@ -210,7 +210,7 @@ func (c *compiler) split(list []expression) (evals []eval, last evalMulti) {
 	return c.exprs(list), last
 }
 
-// adjusted evaluates a list to exactly n values, which it puts on the stack.
+// adjusted compiles a list so that exactly n values are pushed on the stack.
 func (c *compiler) adjusted(list []expression, n int) evalMulti {
 	evals, last := c.split(list)
 	return func(fr *frame) []Value {
@@ -227,7 +227,7 @@ func (c *compiler) adjusted(list []expression, n int) evalMulti {
 	}
 }
 
-// open evaluates a list to all of its values, which it puts on the stack.
+// open compiles a list so that all of its values are pushed on the stack.
 func (c *compiler) open(list []expression) evalMulti {
 	evals, last := c.split(list)
 	return func(fr *frame) []Value {

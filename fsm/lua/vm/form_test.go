@@ -42,7 +42,7 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 		}
 		for _, text := range same[1:] {
 			if got := NormalForm(text); got != first {
-				t.Errorf("%s\nis  %s\nnot %s", text, got, first)
+				t.Errorf("normal form of %s\n got %s\nwant %s", text, got, first)
 			}
 		}
 		if same[0] != release && first == NormalForm(release) {
@@ -67,7 +67,7 @@ func TestNormalFormBoundsExponentialScripts(t *testing.T) {
 		"ways to its end": "local a = 1 " + strings.Repeat("if ARGV[1] then a = 2 end ", 3) + "if ARGV[2] then a = 3 end if ARGV[3] then a = 4 end if ARGV[4] then a = 5 end if ARGV[5] then a = 6 end " + strings.Repeat("a = a ", 600) + "return a",
 	} {
 		if form := NormalForm(text); form != "" {
-			t.Errorf("%s: the form has %d bytes", name, len(form))
+			t.Errorf("%s: normal form has %d bytes, want none", name, len(form))
 		}
 	}
 }

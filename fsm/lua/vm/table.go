@@ -42,7 +42,7 @@ func (t *Table) Define(name string, v Value) {
 // SetMeta sets the metatable of a library's table.
 func (t *Table) SetMeta(meta *Table) { t.meta = meta }
 
-// Share locks a library's table and all tables in it. After that many states may read it at once.
+// Share makes a library's table and all tables in it read-only, so that states may read it concurrently.
 func (t *Table) Share() {
 	if t.shared {
 		return
