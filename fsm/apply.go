@@ -11,8 +11,8 @@ import (
 // Outcome is the result of one request of an entry.
 type Outcome struct {
 	Status  Status
-	Replies []resp.Value // one for each call, if Status is Applied or Repeated
-	Missing Buckets      // the intents that the request needs, if Status is NoIntent
+	Replies []resp.Value // one per call, if Status is Applied or Duplicate
+	Missing Buckets      // the missing write intents, if Status is NoIntent
 }
 
 const (

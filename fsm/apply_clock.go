@@ -129,8 +129,8 @@ func (m *Machine) expireHolders(db int, key string) {
 	t.commit()
 }
 
-// reportExpired adds lock events for the holders of e whose grants have expired, and counts the
-// losses in their sessions.
+// reportExpired emits lock events for the expired holders of e, and counts a lost grant in each of their
+// sessions.
 func (t *Tx) reportExpired(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db

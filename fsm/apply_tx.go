@@ -170,7 +170,7 @@ type dbKey struct {
 	key string
 }
 
-// fewKeys is the number up to which searching a slice is faster than a map.
+// fewKeys is the number of keys up to which a linear search beats a map.
 const fewKeys = 8
 
 func (t *Tx) reset(m *Machine, db int) {
@@ -348,8 +348,8 @@ func (t *Tx) deleteIn(db int, key []byte) bool {
 	return true
 }
 
-// reportForced adds lock events for the holders of a key that another command, such as DEL or SET,
-// overwrites or deletes. It also counts the loss in their sessions.
+// reportForced emits lock events for the holders of a key that a command such as DEL or SET overwrites or
+// deletes, and counts a lost grant in each of their sessions.
 func (t *Tx) reportForced(db int, key []byte, e *record) {
 	if e.lock() == nil || e.lock().mode == completions {
 		return

@@ -18,7 +18,7 @@ const (
 	// maxRandom is the maximum number of members that a command such as SRANDMEMBER returns for a
 	// negative count, which may exceed the size of the set.
 	maxRandom = 1 << 20
-	// maxRandomBytes limits the total length of these members.
+	// maxRandomBytes limits the total size of such a reply.
 	maxRandomBytes = 64 << 20
 )
 

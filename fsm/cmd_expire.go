@@ -113,7 +113,7 @@ func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value
 	return c, resp.Value{}
 }
 
-// allows reports whether the condition allows a new deadline. current is the current deadline, 0 for never.
+// allows reports whether the condition permits replacing the deadline current (0 for none) with at.
 func (c expireCondition) allows(current, at int64) bool {
 	return !(c.nx && current != 0 ||
 		c.xx && current == 0 ||

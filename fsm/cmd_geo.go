@@ -17,7 +17,8 @@ const (
 	geoCost   = "O(log(N)+M*log(M)), M near the area"
 )
 
-// Points are members of sorted sets. Their scores are those of [geo.Point.Score], so commands for sorted sets work, too.
+// The geo commands store points as sorted set members, scored by [geo.Point.Score], so sorted set commands work
+// on them too.
 var geoCommands = versionGated(group("geo",
 	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Adds points to a sorted set, or moves them.").
 		flags(command.DenyOOM).since("3.2.0").access("RW update").complexity("O(M*log(N))"),

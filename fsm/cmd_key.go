@@ -119,7 +119,7 @@ func (t *Tx) overwriteIn(db int, key []byte, e record) {
 	t.putIn(db, key, e)
 }
 
-// ParseDB parses the number of a database. fault is the error reply if it is invalid.
+// ParseDB parses a database index. errReply is set if it is invalid.
 func ParseDB(arg []byte) (db int, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {

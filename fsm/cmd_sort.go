@@ -101,7 +101,8 @@ func SortPatterns(args [][]byte) [][]byte {
 	return patterns
 }
 
-// isSortPattern reports whether a pattern stands for other keys. Redis reads patterns as C strings.
+// isSortPattern reports whether a BY or GET pattern refers to other keys, that is, contains '*' before any NUL
+// byte.
 func isSortPattern(p []byte) bool {
 	p, _, _ = bytes.Cut(p, []byte{0})
 	return bytes.IndexByte(p, '*') >= 0

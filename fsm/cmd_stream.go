@@ -128,7 +128,7 @@ func addEntry[T string | []byte](s stream, id streamID, elems []T) {
 	s.added++
 }
 
-// replace replaces a block by another one. nil means no block.
+// replace swaps the block old for b. Either may be nil.
 func (s stream) replace(old, b *streamBlock) {
 	if old != nil {
 		s.n -= old.n

@@ -244,7 +244,7 @@ func xackNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Int(0), true
 }
 
-// pendingGroup returns the stream and group that commands for pending entries name.
+// pendingGroup returns the stream and consumer group named by XPENDING, XCLAIM or XAUTOCLAIM.
 func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
 	s, ok := get[stream](v, args[1])
 	if !ok {

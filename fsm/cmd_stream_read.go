@@ -179,7 +179,7 @@ func streamsReply(found []resp.Value) resp.Value {
 	return resp.EntryList(found...)
 }
 
-// groupRead is what XREADGROUP reads from one stream.
+// groupRead is the part of an XREADGROUP call that concerns one stream.
 type groupRead struct {
 	stream stream
 	group  *streamGroup

@@ -62,7 +62,7 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 
 var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
-// existingStream returns the stream under a key, or the error reply missing if the key does not exist.
+// existingStream returns the stream under a key. If the key does not exist, errReply is missing.
 func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
 	s, ok := get[stream](v, key)
 	switch {

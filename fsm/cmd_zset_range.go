@@ -23,7 +23,7 @@ type zrange struct {
 	withScores    bool
 }
 
-// Each command sets the options that its name implies.
+// Each ZRANGE variant presets the options that its name implies.
 func zrangeCmd(v *View, args [][]byte) resp.Value { return v.zrange(zrange{}, args, "zrange") }
 func zrevrangeCmd(v *View, args [][]byte) resp.Value {
 	return v.zrange(zrange{reverse: true}, args, "")

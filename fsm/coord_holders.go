@@ -14,7 +14,7 @@ type holders struct {
 	many *holderIndex // the index, used once the set has grown beyond fewHolders
 }
 
-// fewHolders is the number of holders up to which a slice is smaller and faster than an index.
+// fewHolders is the number of holders up to which a slice is smaller and faster than the trie index.
 const fewHolders = 16
 
 // holderIndex indexes a large set of holders. It is immutable.

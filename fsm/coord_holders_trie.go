@@ -45,7 +45,7 @@ func (k trieKey) common(o trieKey) int {
 
 // expiries summarizes the expiry times of a set of grants, in cluster clock ms.
 type expiries struct {
-	first, last int64 // of the grants that expire, 0 if none does
+	first, last int64 // earliest and latest expiry; 0 if no grant expires
 	never       bool  // some grant does not expire
 }
 

@@ -47,8 +47,8 @@ func (m mode) String() string {
 	return [...]string{"exclusive", "shared", "semaphore", "references", "completions"}[m]
 }
 
-// holder is an owner and its grant: a lock, permits, a reference, or the execution of a completion.
-// A stored holder is never changed, only replaced.
+// holder is an owner and its grant: a lock, permits, a reference, or the right to execute a completion. A
+// stored holder is immutable.
 type holder struct {
 	owner    string
 	token    uint64 // fencing token of the grant

@@ -24,7 +24,7 @@ func setSigned(args [][]byte) bool {
 	return false
 }
 
-// alwaysSigned is for commands whose calls are always logged with the client's address and name.
+// alwaysSigned makes every call of a command carry the client's address and name into the log.
 func alwaysSigned([][]byte) bool { return true }
 
 // setPlainLock stores a string under a key that does not exist, and records which client has sent

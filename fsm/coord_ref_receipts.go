@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// receiptTTL is how long a receipt is kept, in ms. Clients retry for seconds; the rest is for a
-	// client that is suspended or partitioned.
+	// receiptTTL is how long a receipt is kept, in ms. Retries normally take seconds; the margin covers
+	// suspended or partitioned clients.
 	receiptTTL = 10 * 60 * 1000
 	// maxReceiptBytes bounds the memory of a group's receipts. Above it the oldest are evicted early.
 	maxReceiptBytes = 32 << 20
 	// receiptBytes is the memory of a receipt without its strings.
 	receiptBytes = 112
-	// maxReceiptExpiries bounds the expired receipts that one entry deletes. The others are hidden.
+	// maxReceiptExpiries limits the expired receipts that one entry deletes. Lookups ignore the remaining ones.
 	maxReceiptExpiries = 1024
 )
 

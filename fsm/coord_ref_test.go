@@ -291,7 +291,8 @@ func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 	wantReply(t, r.do("KEYS", "*"), resp.Strs("phonon_taken.completions"))
 }
 
-// A completion that had an executor may have been stored, so its payload must not return to the resource.
+// A completion that has had an executor may already have been processed, so its payload must not return to the
+// resource.
 func TestNewReferenceKeepsCompletionThatHadExecutor(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")

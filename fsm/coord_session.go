@@ -28,7 +28,7 @@ type sessionState struct {
 	// incarnation distinguishes successive sessions with the same id: a later one has a higher number. A
 	// sub-session has the number of its session.
 	incarnation int64
-	subSessions []subSession // in other groups
+	subSessions []subSession // the session's sub-sessions in other groups
 }
 
 // subSession records, in a session's home group, that the session has a sub-session in another group.
@@ -109,7 +109,7 @@ type stagedSession struct {
 // stagedSessions are the changes of sessions by one command, in order.
 type stagedSessions struct {
 	list  []stagedSession
-	index map[string]int // of the latest change of each session; nil while there are few
+	index map[string]int // position in list of each session's latest change; nil while list is short
 }
 
 func (s *stagedSessions) add(c stagedSession) {

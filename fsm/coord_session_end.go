@@ -74,8 +74,8 @@ func (t *Tx) stopSession(s sessionState, reason string, limit int64) (left bool)
 	return left
 }
 
-// drain releases grants of an ended session until the entry has released limit, and reports whether
-// any are left. The limit is for the entry, because one entry may end thousands of sessions.
+// drain releases grants of an ended session until the entry has released limit grants in total, and reports
+// whether any remain. The limit is per entry, because one entry may end thousands of sessions.
 func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 	how := releasePlain
 	if reason == "" {

@@ -119,7 +119,7 @@ func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
 func (m *Machine) BeginEpoch(known uint64) {
 	next := max(known, m.LastToken())>>tokenBits + 1
 	m.advanceTokens(next << tokenBits)
-	if m.Restoring().Phase < RestorePrepared { // staged blocks may be missing
+	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore
 		m.restoring = nil
 	}
 	for db := range m.ks {

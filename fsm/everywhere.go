@@ -20,7 +20,7 @@ type everywhere struct {
 
 type everywherePrefix struct {
 	prefix string
-	ended  uint64 // index of the entry that removed an unguarded prefix, else 0
+	ended  uint64 // index of the entry that removed this unguarded prefix, or 0 if it is active
 }
 
 // GuardEverywhere is the command that sets the read-everywhere prefixes. It requires feature level 5.

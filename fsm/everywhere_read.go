@@ -8,7 +8,7 @@ import (
 // Footprint describes the state that a local read depends on.
 type Footprint struct {
 	Index    uint64  // Raft index of the state that was read
-	Buckets  Buckets // of all keys that were looked up, whether they exist or not
+	Buckets  Buckets // buckets of all keys looked up, whether they exist or not
 	Deadline int64   // the cluster clock at which the first of these keys or grants expires, 0 for never
 }
 

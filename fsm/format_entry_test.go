@@ -149,7 +149,7 @@ func oversizedCountEntries(bytesBehind int) map[string][]byte {
 	behind := bytes.Repeat([]byte{0xff}, bytesBehind)
 	head := (&Entry{Epoch: 1}).appendHeader(nil, 1)
 	run := (&Request{Kind: Run}).Append(head)
-	run = run[:len(run)-2] // without its two counts
+	run = run[:len(run)-2] // strip the counts of reads and calls
 	lie := func(least int) []byte { return append(binary.AppendUvarint(nil, uint64(bytesBehind/least)), behind...) }
 	return map[string][]byte{
 		"requests":  slices.Concat(head[:len(head)-1], lie(minRequest)),

@@ -227,7 +227,7 @@ const (
 	plainLockBit = 0x40
 )
 
-// kindByte returns the record's kind with these flags.
+// kindByte returns the record's kind, with lockBit and plainLockBit set as needed.
 func (e *record) kindByte() byte {
 	k := byte(e.kind())
 	if e.lock() != nil {

@@ -131,7 +131,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		return several(len(ids), func(e *encoder, i int) {
 			m.proposers = map[uint64]*proposer{ids[i]: {id: ids[i]}}
 			one := piece(func(e *encoder) { e.proposers(m) })
-			e.buf = append(e.buf, one[1:len(one)-1]...) // without its counts
+			e.buf = append(e.buf, one[1:len(one)-1]...) // strip the counts of proposers and replies
 			e.buf = append(e.buf, several(len(seqs), func(e *encoder, i int) { e.uvarint(seqs[i]); e.uvarint(0) })...)
 		})
 	}

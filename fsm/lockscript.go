@@ -7,20 +7,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lockScript is a well-known Lua script for locks, implemented in Go. sha is the SHA1 of the Lua text. The Go
-// function gives the same replies and errors as the Lua text. But if the Go function ends with an error, it
-// changes nothing. The Lua text would keep the changes that it made before the error.
+// lockScript is a built-in script: a Go implementation of a popular Lua lock script, identified by the SHA1 of
+// the original. It returns the same replies and errors. Unlike the original in Redis, it changes nothing if it
+// fails.
 type lockScript struct {
 	sha  string
 	name string
 	f    func(s *scriptRun) resp.Value
-	// calls are the commands that the Lua text may execute: who runs the script needs the right to all of them.
+	// calls lists the commands that the original may execute. The user's ACL must allow all of them.
 	calls string
 }
 
-// lockScripts maps the SHA1 of each script's text to the script. If a client's script has another
-// text but does the same as one of these scripts, the leader writes the well-known script to the
-// log instead: see [LockScripts].
+// lockScripts maps each original's SHA1 to its built-in script. If a client's script is equivalent to one of
+// them, the leader logs the built-in script instead: see [LockScripts].
 var lockScripts = scriptsBySHA(
 	lockScript{"5688a2541c9edd77746bcd2385e65ff3639a664f", "redis-py 2.10 LuaLock acquire", (*scriptRun).acquire, "setnx pexpire"},
 	lockScript{"c3f8721cbb97f72bc19e972846bd7aaf91901658", "redis-py release", (*scriptRun).release, "get del"},
@@ -46,8 +45,8 @@ func (s *lockScript) run(t *Tx, keys, argv [][]byte) resp.Value {
 	return s.f(&scriptRun{View: &t.View, tx: t, script: s, keys: keys, argv: argv})
 }
 
-// noOp tries the script without changing anything, and returns its reply. ok is true if the script would
-// change nothing. Then the call needs no log entry.
+// noOp dry-runs the script, and returns its reply. ok is true if it would change nothing, so that the call
+// needs no log entry.
 func (s *lockScript) noOp(v *View, keys, argv [][]byte) (reply resp.Value, ok bool) {
 	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}
 	reply = s.f(r)
@@ -57,11 +56,11 @@ func (s *lockScript) noOp(v *View, keys, argv [][]byte) (reply resp.Value, ok bo
 // scriptRun is one execution of a script.
 type scriptRun struct {
 	*View
-	tx         *Tx // nil for a trial: the script is executed without changing anything
+	tx         *Tx // nil for a dry run
 	script     *lockScript
 	keys, argv [][]byte
-	changes    bool // the script has changed something; in a trial: it would change something
-	grows      bool // the script has created a key; in a trial: it would create a key
+	changes    bool // the script has written, or in a dry run would write
+	grows      bool // the script has created a key, or in a dry run would create one
 }
 
 // arg returns KEYS[i] or ARGV[i], or nil if the list is shorter. As in Lua, the first element has
@@ -73,8 +72,7 @@ func arg(list [][]byte, i int) []byte {
 	return list[i-1]
 }
 
-// fail returns the error that the script ends with if a redis.call in the given line of the Lua
-// text fails.
+// fail returns the error of a script whose redis.call fails at the given line of the original.
 func (s *scriptRun) fail(errReply resp.Value, line int) resp.Value {
 	return resp.Err(errReply.Str + " script: " + s.script.sha + ", on @user_script:" + strconv.Itoa(line) + ".")
 }
@@ -82,8 +80,8 @@ func (s *scriptRun) fail(errReply resp.Value, line int) resp.Value {
 // errScriptArgs is the error of redis.call if an argument is nil.
 var errScriptArgs = resp.Err("ERR Lua redis lib command arguments must be strings or integers")
 
-// get does the same as redis.call("get", KEYS[1]). This call is in line 2 of every script that has it. held
-// says whether the key exists. own says whether its value is ARGV[1].
+// get runs redis.call("get", KEYS[1]), which is on line 2 of every original that has it. held reports whether
+// the key exists, and own whether its value is ARGV[1].
 func (s *scriptRun) get() (held, own bool, errReply resp.Value) {
 	key := arg(s.keys, 1)
 	if key == nil {
@@ -155,7 +153,7 @@ func (s *scriptRun) release() resp.Value {
 	return s.del()
 }
 
-// orZero returns fault if it is an error, and 0 otherwise.
+// orZero returns errReply if it is an error, and the reply 0 otherwise.
 func orZero(errReply resp.Value) resp.Value {
 	if errReply.IsError() {
 		return errReply
@@ -189,8 +187,8 @@ func (s *scriptRun) extendOrReplace() resp.Value {
 	return s.pexpire(ttl, 18)
 }
 
-// left returns the remaining TTL of the lock in ms. In the last millisecond this is 0. ok is false if the
-// caller does not own the lock, or if the lock does not expire.
+// left returns the lock's remaining TTL in ms, which is 0 in its last millisecond. ok is false if the caller
+// does not own the lock, or if it has no TTL.
 func (s *scriptRun) left() (ms int64, ok bool, errReply resp.Value) {
 	_, own, errReply := s.get()
 	if errReply.IsError() || !own {
@@ -226,7 +224,8 @@ func (s *scriptRun) deleteOrAbsent() resp.Value {
 	return resp.Int(0)
 }
 
-// touch returns a script that sets the TTL in a line.
+// touch returns a script that resets the TTL of the caller's lock. line is the line of the PEXPIRE in the
+// original, for error texts.
 func touch(line int) func(*scriptRun) resp.Value {
 	return func(s *scriptRun) resp.Value {
 		_, own, errReply := s.get()

@@ -7,14 +7,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// LockScripts returns the texts of the well-known lock scripts. Of several scripts that do the
-// same, it returns only one. State machines run the scripts in Go. The leader compares the scripts
-// of clients with these texts.
+// LockScripts returns the Lua sources of the built-in lock scripts, one per distinct behaviour. The leader
+// compares clients' scripts with them to find equivalents.
 func LockScripts() []string { return slices.Clone(lockTexts) }
 
-// TryLockScript tries a call of EVAL whose script is one of [LockScripts], without changing anything. It
-// returns the reply that the call would get in the current state, and whether the script would change anything.
-// It must not run concurrently with Apply.
+// TryLockScript dry-runs an EVAL of one of [LockScripts]. It returns the reply that the call would get in the
+// current state, and whether it would change anything. It must not run concurrently with Apply.
 func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
 	keys, argv, errReply := ScriptArgs(c.Args)
 	if errReply.IsError() {
@@ -24,8 +22,8 @@ func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool)
 	return reply, !isNoOp
 }
 
-// lockTexts are the texts of the scripts. Do not edit them: replicas identify a script by its SHA1.
-// The first five are from redis-py (MIT licence), the others from redsync (BSD licence).
+// lockTexts are the Lua sources of the built-in scripts. Do not edit them: replicas identify a script by its
+// SHA1. The first five are from redis-py (MIT licence), the others from redsync (BSD licence).
 var lockTexts = []string{
 	`
         if redis.call('setnx', KEYS[1], ARGV[1]) == 1 then

@@ -82,7 +82,7 @@ type Machine struct {
 	draining   *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
 	receipts   receipts      // of REF.MERGE
 	journal    *journal
-	audits     []audit        // of LOCK.FORCE, the oldest first
+	audits     []audit        // records of LOCK.FORCE, oldest first
 	migration  *migration     // nil until the group's first migration
 	restoring  *stagedRestore // nil unless an in-place restore is in progress
 	everywhere everywhere

@@ -26,9 +26,9 @@ type Changes struct {
 type Change struct {
 	DB      int
 	Key     string
-	All     bool   // any key of the database may have changed, by FLUSHDB, FLUSHALL or SWAPDB; Key is empty
+	All     bool   // the whole database may have changed (FLUSHDB, FLUSHALL, SWAPDB); Key is empty
 	Version uint64 // [Machine.StateVersion] after the change
-	Index   uint64 // of the log entry with the change
+	Index   uint64 // index of the log entry that made the change
 	Clock   int64  // cluster clock of that entry, ms
 
 	atTarget *record // the old value, which the target still has; nil if unknown

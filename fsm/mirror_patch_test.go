@@ -90,7 +90,7 @@ func TestBuildAndPatchReproduceValuesInRedis(t *testing.T) {
 	}
 }
 
-// flat returns the texts of a reply, sorted in groups of the given size unless that is 0.
+// flat returns the strings of a reply. Unless group is 0, they are sorted in runs of that many.
 func flat(reply resp.Value, group int) []string {
 	list := []string{reply.Str}
 	for _, e := range reply.Elems {
@@ -104,7 +104,7 @@ func flat(reply resp.Value, group int) []string {
 	return slices.Concat(groups...)
 }
 
-// texts checks the size of a command and returns it in the form in which a client sends it.
+// texts fails the test if a generated command is too large, and returns its arguments as strings.
 func texts(t *testing.T, command []any) (args []string) {
 	t.Helper()
 	size, longest := 0, 0
@@ -132,7 +132,7 @@ func TestBuildSplitsLongStringIntoAppends(t *testing.T) {
 	}
 }
 
-// BenchmarkPatch measures the difference after one HINCRBY, for hashes of several sizes.
+// BenchmarkPatch measures computing the patch for one HINCRBY, on hashes of several sizes.
 func BenchmarkPatch(b *testing.B) {
 	for _, fields := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint("fields=", fields), func(b *testing.B) {

@@ -59,7 +59,7 @@ next:
 	return c, true
 }
 
-// String returns the letters as CONFIG GET does. After an A there is no n, as in Redis 7.0.
+// String formats the classes as CONFIG GET does. As in Redis 7.0, "n" is omitted after "A".
 func (c EventClass) String() string {
 	var b strings.Builder
 	if c&EventAll == EventAll {

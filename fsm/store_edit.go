@@ -16,7 +16,7 @@ type treeMap[K cmp.Ordered, V any] struct {
 // undo is the undo log of an in-place edit.
 type undo[K cmp.Ordered, V any] struct {
 	original *treeMap[K, V]
-	replaced []replaced[K, V] // the oldest first
+	replaced []replaced[K, V] // oldest first
 }
 
 // replaced is an undo log record: the previous value of a key.

@@ -47,7 +47,7 @@ func (s *State) validateLibraries() error {
 	var functions []string
 	for _, l := range s.Libraries {
 		for _, f := range l.Functions {
-			functions = append(functions, strings.ToLower(f.Name)) // FCALL ignores the case
+			functions = append(functions, strings.ToLower(f.Name)) // FCALL is case-insensitive
 		}
 	}
 	if err := unique("library", names(s.Libraries, func(l *Library) string { return l.Name })); err != nil {

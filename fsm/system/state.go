@@ -207,7 +207,7 @@ type Version struct {
 // Version returns the version of this state.
 func (s *State) Version() Version { return Version{s.RecoveryGen(), s.Epoch} }
 
-// After reports whether a version is newer than another one.
+// After reports whether v is newer than other.
 func (v Version) After(other Version) bool {
 	return v.RecoveryGen > other.RecoveryGen || v.RecoveryGen == other.RecoveryGen && v.Epoch > other.Epoch
 }

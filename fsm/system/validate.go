@@ -18,8 +18,7 @@ const (
 	maxRegionEpoch = 1<<16 - 1
 )
 
-// validate checks that the parts of a state are consistent, so that the code that uses a state need
-// not check it.
+// validate checks that the state is consistent, so that its users need not.
 func (s *State) validate() error {
 	if id, err := hex.DecodeString(s.ID); err != nil || len(id) != 16 {
 		return fmt.Errorf("cluster id %q is not 32 hex digits", s.ID)
@@ -145,7 +144,7 @@ func (s *State) validateSettings() error {
 	return nil
 }
 
-// maxUsers bounds the names and rules of all users together, in bytes, because every change of the state copies them.
+// maxUsers limits the total bytes of all user names and ACL rules, which every state change copies.
 const maxUsers = 256 << 10
 
 func (s *State) validateUsers() error {
