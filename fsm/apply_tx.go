@@ -118,16 +118,16 @@ func removeElementsCmd[T interface {
 // when the command returns, and dropped if it returns an error or panics.
 type Tx struct {
 	View
-	client  string // address and name of the client, "" if the call does not carry them
-	mark    string // the [command.Call.TrackingID] of the call
-	keys    []stagedKey
-	index   map[dbKey]int // index in keys; nil while there are few
-	flushed [Databases]bool
-	swapped [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
-	tokens  uint64 // number of fencing tokens that this command has issued
-	events  []Event
-	edits   []collection        // the collections that the command is editing
-	editSet map[collection]bool // edits as a set, built if there are many: see [Tx.edited]
+	client     string // address and name of the client, "" if the call does not carry them
+	trackingID string // the [command.Call.TrackingID] of the call
+	keys       []stagedKey
+	index      map[dbKey]int // index in keys; nil while there are few
+	flushed    [Databases]bool
+	swapped    [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
+	tokens     uint64 // number of fencing tokens that this command has issued
+	events     []Event
+	edits      []collection        // the collections that the command is editing
+	editSet    map[collection]bool // edits as a set, built if there are many: see [Tx.edited]
 	// seen is the result of the last lookup.
 	seen struct {
 		valid bool
@@ -175,7 +175,7 @@ const fewKeys = 8
 
 func (t *Tx) reset(m *Machine, db int) {
 	t.View = View{m: m, db: db, tx: t}
-	t.client, t.mark = "", ""
+	t.client, t.trackingID = "", ""
 	clear(t.keys)
 	t.keys = t.keys[:0]
 	t.index = nil
@@ -424,7 +424,7 @@ func (t *Tx) commit() {
 			}
 			m.sum.deleted(c.db, c.key)
 			if !t.quiet {
-				m.keyChanged(c.db, c.key, c.old, true, t.mark)
+				m.keyChanged(c.db, c.key, c.old, true, t.trackingID)
 			}
 			continue
 		}
@@ -432,7 +432,7 @@ func (t *Tx) commit() {
 		shared = shared || !c.record.isString() && t.shares(c)
 		d.put(c.key, c.old, c.record)
 		m.sum.stored(c.db, c.key, &c.record)
-		m.keyChanged(c.db, c.key, c.old, false, t.mark)
+		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
 	}
 	if shared {
 		m.sharedVersion = m.version
@@ -506,7 +506,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	}
 	t := &m.tx
 	t.reset(m, c.DB)
-	t.client, t.mark = c.Sender(), c.TrackingID()
+	t.client, t.trackingID = c.Sender(), c.TrackingID()
 	defer func() {
 		if p := recover(); p != nil {
 			t.finishEdit(false)

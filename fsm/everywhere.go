@@ -43,7 +43,7 @@ func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
 // everywhereSetCmd sets the prefixes in logs below feature level 5. A removed prefix is kept until all
 // leaseholders have applied its removal; the first argument is the index that they have all applied.
 func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
-	settled, err := strconv.ParseUint(string(args[1]), 10, 64)
+	appliedIndex, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return resp.ErrSyntax
 	}
@@ -58,7 +58,7 @@ func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 		if old.ended == 0 {
 			old.ended = t.m.applyingIndex
 		}
-		if old.ended > settled {
+		if old.ended > appliedIndex {
 			list = append(list, old)
 		}
 	}

@@ -15,10 +15,10 @@ const minPatched = 4 << 10
 // blocks the target Redis.
 const maxPatchElements = 16 * buildElements
 
-// minPatchedLife is the minimum remaining TTL, in ms, of an old value that may be patched. If the target's
+// minPatchedTTL is the minimum remaining TTL, in ms, of an old value that may be patched. If the target's
 // clock is ahead, a value closer to expiry may already be gone there, and the patch would create a partial
 // value.
-const minPatchedLife = 60_000
+const minPatchedTTL = 60_000
 
 // Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
 // and are empty if only the deadline changed. ok is false if the old value is unknown, or if sending i whole is
@@ -29,7 +29,7 @@ const minPatchedLife = 60_000
 func (i Image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	was := c.atTarget
 	if was == nil || was.kind() != i.kind() ||
-		was.deadline() != 0 && was.deadline() != i.deadline() && was.deadline() < i.clock+minPatchedLife {
+		was.deadline() != 0 && was.deadline() != i.deadline() && was.deadline() < i.clock+minPatchedTTL {
 		return nil, false
 	}
 	p := patch{left: i.Len() / 2}
