@@ -23,7 +23,7 @@ type disk struct {
 	hang     chan struct{} // writes wait until it is closed
 	slow     time.Duration // how long a write takes
 	read     func(uint64, *raft.Log) error
-	refused  int // how many writes were tried while fault was set
+	rejected int // how many writes were tried while fault was set
 }
 
 func newDisk() *disk {
@@ -111,7 +111,7 @@ func (d *disk) write(f func(*raft.InmemStore) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.errReply != nil {
-		d.refused++
+		d.rejected++
 		return d.errReply
 	}
 	d.journal = append(d.journal, f)

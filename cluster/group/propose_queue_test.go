@@ -98,7 +98,7 @@ func TestBusyGroupRefusesWithoutApplying(t *testing.T) {
 		n.must("SET", "k", "")
 		r.disks["v"].stall()
 		var waiting []<-chan result
-		refused := 0
+		rejected := 0
 		for range 100 {
 			done := n.submit(n.request(call("APPEND", "k", strings.Repeat("x", 500))))
 			select {
@@ -106,14 +106,14 @@ func TestBusyGroupRefusesWithoutApplying(t *testing.T) {
 				if !errors.Is(out.err, ErrBusy) {
 					t.Errorf("a request above the limit got the error %v", out.err)
 				}
-				refused++
+				rejected++
 			default:
 				waiting = append(waiting, done)
 			}
 		}
 		// The queue holds at most 20 requests, and so does each of the two entries in flight.
-		if refused < 40 || refused > 85 {
-			t.Errorf("%d of 100 were refused", refused)
+		if rejected < 40 || rejected > 85 {
+			t.Errorf("%d of 100 were refused", rejected)
 		}
 		r.disks["v"].repair()
 		for _, done := range waiting {

@@ -144,8 +144,8 @@ func TestFailedWriteEndsTheReplica(t *testing.T) {
 		if _, err := n.get("k"); err == nil {
 			t.Error("a read was answered after the disk failed")
 		}
-		if more := r.disks[n.name].writes() - writes; more > 0 || r.disks[n.name].refused != 1 {
-			t.Errorf("after a failed write: %d tried, %d more done", r.disks[n.name].refused, more)
+		if more := r.disks[n.name].writes() - writes; more > 0 || r.disks[n.name].rejected != 1 {
+			t.Errorf("after a failed write: %d tried, %d more done", r.disks[n.name].rejected, more)
 		}
 		wantFailure(t, n, errDisk, "writing the log in disk of the test failed")
 		r.crash(n.name)

@@ -46,7 +46,7 @@ func (g *Group) submitWait(wait *Wait) {
 	g.mu.RLock()
 	replies, replied := g.machine.CachedReplies(wait.Origin, wait.Seq)
 	errReply := g.machine.ErrorReply(wait.Call)
-	refused := errReply.IsError() || full != nil
+	rejected := errReply.IsError() || full != nil
 	ready := g.ready(w)
 	// Check the origin now. Otherwise the entry that could serve the call would reject it, and would
 	// serve a younger waiter instead.
@@ -56,10 +56,10 @@ func (g *Group) submitWait(wait *Wait) {
 	var next followUp
 	switch {
 	case replied, unknown:
-	case wait.Call.Queued && ready && !refused && !wait.Ended:
+	case wait.Call.Queued && ready && !rejected && !wait.Ended:
 		next = g.waiters.addReady(w)
 	default:
-		next = g.waiters.add(w, ready, refused)
+		next = g.waiters.add(w, ready, rejected)
 	}
 	g.mu.RUnlock()
 	switch {
@@ -251,11 +251,11 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 		g.proposeWaiterAfter(w, missing.Union(g.predict([]command.Call{w.call.Call})))
 		return
 	}
-	nothing := errors.Is(err, errNotServed)
-	if nothing {
+	unserved := errors.Is(err, errNotServed)
+	if unserved {
 		err = ErrCancelled // the answer if the client has stopped waiting; otherwise the waiter goes on waiting
 	}
-	receiver, offer := g.waiters.entryDone(w, nothing)
+	receiver, recheck := g.waiters.entryDone(w, unserved)
 	switch {
 	case receiver == nil:
 	case err != nil:
@@ -266,7 +266,7 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 		}
 		receiver.Reply(replies[0], nil)
 	}
-	if offer {
+	if recheck {
 		g.serveReadyKeys()
 	}
 }
@@ -285,9 +285,9 @@ func (g *Group) serveReadyKeys() {
 	holds, ready := memoize(g.machine.Holds), memoize(g.machine.Ready)
 	for _, k := range keys {
 		next := g.waiters.next(k, holds)
-		now, news := g.readableNow(k, ready)
+		now, servable := g.readableNow(k, ready)
 		readers = append(readers, now...)
-		if news || g.machine.Poppable(k.db, k.key) || next != nil && ready(next) || g.waiters.anyUrgent(k) {
+		if servable || g.machine.Poppable(k.db, k.key) || next != nil && ready(next) || g.waiters.anyUrgent(k) {
 			left = append(left, k)
 		}
 	}

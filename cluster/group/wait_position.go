@@ -53,14 +53,14 @@ func (w *waiter) keepAge() {
 // leavePosition takes a waiter from the place of its client, before the client gets the reply. If the
 // call got nothing, the place is kept for the client's next call. Otherwise the client loses its
 // place. The caller holds the lock.
-func (t *waiterTable) leavePosition(w *waiter, nothing bool) {
+func (t *waiterTable) leavePosition(w *waiter, unserved bool) {
 	p := w.queuePosition
 	if p == nil {
 		return
 	}
 	w.queuePosition = nil
 	p.waiters--
-	if !nothing {
+	if !unserved {
 		t.forget(p)
 		return
 	}

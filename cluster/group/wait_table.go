@@ -103,13 +103,13 @@ type followUp struct {
 // add puts a waiter in the table, unless its client has stopped waiting or its call is refused. If
 // the table already has a waiter with the same id, that waiter stays, and the reply to it goes to
 // the new receiver. The parameter ready is true if the call can be served now.
-func (t *waiterTable) add(w *waiter, ready, refused bool) followUp {
+func (t *waiterTable) add(w *waiter, ready, rejected bool) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old := t.byID[w.id]; old != nil {
 		return t.replace(old, w.wait, ready)
 	}
-	if !w.wait.Ended && !refused {
+	if !w.wait.Ended && !rejected {
 		t.enter(w)
 	}
 	return followUp{}
@@ -209,14 +209,14 @@ func (w *waiter) joinEntry() {
 // nothing is true, the entry has not served the waiter. The result receiver gets the reply. It is
 // nil if the waiter stays in its queues or was answered before. The result offer is true if other
 // waiters may be served now.
-func (t *waiterTable) entryDone(w *waiter, nothing bool) (receiver *Wait, offer bool) {
+func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, recheck bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w.entries--
 	if t.byID[w.id] != w { // the lead was lost meanwhile, and all waiters were answered
 		return nil, false
 	}
-	if nothing && w.state == stateInFlight && !(w.wait.Ended && w.entries == 0) {
+	if unserved && w.state == stateInFlight && !(w.wait.Ended && w.entries == 0) {
 		if w.entries == 0 {
 			w.state = stateWaiting
 		}
@@ -225,16 +225,16 @@ func (t *waiterTable) entryDone(w *waiter, nothing bool) (receiver *Wait, offer 
 		}
 		return nil, w.call.Grouped
 	}
-	t.leavePosition(w, nothing)
-	if w.call.Queued && !nothing {
+	t.leavePosition(w, unserved)
+	if w.call.Queued && !unserved {
 		for _, other := range t.queued[w.keys[0]] {
 			if other != w && other.call.Identity == w.call.Identity {
 				t.markUrgent(other)
-				offer = true
+				recheck = true
 			}
 		}
 	}
-	return t.remove(w), offer || nothing
+	return t.remove(w), recheck || unserved
 }
 
 // remove takes a waiter out of its queues. It also takes the waiter out of the table, unless an

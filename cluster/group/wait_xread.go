@@ -71,15 +71,15 @@ func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 
 // readableNow returns the waiters for a key that can be answered without an entry. The result offer says
 // whether an entry can serve any of the others that wait for entries of a stream. The caller holds g.mu.
-func (g *Group) readableNow(k dbKey, ready func(*waiter) bool) (now []*waiter, offer bool) {
+func (g *Group) readableNow(k dbKey, ready func(*waiter) bool) (now []*waiter, recheck bool) {
 	for _, w := range g.waiters.ofStream(k) {
 		if _, ok := g.machine.ReadNow(w.call, false); ok {
 			now = append(now, w)
-		} else if w.call.Grouped && !offer {
-			offer = ready(w)
+		} else if w.call.Grouped && !recheck {
+			recheck = ready(w)
 		}
 	}
-	return now, offer
+	return now, recheck
 }
 
 // ofStream returns the calls of XREAD and XREADGROUP that wait for a key.
