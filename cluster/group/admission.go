@@ -17,11 +17,10 @@ import (
 	"phonond/fsm"
 )
 
-// ErrNoSpace is wrapped by the errors of requests that were refused because disks are low or full:
-// see [NoSpaceError]. The requests were not applied.
+// ErrNoSpace is wrapped by [NoSpaceError]. The request was not applied.
 var ErrNoSpace = errors.New("no space on disk")
 
-// NoSpaceError is the error of a request that was refused because disks are low or full.
+// NoSpaceError is returned for a request that was rejected because disks are low on space or full.
 type NoSpaceError struct {
 	Level storage.Level
 	Where string // the nodes whose disks are low or full, each with its free space
@@ -33,18 +32,17 @@ func (e *NoSpaceError) Error() string {
 
 func (e *NoSpaceError) Unwrap() error { return ErrNoSpace }
 
-// The leader asks the voters for their free space at intervals of spacePollInterval. An answer is valid
-// for spaceMaxAge.
+// The leader polls the voters' free space every spacePollInterval. A report is valid for spaceMaxAge.
 const (
 	spacePollInterval = time.Second
 	spaceMaxAge       = 10 * time.Second
 )
 
-// reportedSpaces holds the latest answers of the voters about their disks.
+// reportedSpaces holds the voters' latest disk space reports.
 type reportedSpaces struct {
 	mu     sync.Mutex
 	byNode map[string]reportedSpace
-	// rejection is the reason why the group refuses some or all writes, nil if it accepts everything.
+	// rejection is the reason why the group rejects some or all writes, or nil.
 	rejection atomic.Pointer[NoSpaceError]
 }
 
@@ -54,9 +52,8 @@ type reportedSpace struct {
 	at time.Time
 }
 
-// watchSpace asks the voters for their disk space while this replica is leader. On every replica it
-// also reserves disk space for votes while the disk has room, so that the node can still vote when
-// the disk is full.
+// watchSpace polls the voters' disk space while this replica is the leader. On every replica, it also
+// preallocates the vote file while there is space, so that the node can still vote on a full disk.
 func (g *Group) watchSpace() {
 	t := time.NewTicker(spacePollInterval)
 	defer t.Stop()
@@ -91,7 +88,7 @@ func (g *Group) watchSpace() {
 	}
 }
 
-// noteSpace records a voter's answer about its disk.
+// noteSpace records a voter's disk space report.
 func (g *Group) noteSpace(node string, now storage.Space) {
 	s := &g.reportedSpaces
 	s.mu.Lock()
@@ -106,8 +103,7 @@ func (g *Group) noteSpace(node string, now storage.Space) {
 	}
 }
 
-// voterSpace returns a voter's latest answer, or unlimited space if that answer is missing or too
-// old.
+// voterSpace returns a voter's latest disk space report, or unlimited space if the report is missing or stale.
 func (g *Group) voterSpace(node string) storage.Space {
 	s := &g.reportedSpaces
 	s.mu.Lock()
@@ -118,17 +114,13 @@ func (g *Group) voterSpace(node string) storage.Space {
 	return storage.UnlimitedSpace()
 }
 
-// updateAdmission decides which writes the group accepts while this replica is its leader. If the group
-// refuses some or all writes, updateAdmission returns the reason. An entry needs room on this replica's
-// disk and on the disks of a majority of the voters. So the group's level is the worse of two
-// levels. One is the level of this replica's disk. For the other, updateAdmission takes just enough
-// voters for a majority, those with the best disks, and uses the worst level among them. For
-// example, if the disks of three voters are ok, low and full, the best two are ok and low, so this
-// second level is low.
+// updateAdmission recomputes which writes the leader accepts, and returns the reason if it rejects any. An
+// entry needs space on the leader and on a quorum of voters. So the group's level is the worse of the leader's
+// level and the worst level in the best quorum. For example, if three voters are ok, low and full, the best
+// quorum is low.
 //
-// updateAdmission ignores voters that have not answered recently. If the remaining voters are not a
-// majority, only the level of this replica's disk counts. In that case the group may be unable to
-// commit entries, but raft itself notices that.
+// Voters without a recent report are ignored. If the rest are not a quorum, only the leader's disk counts; the
+// group may then be unable to commit, but raft detects that itself.
 func (g *Group) updateAdmission() *NoSpaceError {
 	mine := g.cfg.Space()
 	known := []reportedSpace{{node: g.cfg.Replica, Space: mine}}
@@ -155,7 +147,7 @@ func (g *Group) updateAdmission() *NoSpaceError {
 	}
 	was := s.rejection.Swap(now)
 	if was.level() != level {
-		g.queue.wakeProposer() // keys may be due that could not expire while the disks were full
+		g.queue.wakeProposer() // keys may have become due while the disks were full
 		switch {
 		case !g.IsLeader():
 		case now != nil:
@@ -167,7 +159,7 @@ func (g *Group) updateAdmission() *NoSpaceError {
 	return now
 }
 
-// add adds the node of a replica to the error if its disk is low or full.
+// add lists a replica's node in the error if its disk is low on space or full.
 func (e *NoSpaceError) add(replica string, s storage.Space) {
 	if s.Level == storage.SpaceOK {
 		return
@@ -185,9 +177,8 @@ func (e *NoSpaceError) level() storage.Level {
 	return e.Level
 }
 
-// spaceError returns the reason why the group refuses some or all writes now, nil if it accepts
-// everything. The parameter mine is the present space of this node's disk. The levels of the other
-// disks come from the last answers of the voters.
+// spaceError returns the reason why the group rejects some or all writes, or nil. mine is the current free
+// space on this node; that of the other voters comes from their latest reports.
 func (g *Group) spaceError(mine storage.Space) *NoSpaceError {
 	if v := g.reportedSpaces.rejection.Load(); v.level() == storage.SpaceOK && mine.Level == storage.SpaceOK {
 		return nil
@@ -195,7 +186,7 @@ func (g *Group) spaceError(mine storage.Space) *NoSpaceError {
 	return g.updateAdmission()
 }
 
-// spaceFull returns an error while the group refuses all writes.
+// spaceFull returns an error while the group rejects all writes.
 func (g *Group) spaceFull() error {
 	if why := g.spaceError(g.cfg.Space()); why.level() == storage.SpaceFull {
 		return why
@@ -203,15 +194,15 @@ func (g *Group) spaceFull() error {
 	return nil
 }
 
-// While the leader has no memory left, ErrNoMemory is returned for each request that may make the
-// state grow. Such a request was not applied.
+// ErrNoMemory is returned for a request that may grow the state while the leader is at its memory limit. The
+// request was not applied.
 var ErrNoMemory = errors.New("the leader's memory is full")
 
-// sampleWrite stands for the writes of clients.
+// sampleWrite is a representative client write, for health reports.
 var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
 
-// admit returns an error if the disks or this node's memory have no room for a request. Health reports ask it about
-// [sampleWrite], so they cover every check that is added here.
+// admit returns an error if there is not enough disk space or memory for a request. Health reports call it with
+// [sampleWrite], so they reflect every check added here.
 func (g *Group) admit(c *proposal) error {
 	if g.cfg.MemoryFull() && g.grows(c) {
 		return ErrNoMemory
@@ -230,9 +221,8 @@ func (g *Group) admit(c *proposal) error {
 	return nil
 }
 
-// grows reports whether a request may make the state grow. The result is false for a request that
-// registers an origin, although that needs a little space. Otherwise clients could not even delete
-// keys while the disks are low, because a deletion needs a registered origin, too.
+// grows reports whether a request may grow the state. Registering a proposer does not count, although it takes
+// a little space: deletions need a registered proposer, and must work while disks are low on space.
 func (g *Group) grows(c *proposal) bool {
 	r, _, err := fsm.DecodeRequest(c.Request)
 	if err != nil {
@@ -259,8 +249,7 @@ func (g *Group) otherVoters() []string {
 	return slices.DeleteFunc(g.voters(), func(id string) bool { return id == g.cfg.Replica })
 }
 
-// opensTerm reports whether an entry is one of those with which every new leader begins its term,
-// or a change of the group's members.
+// opensTerm reports whether data encodes the first entry of a term, which is written even to a full disk.
 func opensTerm(data []byte) bool {
 	e, err := decodeChecked(data)
 	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0

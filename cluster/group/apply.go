@@ -14,7 +14,7 @@ import (
 	"phonond/fsm"
 )
 
-// raftFSM implements raft's interfaces for a state machine.
+// raftFSM adapts a Group to raft's state machine interfaces.
 type raftFSM Group
 
 var (
@@ -22,13 +22,13 @@ var (
 	_ raft.ConfigurationStore = (*raftFSM)(nil)
 )
 
-// applied is what the proposer of an entry gets as the outcome of the entry.
+// applied is the result of Apply, which raft returns to the entry's proposer.
 type applied struct {
 	outcomes []fsm.Outcome
 	void     bool // the entry was proposed in another term or epoch, and not applied
 }
 
-// Apply applies a committed entry. Raft calls Apply for one entry after the other.
+// Apply applies a committed entry. Raft calls it sequentially.
 func (m *raftFSM) Apply(l *raft.Log) any {
 	g := (*Group)(m)
 	g.raft.AwaitDurable(l.Index)
@@ -40,7 +40,7 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	return done
 }
 
-// decode returns the entry of a command, and the size of its data in the log.
+// decode decodes a Raft command, and also returns its size in the log.
 func (g *Group) decode(l *raft.Log) (e *fsm.Entry, size int, err error) {
 	complete, err := g.raft.Expand(l)
 	if err != nil {
@@ -69,7 +69,7 @@ func (g *Group) apply(l *raft.Log) any {
 		}
 	}
 	if err != nil {
-		if g.fail() { // Fatal may block: call it without the lock, and on another goroutine than raft's
+		if g.fail() { // Fatal may block, so call it outside the lock and off raft's goroutine
 			go g.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", g.cfg.Name, l.Index, g.cfg.Storage.Path, err))
 		}
 		return ErrStopped
@@ -85,9 +85,9 @@ func (g *Group) apply(l *raft.Log) any {
 	return done
 }
 
-// reportEvents passes the key events of the entry that was just applied to Config.Events. Only the
-// replica that proposed the entry does this, and only if no other leader has been elected since.
-// Otherwise clients could get old events after those of the new leader.
+// reportEvents passes the keyspace events of the entry just applied to Config.Events. Only the replica that
+// proposed the entry does so, and only if it has not been deposed. Otherwise clients could see old events after
+// those of the new leader.
 func (g *Group) reportEvents(term uint64) {
 	events := g.machine.TakeEvents()
 	if len(events) > 0 && g.cfg.Events != nil && g.ledTerm.Load() == term && g.raft.CurrentTerm() == term {
@@ -116,9 +116,8 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return s, nil
 }
 
-// Restore replaces the state by a snapshot. When the replica starts, this is the newest snapshot on
-// its disk. Later it is a snapshot from the leader, if this replica is too far behind. If Restore
-// cannot read the whole snapshot, it keeps the old state.
+// Restore replaces the state with a snapshot: the newest local one at startup, or later one from the leader if
+// this replica lags too far. It keeps the old state if the snapshot cannot be read completely.
 func (m *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	g := (*Group)(m)
@@ -170,8 +169,8 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-// untilStopped writes or reads a snapshot. When the group stops, untilStopped returns an error, so
-// that a node that ends does not wait for the rest of the snapshot.
+// untilStopped wraps a snapshot's reader or writer. It fails once the group stops, so that shutdown does not
+// wait for the rest of the snapshot.
 type untilStopped struct {
 	io.Writer
 	io.Reader
@@ -192,7 +191,7 @@ func (u untilStopped) Read(b []byte) (int, error) {
 	return u.Reader.Read(b)
 }
 
-// Release is called when raft does not need the snapshot any more.
+// Release implements [raft.FSMSnapshot].
 func (*snapshot) Release() {}
 
 // errChecksum is returned for an entry with a wrong checksum.

@@ -2,16 +2,14 @@ package group
 
 import "phonond/redisproto/command"
 
-// Feed gets the keys that change in a group while this replica leads it. The clients that may have
-// cached them are told: see CLIENT TRACKING in package redisproto.
-//
-// Its methods must not block.
+// Feed receives the keys that change while this replica is the leader, so that client-side caches can be
+// invalidated (CLIENT TRACKING). Its methods must not block.
 type Feed interface {
-	// HasSubscribers reports whether anybody wants to know the keys. It is called for each entry.
+	// HasSubscribers reports whether changes should be collected. It is called for each entry.
 	HasSubscribers() bool
-	// Changed is called after an entry that has changed keys. With all, any key may have changed.
+	// Changed is called after an entry has changed keys. If all is true, any key may have changed.
 	Changed(keys []command.KeyChange, all bool)
-	// BecameLeader is called when this replica has begun to lead. From then on Changed is called.
+	// BecameLeader is called when this replica becomes the leader, before any call of Changed.
 	BecameLeader()
 }
 
@@ -30,12 +28,12 @@ func (f *changeBatch) changed(key, by string) {
 
 func (f *changeBatch) replaced() { f.all = f.wanted }
 
-// beginFeed is called before an entry is applied, with the term in which it was proposed.
+// beginFeed decides whether to collect the changes of the next entry, which was proposed in term.
 func (g *Group) beginFeed(term uint64) {
 	g.changeBatch.wanted = g.cfg.Feed != nil && g.ledTerm.Load() == term && g.cfg.Feed.HasSubscribers()
 }
 
-// flushFeed passes on the changes of the entry that was just applied.
+// flushFeed publishes the changes of the entry that was just applied.
 func (g *Group) flushFeed() {
 	f := &g.changeBatch
 	if len(f.keys) > 0 || f.all {

@@ -11,26 +11,25 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The state machine knows the time of day only in whole ms, as the entries have it. Programs take the
-// reply of TIME for unique, for example as a member of a sorted set. So the leader adds microseconds
-// to these replies, and gives no time twice. The added part is never computed by a replica: it reaches
-// the state only through the effects of scripts.
+// Entries carry wall-clock time in whole ms, but applications treat TIME replies as unique, for example as
+// sorted set members. So the leader adds microseconds and never returns the same time twice. Followers never
+// compute the microseconds, which reach the state only through script effects.
 
-// uniqueTimes are the times that this replica has replied to TIME as leader.
+// uniqueTimes generates the leader's TIME replies.
 type uniqueTimes struct {
-	last atomic.Int64 // the latest of them, Unix µs
+	last atomic.Int64 // the latest reply, in Unix µs
 }
 
 const (
-	// maxTimeLead is how much later than the last entry a new leader begins to serve. An earlier leader
-	// that has given more than 1000 times in a ms was ahead of its entries, by less than this.
+	// maxTimeLead bounds how far a leader's TIME replies run ahead of its entries, which happens above 1000
+	// replies per ms. A new leader waits this long past the last entry before it serves.
 	maxTimeLead = 10 * time.Millisecond
-	// minClockStepBack is by how much the time of day goes back at least if an operator has corrected it. Then
-	// TIME follows.
+	// minClockStepBack is the smallest backward step that counts as an operator's correction of the cluster
+	// wall time. TIME follows such a step.
 	minClockStepBack = time.Second
 )
 
-// next returns the time now, in Unix µs, or the first one after it that was not given before.
+// next returns now, in Unix µs, or the first later time that has not been returned yet.
 func (i *uniqueTimes) next(now int64) int64 {
 	for {
 		last, at := i.last.Load(), now
@@ -43,12 +42,13 @@ func (i *uniqueTimes) next(now int64) int64 {
 	}
 }
 
-// waitOutUniqueTimes waits until the cluster clock has passed all times that an earlier leader may have given.
+// waitOutUniqueTimes blocks until the cluster clock has passed every time that a previous leader may have
+// returned.
 func (g *Group) waitOutUniqueTimes(lead *leadership) {
 	g.pause(time.Duration(g.Clock()+maxTimeLead.Milliseconds()-lead.now()) * time.Millisecond)
 }
 
-// uniqueTime returns a new time for a reply in which the state machine has given whole ms.
+// uniqueTime refines the state machine's millisecond TIME reply to a unique time in µs.
 func (g *Group) uniqueTime(reply resp.Value) int64 {
 	seconds, _ := strconv.ParseInt(reply.Elems[0].Str, 10, 64)
 	us, _ := strconv.ParseInt(reply.Elems[1].Str, 10, 64)
@@ -66,8 +66,8 @@ func timeReply(at int64) resp.Value {
 	return resp.Strs(strconv.FormatInt(at/1e6, 10), strconv.FormatInt(at%1e6, 10))
 }
 
-// exactTimes returns the replies with new times for the calls of TIME among them. If inTx is true, as for
-// MULTI/EXEC, all of them get the same time. The given slice may be part of the state, and stays as it is.
+// exactTimes returns replies with a unique time for each TIME call. If inTx is true (MULTI/EXEC), all get the
+// same time. It does not modify replies, which may belong to the state machine.
 func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool) []resp.Value {
 	if !slices.ContainsFunc(calls, isTimeCommand) {
 		return replies
@@ -86,7 +86,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool
 	return replies
 }
 
-// withExactTimes has the replies to a proposal go through [Group.exactTimes].
+// withExactTimes passes a proposal's replies through [Group.exactTimes].
 func (g *Group) withExactTimes(c *proposal) {
 	done, inTx := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
 	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, inTx), err) }

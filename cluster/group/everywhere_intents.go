@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// noIntentError is the outcome of a request that the state machine has rolled back for lack of intents. The group
-// opens them and proposes the request again, so the error does not leave this package.
+// noIntentError is the outcome of a request that the state machine rolled back for lack of write intents. The
+// group opens them and proposes the request again, so the error never leaves this package.
 type noIntentError struct{ missing fsm.Buckets }
 
 func (*noIntentError) Error() string { return "the request changes covered keys without an intent" }
 
-// missingIntents returns the intents whose lack has caused err, if any.
+// missingIntents returns the buckets of a [noIntentError], or nil for any other error.
 func missingIntents(err error) fsm.Buckets {
 	if e, ok := errors.AsType[*noIntentError](err); ok {
 		return e.missing
@@ -25,18 +25,18 @@ func missingIntents(err error) fsm.Buckets {
 	return nil
 }
 
-// intent is what a request has opened so far.
+// intent is the write intent that a request has opened so far.
 type intent struct {
 	buckets fsm.Buckets
 	widened int
 	open    *everywhere.Intent
 }
 
-// maxWidened is how often an intent grows before it is opened for all keys. So a request whose keys keep changing,
-// such as the end of a session, cannot starve.
+// maxWidened is how often an intent may grow before it is opened for all keys. This keeps a request whose keys
+// keep changing, such as closing a session, from starving.
 const maxWidened = 3
 
-// missesAny reports whether the intent lacks any of buckets.
+// missesAny reports whether any of buckets is outside the intent.
 func (i *intent) missesAny(buckets fsm.Buckets) bool {
 	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
 }
@@ -66,7 +66,8 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Val
 
 // predict returns the buckets that calls will probably change.
 //
-// Below feature level 5 that also delays these writes until the leases of a released leader have expired.
+// Below feature level 5, this also delays such writes until the leases granted by a leader of an older release
+// have expired.
 func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	c := g.holder.coverage.Load()
 	if c == nil {
@@ -81,8 +82,8 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	return buckets
 }
 
-// submit queues a proposal as soon as its intents are ready. Meanwhile it holds up no other request. If the
-// leadership has ended, the outcome is [ErrNotLeader].
+// submit queues a proposal once its write intents are ready, without blocking other requests. If the leadership
+// has ended, the proposal fails with [ErrNotLeader].
 func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
 	if len(buckets) > 0 {
 		g.submitAfter(lead, c, buckets)
@@ -105,13 +106,13 @@ func (g *Group) enqueue(lead *leadership, c *proposal) {
 	}
 }
 
-// declaration returns the request with which an entry declares intents.
+// declaration returns the request by which an entry declares its write intents.
 func (g *Group) declaration(buckets fsm.Buckets) *proposal {
 	r := fsm.Request{Kind: fsm.FromLeader, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
 	return &proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
 }
 
-// announce sends the intents of a leadership to the leaseholders, until the leadership ends.
+// announce sends write intents to the leaseholders until lead ends.
 func (g *Group) announce(lead *leadership) {
 	defer lead.ledger.Close()
 	timer := time.NewTimer(time.Hour)
@@ -136,7 +137,7 @@ func (g *Group) announce(lead *leadership) {
 	}
 }
 
-// sendAnnouncement calls done when the replica has answered or failed.
+// sendAnnouncement sends a to one replica, and calls done when the RPC completes or fails.
 func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Announcement, done func()) {
 	g.sendLeaseMessage(to, a.Append(nil), func(answer []byte, _ error) {
 		if holder, err := everywhere.ParseAck(answer); err == nil {
@@ -146,7 +147,7 @@ func (g *Group) sendAnnouncement(lead *leadership, to string, a everywhere.Annou
 	})
 }
 
-// grantLease answers a replica that asks for a lease or releases it.
+// grantLease handles a replica's request to acquire or release its read lease.
 func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err error)) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -158,8 +159,8 @@ func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err er
 		done(nil, nil)
 		return
 	}
-	// Holders tell from this leader's clock which keys may have expired. Until an entry has logged that clock, the next
-	// leader may continue an earlier one that is ahead of it: see [clockRef].
+	// Leaseholders use this leader's clock to tell which keys may have expired. Until an entry has logged that
+	// clock, the next leader may continue from an earlier leader's clock that is ahead of it: see [clockRef].
 	logged := func() bool { return g.Clock() > lead.clock }
 	g.readIndex(!logged(), func(err error) {
 		if err == nil && (g.lead.Load() != lead || !logged()) {

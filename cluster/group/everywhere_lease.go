@@ -13,18 +13,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// leaseholder is this replica's part in local reads of covered keys: see package cluster/localread/everywhere. The
-// leader's part is in intents.go.
+// leaseholder is the replica's side of local reads of everywhere keys: see package everywhere. The leader's
+// side is in everywhere_intents.go.
 type leaseholder struct {
 	id       uint64
 	lease    everywhere.Lease
-	coverage atomic.Pointer[fsm.EverywhereKeys] // as in the state, nil if it is empty
-	renew    chan struct{}                      // has a token when the lease should be renewed at once
+	coverage atomic.Pointer[fsm.EverywhereKeys] // copy of the state machine's coverage; nil if it is empty
+	renew    chan struct{}                      // signalled to renew the lease immediately
 }
 
 func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
-// follow is called under the group's lock after the state has changed.
+// follow refreshes the cached coverage after the state has changed. g.mu must be held.
 func (h *leaseholder) follow(m *fsm.Machine) {
 	switch c, old := m.EverywhereKeys(), h.coverage.Load(); {
 	case c.Empty():
@@ -37,14 +37,15 @@ func (h *leaseholder) follow(m *fsm.Machine) {
 	}
 }
 
-// guarded reports whether the group uses leases and intents.
+// guarded reports whether the group uses read leases and write intents.
 func (h *leaseholder) guarded() bool {
 	c := h.coverage.Load()
 	return c != nil && c.Guarded()
 }
 
-// ReadEverywhere answers reading calls from the state of this replica, if they depend only on covered keys and the
-// replies are linearizable. It returns the epoch and index of that state; the index is at least least.
+// ReadEverywhere serves read-only calls from this replica's state. ok is false unless the calls depend only on
+// everywhere keys, the replies are linearizable, and the state has reached index least. It also returns the
+// epoch and index of that state.
 func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
 	var f fsm.Footprint
 	g.readFrom(calls, func(m *fsm.Machine) {
@@ -54,8 +55,8 @@ func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []re
 	return replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)
 }
 
-// SetEverywhere returns the command that makes the group cover the keys with these prefixes and no others, or nil
-// if it does.
+// SetEverywhere returns the command that sets the group's read-everywhere prefixes, or nil if they already
+// match.
 func (g *Group) SetEverywhere(prefixes []string) []string {
 	var c fsm.EverywhereKeys
 	g.View(func(m *fsm.Machine) { c = m.EverywhereKeys() })
@@ -65,7 +66,7 @@ func (g *Group) SetEverywhere(prefixes []string) []string {
 	return append([]string{fsm.GuardEverywhere}, prefixes...)
 }
 
-// renewLease keeps a lease while the group has covered keys.
+// renewLease keeps this replica's read lease fresh while the group has everywhere keys.
 func (g *Group) renewLease() {
 	if g.cfg.Peers == nil {
 		return
@@ -101,7 +102,8 @@ func (g *Group) requestLease() {
 // releaseTimeout bounds how long a stopping replica waits for the leader.
 const releaseTimeout = everywhere.LeaseDuration / 4
 
-// ReleaseLease ends local reads for good, and tells the leader, so that no write waits for this replica.
+// ReleaseLease permanently stops local reads and notifies the leader, so that writes do not wait for this
+// replica.
 func (g *Group) ReleaseLease(ctx context.Context) {
 	g.holder.lease.Release()
 	if g.cfg.Peers == nil || !g.holder.guarded() {
@@ -131,7 +133,7 @@ func (g *Group) sendLeaseMessage(to string, message []byte, done func(answer []b
 
 var errUnexpectedMessage = errors.New("unexpected lease message")
 
-// HandleLeaseMessage answers a message of another replica. It does not block.
+// HandleLeaseMessage handles a message that another replica sent with [Peers.Send]. It does not block.
 func (g *Group) HandleLeaseMessage(b []byte, done func(answer []byte, err error)) {
 	message, err := everywhere.Parse(b)
 	if err != nil {

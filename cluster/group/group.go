@@ -1,43 +1,33 @@
-// Package group runs one replica of a Raft group with its state machine. Every replica takes
-// snapshots. The leader also proposes requests in batches, makes reads linearizable and keeps the
-// cluster clock. A replica stops the process after a failed disk write, or when its state differs
-// from the leader's. The system group and a region's group differ only in the commands that they
-// know. Package cluster owns the groups of a node; package route decides which group gets a
-// command.
+// Package group runs one replica of a Raft group together with its state machine. Every replica applies entries
+// and takes snapshots. The leader also batches proposals, serves linearizable reads, runs scripts, queues
+// blocked calls, expires sessions and advances the cluster clock. Requests enter through [Group.Submit]. The
+// package never decides which group owns a key, and never forwards or retries a request: that is package
+// route's job. The system group and the region groups differ only in their command tables. The workarounds for
+// hashicorp/raft are in package raftshim.
 //
-// # How a blocked call is served
+// # Blocking calls
 //
-// A blocking call may make its client wait. There are two kinds, see [fsm.BlockingCall]. Pop calls
-// such as BLPOP wait for an element. Queued calls such as LOCK.ACQUIRE with WAIT wait, for example,
-// until another client releases a lock.
+// There are two kinds of [fsm.BlockingCall]. Pop calls, such as BLPOP, wait for an element. Queued calls, such
+// as LOCK.ACQUIRE with WAIT, wait their turn for a lock.
 //
-//  1. The client's node sends the call to the leader of the group, see [Group.submitWait]. If the call
-//     cannot be served at once, it becomes a waiter: the leader keeps the call in memory, in one queue
-//     for each of its keys (waiters.go, waitqueues.go). A waiter costs no entry and no goroutine.
-//     Followers do not know the waiters.
-//  2. When the leader makes an entry, it finds out which keys the entry writes or releases. It puts
-//     the calls of the first waiters for these keys into the same entry (choice.go). In the entry,
-//     these calls stand before the new requests, because each new request may serve some of them.
-//  3. The state machine executes the entry, one request after the other. When a request has brought
-//     an element or released a lock, the state machine first executes the call of the oldest waiter
-//     for that key, and then the next request (fsm/wait.go). So no other client can come first.
-//  4. When the entry is applied, the waiters that it has served get their replies. The other waiters
-//     stay in their queues.
-//  5. Sometimes an entry could serve more waiters than it contains. For example, RENAME does not say
-//     how many elements the list has, so the entry may contain too few waiters. Or a waiter arrives
-//     while the entry that brings an element is already in flight. So if the waiters of a key can
-//     still be served after an entry, the leader makes another entry with their calls: see
-//     serveReadyKeys.
+//  1. A call that cannot be served immediately becomes a waiter, which the leader keeps in memory in one
+//     queue per key (wait_table.go, wait_queues.go). A waiter costs no log entry and no goroutine, and
+//     followers do not know about it.
+//  2. When the leader builds an entry, it adds the calls of the first waiters on the keys that the entry
+//     writes or releases (wait_select.go). They precede the new requests, any of which may serve them.
+//  3. After each request that pushes an element or releases a lock, the state machine serves that key's
+//     oldest waiter before it runs the next request, so no other client can jump the queue.
+//  4. Once the entry is applied, the served waiters get their replies. The others stay queued.
+//  5. An entry may contain too few waiters: RENAME does not reveal the length of the list, and a waiter
+//     may arrive while the entry is in flight. If a key is still ready afterwards, the leader proposes
+//     another entry for its waiters: see serveReadyKeys.
 //
-// When the time-out of a client is over, an entry in flight may contain the client's call. Then the
-// client gets the outcome of that entry. If the client got nil instead, the entry could still take
-// an element for the client, and the element would be lost. The client gets nil only if no entry in
-// flight contains its call.
+// A client that times out while its call is in an entry in flight gets the outcome of that entry. If it got
+// nil, the entry could still pop an element for it, and the element would be lost.
 //
-// A leader that loses the leadership forgets its waiters. The nodes of the waiting clients send the
-// calls to the next leader. They use the same request ids, and say how long each client has waited.
-// The state machine remembers replies by request id. So if a call was already served, its client
-// gets the same reply again.
+// A deposed leader drops its waiters. Their nodes resend the calls to the next leader, with the same request
+// IDs and the time already waited. The state machine deduplicates by request ID, so a call that was already
+// served gets the same reply again.
 package group
 
 import (
@@ -61,27 +51,24 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The errors of requests. Where a description says that a request was not applied, this is certain.
+// Request errors. Where a comment says that the request was not applied, that is guaranteed.
 var (
-	// ErrNotLeader is returned when this replica is not the group's leader, or lost the leadership
-	// before the request was in the log. The request was not applied. Blocking calls are an
-	// exception: an entry in flight may still serve the call after this error.
+	// ErrNotLeader is returned when this replica is not the leader, or lost the leadership before the request
+	// reached the log. The request was not applied, except that an entry in flight may still serve a blocking
+	// call.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrUncertain is returned when the leadership was lost while the request was in the log. The
-	// next leader may or may not apply the request. The sender can safely send it again with the same
-	// request id, and the reply then shows the outcome.
+	// ErrUncertain is returned when the leadership was lost after the request reached the log. The next leader
+	// may or may not apply it. Retrying with the same request ID is safe and reveals the outcome.
 	ErrUncertain = errors.New("the leader was lost, the outcome is unknown")
-	// ErrBusy is returned when too many requests wait to be proposed, or when the request's origin
-	// has too many unacknowledged requests. The request was not applied.
+	// ErrBusy is returned when the proposal queue is full, or the request's proposer has too many
+	// unacknowledged requests. The request was not applied.
 	ErrBusy = errors.New("too many requests are waiting")
-	// ErrUnknownProposer is returned when the group does not know the origin of the request. The origin
-	// is the run of the node that sent the request: see [fsm.Request]. This attempt was not applied.
+	// ErrUnknownProposer is returned when the request's proposer ID is not registered with the group: see
+	// [fsm.Request]. This attempt was not applied.
 	ErrUnknownProposer = errors.New("the request's origin is not known to the group")
-	// ErrConflict is returned when a key has changed since it was read for the request. The request
-	// was not applied.
+	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
 	ErrConflict = errors.New("a key that was read has changed")
-	// errNotServed is the outcome of a blocking call that was in an entry but was not served, because
-	// its keys held nothing for it.
+	// errNotServed is the outcome of a blocking call that was in an entry, but whose keys were not ready.
 	errNotServed = errors.New("the keys hold nothing for this call")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
 	ErrStopped = errors.New("the group is stopped")
@@ -95,21 +82,20 @@ type proposal struct {
 	// Request is the request as [fsm.Request.Append] encodes it. It must be valid, because it is
 	// copied into the log unchanged.
 	Request []byte
-	// Calls are the decoded commands of a request that writes. They show which waiters the same entry
-	// may serve, and whether the request may make the state grow.
+	// Calls are the decoded commands of a write. They determine which waiters the entry may serve, and whether
+	// the request may grow the state.
 	Calls []command.Call
 	// Clock is true if the reply to one of the calls depends on the time.
 	Clock bool
-	// Done is called exactly once, with one reply for each call of the request or with one of the
-	// errors of this package. It must not block, because it runs on a goroutine that serves other
-	// requests too.
+	// Done is called exactly once, with one reply per call or with one of this package's errors. It must not
+	// block, because its goroutine serves other requests too.
 	Done func(replies []resp.Value, err error)
 
-	intent *intent // nil unless the request changes covered keys
-	// once is true if the request must not be proposed again as it is. Then Done gets a noIntentError.
+	intent *intent // nil unless the request changes everywhere keys
+	// once forbids proposing the request again unchanged. If it lacks write intents, Done gets a noIntentError.
 	once     bool
-	complete *proposal // for the last piece of a large request
-	waiter   *waiter   // whose call has waited for intents: see [Group.proposeWaiterAfter]
+	complete *proposal // on the last chunk of a large request: the full request
+	waiter   *waiter   // set if this is a waiter's call that waited for write intents: see [Group.proposeWaiterAfter]
 }
 
 // Group is one replica of a Raft group.
@@ -121,7 +107,7 @@ type Group struct {
 	mu       sync.RWMutex // guards machine and clockRef; Apply, Snapshot and Restore hold it for writing
 	machine  *fsm.Machine
 	clockRef clockRef
-	failed   atomic.Bool // the process is about to end: nothing is applied or answered any more
+	failed   atomic.Bool // the process is about to exit; nothing is applied or served
 
 	queue           queue
 	roundTrips      roundTrips
@@ -131,7 +117,7 @@ type Group struct {
 	expirer         sessionExpirer
 	locks           lockTracker
 	watch           atomic.Pointer[watcher] // see [Group.Watch]
-	slowScripts     atomic.Int64            // scripts that still run after the proposer stopped waiting for them
+	slowScripts     atomic.Int64            // scripts still running after the proposer stopped waiting for them
 	runningScripts  runningScripts
 	lead            atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
 	ledTerm         atomic.Uint64              // the last term in which this replica was leader
@@ -139,20 +125,20 @@ type Group struct {
 	changeBatch     changeBatch
 	reportedSpaces  reportedSpaces
 	logEnds         logEnds
-	inFlight        chan struct{} // one token for each entry in flight
+	inFlight        chan struct{} // semaphore with one slot per entry in flight
 	beginningTerm   atomic.Bool   // the first entry of a term is in flight
 	changeBlocker   atomic.Pointer[string]
-	changingMembers atomic.Bool // a change of the members is in flight
-	// membershipLock has a token during a change of the members and during a transfer of the leadership.
+	changingMembers atomic.Bool // a membership change is in flight
+	// membershipLock is held during a membership change and during a leadership transfer.
 	membershipLock chan struct{}
-	// transferring is true while the leadership is being handed over.
+	// transferring is true during a leadership transfer.
 	transferring atomic.Bool
 	// sawOtherLeader is true if another node has been leader since this replica started.
 	sawOtherLeader atomic.Bool
 	lease          lease
 	holder         leaseholder
-	// sawLeader is true if this replica has seen a leader since it started. Until then the election timeout is that of
-	// [Timing.InitialElection], then that in election, in ns.
+	// sawLeader is true once this replica has seen a leader. The election timeout then changes from
+	// Timing.InitialElection to election, which is in ns.
 	sawLeader atomic.Bool
 	election  atomic.Int64
 
@@ -167,7 +153,7 @@ type Group struct {
 	stop      context.CancelFunc
 	stopped   context.Context
 	loops     sync.WaitGroup // the group's own goroutines
-	proposals sync.WaitGroup // entries whose outcome is awaited
+	proposals sync.WaitGroup // goroutines that await the outcome of an entry
 }
 
 // Open starts the replica. If Open cannot read the storage, it returns an error and leaves the
@@ -236,12 +222,11 @@ func Open(cfg Config) (*Group, error) {
 func (g *Group) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(g.cfg.Replica)
-	conf.ShutdownOnRemove = false                        // only [Group.Close] stops raft, after everything that depends on raft
+	conf.ShutdownOnRemove = false                        // only [Group.Close] stops raft, after its users have stopped
 	conf.HeartbeatTimeout = g.cfg.Timing.InitialElection // until watchLeader has seen a leader
 	conf.ElectionTimeout = g.cfg.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(g.cfg.Timing.Lease, g.cfg.Timing.Election)
-	// Turn off raft's own rule for snapshots, because it counts only entries. The rule in
-	// snapshots.go replaces it.
+	// Disable raft's snapshot trigger, which counts only entries. snapshot.go replaces it.
 	conf.SnapshotThreshold, conf.SnapshotInterval = math.MaxInt64, time.Hour
 	conf.NoLegacyTelemetry = true
 	return conf
@@ -251,7 +236,7 @@ func (g *Group) raftConfig() *raft.Config {
 func (g *Group) reload(change func(*raft.ReloadableConfig)) {
 	g.reloading.Lock()
 	defer g.reloading.Unlock()
-	conf := g.raft.ReloadableConfig() // the present values, because ReloadConfig sets every field
+	conf := g.raft.ReloadableConfig() // start from the current values, because ReloadConfig sets every field
 	change(&conf)
 	if err := g.raft.ReloadConfig(conf); err != nil {
 		g.log.Error("raft rejected its configuration, which is a bug in phonond", "error", err)
@@ -264,16 +249,15 @@ func (g *Group) Name() string { return g.cfg.Name }
 // Replica returns the name of this replica.
 func (g *Group) Replica() string { return g.cfg.Replica }
 
-// fatal passes an error that has to end the process to Config.Fatal. It does nothing if the replica
-// has failed before.
+// fatal reports an unrecoverable error to Config.Fatal, unless the replica has already failed.
 func (g *Group) fatal(err error) {
 	if g.fail() {
 		g.cfg.Fatal(fmt.Errorf("group %s: %w", g.cfg.Name, err))
 	}
 }
 
-// fail makes the replica stop applying entries and answering requests. It returns false if the
-// replica had failed before.
+// fail stops the replica from applying entries and serving requests. It returns false if the replica had
+// already failed.
 func (g *Group) fail() bool {
 	first := !g.failed.Swap(true)
 	// If beginTerm sets g.lead after this line, it finds g.failed set and clears g.lead itself.
@@ -284,26 +268,26 @@ func (g *Group) fail() bool {
 	return first
 }
 
-// Drain refuses new requests and waits for those in flight.
+// Drain rejects new requests and waits for those in flight.
 func (g *Group) Drain() {
 	g.stop()
 	g.queue.close(ErrStopped)
 	g.failWaiters()
-	g.loops.Wait() // from here on nothing is proposed
-	// Wait for the entries in flight before raft is shut down. After a shutdown, raft would never
-	// complete their futures (hashicorp/raft#498).
+	g.loops.Wait() // nothing is proposed after this
+	// Wait for the entries in flight before raft shuts down, because their futures would never complete
+	// afterwards (hashicorp/raft#498).
 	g.proposals.Wait()
 }
 
-// Close stops the replica and closes the storage. The replica stays a member of the group.
+// Close stops the replica and closes its storage. The replica remains a member of the group.
 //
-// If the replica is leader, call [Group.TransferLeadership] first. Otherwise the group has no leader until
-// the other replicas notice. Also close the connections between nodes first, because Close waits
-// for raft's goroutines, and these wait for answers on the connections.
+// On the leader, call [Group.TransferLeadership] first, or the group is leaderless until the next election.
+// Also close the peer connections first, because Close waits for raft's goroutines, which may be blocked on
+// them.
 func (g *Group) Close() error { return errors.Join(g.halt(), g.raft.Close()) }
 
-// Isolate ends the replica's part in the group: it acknowledges no more entries and gives no votes. Only Close and Succeed may
-// follow.
+// Isolate disconnects the replica from its group, so that it acknowledges no entries and grants no votes. Only
+// Close or Recover may be called afterwards.
 func (g *Group) Isolate() { g.raft.Disconnect() }
 
 // halt stops everything but the storage.
@@ -313,8 +297,8 @@ func (g *Group) halt() error {
 	return g.raft.Stop()
 }
 
-// Read answers calls that only read, in order, from the present state of this replica. The caller
-// has to make sure that this state is recent enough: see [Group.readIndex].
+// Read executes read-only calls, in order, on this replica's current state. The caller must ensure that the
+// state is recent enough: see [Group.readIndex].
 func (g *Group) Read(calls []command.Call) []resp.Value {
 	if c := calls[0]; c.Spec.Has(command.Tail) {
 		g.awaitEvents(c)
@@ -328,7 +312,8 @@ func (g *Group) Read(calls []command.Call) []resp.Value {
 	return replies
 }
 
-// readFrom calls f with the state from which it answers calls. If that takes long, entries are applied meanwhile.
+// readFrom calls f with a state from which to serve calls. Expensive calls get a copy, so that they do not
+// block Apply.
 func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 	g.mu.RLock()
 	from, apart := g.machine.Reader(calls)
@@ -340,8 +325,9 @@ func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 	f(from)
 }
 
-// ReadAt answers calls that only read, from the present state of this replica. It returns the index of that state, or 0 if the state
-// has another epoch, is older than the entry least, or lacks keys of the calls or is restoring them.
+// ReadAt executes read-only calls on this replica's current state, and returns the index of that state. The
+// index is 0 if the state is from another epoch, has not reached index least, does not own the keys, or is
+// restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
 	g.readFrom(calls, func(m *fsm.Machine) {
 		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {
@@ -355,29 +341,29 @@ func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []res
 	return replies, index
 }
 
-// HasApplied reports whether this replica has applied an entry of an epoch.
+// HasApplied reports whether this replica is in the given epoch and has applied index.
 func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
 	g.View(func(m *fsm.Machine) { reached = m.Epoch() == epoch && m.Index() >= index })
 	return reached
 }
 
-// KnowsMigration reports whether this replica has heard of a move of keys, or of a later one.
+// KnowsMigration reports whether this replica has seen the key migration with the given number, or a later one.
 func (g *Group) KnowsMigration(number uint64) (knows bool) {
 	g.View(func(m *fsm.Machine) { knows = m.Migration().Number >= number })
 	return knows
 }
 
-// View calls f with the present state. No entry is applied until f returns, so f must be quick. The
-// function must not keep references to the state, except to parts that are documented as immutable.
+// View calls f with the current state. f blocks Apply, so it must be fast. It must not retain references into
+// the state, except to parts documented as immutable.
 func (g *Group) View(f func(m *fsm.Machine)) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	f(g.machine)
 }
 
-// Watch calls changed for each key that changes from now on, until stop is called. If a snapshot replaces the state of this replica, any
-// key may have changed, and Watch calls replaced. Both functions must be quick, because they hold up the log. Only one caller at a time
-// can watch.
+// Watch calls changed for every key that changes until stop is called. It calls replaced when a snapshot
+// replaces the state, in which case any key may have changed. Both callbacks block Apply and must be fast.
+// There can be only one watcher at a time.
 func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop func()) {
 	g.watch.Store(&watcher{changed, replaced})
 	return func() { g.watch.Store(nil) }
@@ -388,10 +374,10 @@ type watcher struct {
 	replaced func()
 }
 
-// changed is called while an entry is applied that has stored or deleted a key.
+// changed is the state machine's callback for each key that an entry stores or deletes.
 func (g *Group) changed(db int, key string, by string) {
 	defer func() {
-		// The state machine would take a panic for one of the command, and undo it on this replica alone.
+		// The state machine would attribute the panic to the command, and roll it back on this replica only.
 		if p := recover(); p != nil {
 			g.cfg.Fatal(fmt.Errorf("group %s: a change could not be passed on, which is a defect: %v\n%s", g.cfg.Name, p, debug.Stack()))
 		}
@@ -403,8 +389,8 @@ func (g *Group) changed(db int, key string, by string) {
 	}
 }
 
-// noOpReplies answers calls that would change nothing: see [fsm.Machine.NoOp]. If one of the calls
-// would change something, or if there are no calls, ok is false.
+// noOpReplies returns the replies to calls if none of them would change the state. ok is false otherwise, or if
+// there are no calls.
 func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -443,7 +429,7 @@ func signal(ch chan<- struct{}) {
 	}
 }
 
-// pause waits, and returns false if the group stops.
+// pause sleeps for d. It returns false if the group stops.
 func (g *Group) pause(d time.Duration) bool {
 	if d > 0 {
 		t := time.NewTimer(d)

@@ -11,24 +11,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is a period in which this replica is leader and serves requests. It lies within one
-// term, but a term may contain several leaderships. If a leadership ends while raft still considers
-// this replica the leader, the next one begins in the same term: see [Group.endLeadership].
+// leadership is a period in which this replica is leader and serves requests. It lies within one term, but a
+// term may contain several: if one ends while raft still considers this replica the leader, the next starts in
+// the same term. See [Group.endLeadership].
 type leadership struct {
 	term   uint64
-	clock  int64     // the cluster clock when the leadership began, ms
-	start  time.Time // when the leadership began, on the monotonic clock of this node
+	clock  int64     // the cluster clock at start, in ms
+	start  time.Time // on this node's monotonic clock
 	ledger *everywhere.Ledger
 }
 
-// now returns the present value of the cluster clock, in ms. The leader stamps its next entry with
-// this value.
+// now returns the current cluster clock in ms, which is the timestamp of the leader's next entry.
 func (l *leadership) now() int64 {
 	return l.clock + time.Since(l.start).Milliseconds()
 }
 
-// handleLeaderChange is called on the proposer's goroutine when raft reports that this replica has won or
-// lost the leadership.
+// handleLeaderChange runs on the proposer's goroutine when raft reports that this replica has gained or lost
+// the leadership.
 func (g *Group) handleLeaderChange(leads bool) {
 	g.lead.Store(nil)
 	g.expirer.end(nil)
@@ -41,19 +40,18 @@ func (g *Group) handleLeaderChange(leads bool) {
 	}
 }
 
-// beginTerm proposes the first entry of a new term. When this entry is applied, this replica has
-// everything that was acknowledged before. Then beginTerm finds the value from which the cluster
-// clock continues, and after that this replica accepts requests.
+// beginTerm proposes the first entry of a new term. Once that is applied, this replica has every acknowledged
+// write. beginTerm then recovers the cluster clock and starts accepting requests.
 func (g *Group) beginTerm() {
 	if g.beginningTerm.Swap(true) {
-		return // another attempt is under way; if it fails, the proposer's loop tries again
+		return // another attempt is in progress; the proposer retries if it fails
 	}
 	term := g.raft.CurrentTerm()
 	f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term)}, 0)
 	g.proposals.Go(func() {
 		defer g.beginningTerm.Store(false)
 		if err := f.Error(); err != nil {
-			return // the leadership is lost again
+			return // the leadership was lost again
 		}
 		if done, ok := f.Response().(applied); !ok || done.void {
 			return
@@ -61,7 +59,7 @@ func (g *Group) beginTerm() {
 		var learning sync.WaitGroup
 		learning.Go(g.syncWallTime)
 		clock, start := g.recoverClock()
-		learning.Wait() // the first entry that moves the clock may set the time of day ahead, and none after it
+		learning.Wait() // only the first entry that advances the clock may step the cluster wall time forward
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)
@@ -82,13 +80,13 @@ func (g *Group) beginTerm() {
 		}
 		g.log.Info("leading", "term", term)
 		g.queue.wakeProposer() // so that the proposer checks the deadlines
-		signal(g.expirer.wake) // the last leader may have left sessions to drain
+		signal(g.expirer.wake) // the previous leader may have left sessions to drain
 		g.leader.changed()
 	})
 }
 
-// firstEntry encodes the first entry of a term. This entry does not move the cluster clock. The
-// value from which the clock continues is known only when all earlier entries are applied.
+// firstEntry encodes the first entry of a term. It does not advance the cluster clock, whose value is known
+// only after all earlier entries are applied.
 func (g *Group) firstEntry(term uint64) []byte {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -96,9 +94,9 @@ func (g *Group) firstEntry(term uint64) []byte {
 	return appendChecksum(e.Append(nil))
 }
 
-// endLeadership stops accepting requests if l is still the current leadership. Raft may still consider
-// this replica the leader. Then the proposer has to begin a new leadership in the same term. So
-// endLeadership wakes the proposer, because refused requests do not wake it.
+// endLeadership stops accepting requests if l is still the current leadership. If raft still considers this
+// replica the leader, the proposer must start a new leadership in the same term. Rejected requests do not wake
+// the proposer, so endLeadership does.
 func (g *Group) endLeadership(l *leadership) {
 	if g.lead.CompareAndSwap(l, nil) {
 		g.expirer.end(l)
@@ -156,7 +154,8 @@ func (g *Group) watchLeader() {
 	}
 }
 
-// SetElectionTimeout changes the election timeout, because the group has another home: see [Timing.ForVoter].
+// SetElectionTimeout changes the election timeout after the group's home region has changed: see
+// [Timing.ForVoter].
 func (g *Group) SetElectionTimeout(d time.Duration) {
 	if g.election.Swap(int64(d)) != int64(d) && g.sawLeader.Load() {
 		g.reloadElection()
@@ -173,11 +172,11 @@ func (g *Group) reloadElection() {
 // IsLeader reports whether this replica is leader and serves requests.
 func (g *Group) IsLeader() bool { return g.lead.Load() != nil }
 
-// IsFirstLeader reports whether this replica is leader and has seen no other leader since its start.
-// This is so after a start of the whole group, but not after the failure of another leader.
+// IsFirstLeader reports whether this replica is the leader and has seen no other since it started. That is the
+// case after the whole group starts, but not after a failover.
 func (g *Group) IsFirstLeader() bool { return g.IsLeader() && !g.sawOtherLeader.Load() }
 
-// Leader returns the id of the node that this replica regards as leader, "" for none.
+// Leader returns the ID of the node that this replica believes to be the leader, or "".
 func (g *Group) Leader() string {
 	_, id := g.raft.LeaderWithID()
 	return placement.ReplicaNode(string(id))

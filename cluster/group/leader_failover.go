@@ -11,26 +11,26 @@ import (
 	"phonond/cluster/placement"
 )
 
-// A voter replaces the leader early when the leader's process has ended. Raft alone would wait for the election timeout,
-// and then ask for votes at a random moment.
+// Fast failover: a voter campaigns early when the leader's process has exited, where Raft alone would wait for
+// a randomized election timeout.
 //
-// The end of a process closes its connections, and then its system refuses new ones. If the leader has also sent nothing
-// for a while, it is gone. A machine without power and a cut network give no such sign: then the election timeout applies.
+// When a process exits, its connections close and its host refuses new ones. If the leader has also been silent
+// for a while, it is presumed dead. A power failure or a partition gives no such signal, so the election
+// timeout still applies to them.
 //
-// An election is safe at any time, also if the old leader still works. It would lose the leadership, and clients would
-// notice a short pause.
+// An election is always safe. If the old leader is in fact alive, it steps down and clients see a short pause.
 
 const (
-	// probeTimeout is how long the system of a leader's machine has to refuse a connection.
+	// probeTimeout is the dial timeout for checking whether the leader's host refuses connections.
 	probeTimeout = time.Second
-	// silenceDivisor: a leader counts as silent if nothing has come from it for 1/silence of the home voters' election timeout.
-	// Meanwhile one that works sends one or two heartbeats.
+	// The leader counts as silent after HomeElection/silenceDivisor without contact, in which time a live
+	// leader sends one or two heartbeats.
 	silenceDivisor = 5
-	// turnDivisor is the part of that timeout after which the next heir asks for votes.
+	// The candidates in Config.FailoverOrder campaign HomeElection/turnDivisor apart.
 	turnDivisor = 7
 )
 
-// watchForFailover asks for votes when the process of the leader has ended, and returns when the group stops.
+// watchForFailover starts an election whenever the leader's process has exited, until the group stops.
 func (g *Group) watchForFailover() {
 	for {
 		select {
@@ -49,15 +49,15 @@ func (g *Group) watchForFailover() {
 	}
 }
 
-// campaignInTurn asks for votes when it is this replica's turn, unless the leader is heard again or the group has another one. The
-// parameter since is when the leader was found to be gone.
+// campaignInTurn starts an election when this replica's turn comes, unless the old leader reappears or another
+// is elected first. since is when the leader was found dead.
 func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	election, term := g.cfg.Timing.HomeElection, g.raft.CurrentTerm()
 	gone := func(d time.Duration) bool { return g.leaderless(dead, d) && !g.raft.LastContact().After(since) }
 	if !gone(election / silenceDivisor) {
 		return
 	}
-	// A voter refuses its vote while it is bound by a promise to the old leader.
+	// Voters reject candidates while their lease grants to the old leader are in force.
 	for left := g.raft.GrantRemaining(); left > 0; left = g.raft.GrantRemaining() {
 		if !gone(left) {
 			return
@@ -66,7 +66,7 @@ func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	if !gone(time.Duration(turn) * election / turnDivisor) {
 		return
 	}
-	if g.raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another heir is being elected
+	if g.raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
 		return
 	}
 	g.log.Info("the leader's process has ended: asking for votes", "leader", dead)
@@ -74,7 +74,8 @@ func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	g.leaderless(dead, election/turnDivisor) // until raft has forgotten the old leader
 }
 
-// refusesConnections reports whether a machine refuses connections to a replica. Then no process is listening.
+// refusesConnections reports whether dialing a replica fails with ECONNREFUSED, which means that its process is
+// not running.
 func (g *Group) refusesConnections(addr raft.ServerAddress) bool {
 	c, err := g.cfg.Stream.Dial(addr, probeTimeout)
 	if err == nil {
@@ -83,7 +84,7 @@ func (g *Group) refusesConnections(addr raft.ServerAddress) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// leaderless waits for d. It returns false if the group has another leader by then, or stops.
+// leaderless sleeps for d, and reports whether the group is still running without a new leader.
 func (g *Group) leaderless(dead raft.ServerID, d time.Duration) bool {
 	if !g.pause(d) {
 		return false

@@ -11,31 +11,28 @@ import (
 	"phonond/cluster/placement"
 )
 
-// probeInterval is a pause in the transfer of the leadership. The leader asks its heir, the voter that
-// gets the leadership, whether the heir has all entries. If not, the leader asks again after this
-// pause.
+// probeInterval is how often the leader checks whether the transfer target has caught up.
 const probeInterval = 10 * time.Millisecond
 
-// transferWrites is for how many average writes a transfer may wait for the leader's own disk: two entries in flight, the new
-// term and the vote, each of which may take twice as long.
+// transferWrites is the allowance for the leader's disk in a transfer's timeout, in average writes: two entries
+// in flight, the new term and the vote, each at twice the average.
 const transferWrites = 8
 
 var (
-	// ErrTransferring is returned while the leadership is being handed over.
+	// ErrTransferring is returned while a leadership transfer is in progress.
 	ErrTransferring = errors.New("the lead is being handed over already")
-	// ErrTransferUnconfirmed is returned if the heir was told to take the lead, and this replica still leads. The heir may win its
-	// election yet.
+	// ErrTransferUnconfirmed is returned if the target was sent TimeoutNow but this replica is still the
+	// leader. The target may yet win its election.
 	ErrTransferUnconfirmed = errors.New("it has not been elected")
 	errTransferTimeout     = errors.New("that takes too long")
 )
 
-// TransferLeadership hands the leadership over to a voter, which should be up to date. During the transfer
-// requests wait, for two election timeouts at most, or longer if the disk here is slow. A nil error means that this replica is not
-// leader any more, but not that the voter is leader.
+// TransferLeadership transfers the leadership to the voter on node, which should be up to date. Requests wait
+// during the transfer, for at most two election timeouts plus an allowance for a slow disk. A nil error means
+// that this replica has stepped down, not that the target has won.
 //
-// Raft's own transfer is not used, because it may wait for ever for a follower that is behind. Raft
-// accepts no entries during a transfer. So this replica would accept no entries until it is
-// restarted, even if it loses the leadership and wins it again (hashicorp/raft#696).
+// The library's own transfer is not used. It can wait forever for a lagging follower while rejecting all
+// entries, even after losing and regaining the leadership, until the process restarts (hashicorp/raft#696).
 func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	target, err := g.voter(node)
 	if err != nil {
@@ -50,7 +47,7 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	}
 	defer g.transferring.Store(false)
 	select {
-	case g.membershipLock <- struct{}{}: // an entry that changes the members would make the heir's log too short
+	case g.membershipLock <- struct{}{}: // a configuration entry would put the target's log behind again
 		defer func() { <-g.membershipLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -80,7 +77,7 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	return fmt.Errorf("node %s does not take the lead: %w", node, err)
 }
 
-// sendTimeoutNow tells the heir to take the lead, and waits until this replica is not leader any more.
+// sendTimeoutNow makes the target start an election, and waits until this replica steps down.
 func (g *Group) sendTimeoutNow(ctx context.Context, lead *leadership, target raft.Server) error {
 	err := g.exchange(ctx, lead, func() error { return g.raft.SendTimeoutNow(target) })
 	if err == nil {
@@ -103,9 +100,8 @@ func (g *Group) voter(node string) (raft.Server, error) {
 	return raft.Server{}, fmt.Errorf("node %s has no replica of group %s", node, g.cfg.Name)
 }
 
-// pauseProposals waits until no entry is in flight, and keeps new entries from being proposed. For
-// this it fills the channel inFlight, which has a token for each entry in flight. The result held
-// is the number of tokens that the caller has to remove to end the pause.
+// pauseProposals waits for the entries in flight and blocks new ones, by acquiring every slot of g.inFlight.
+// The caller must release held slots to resume, even after an error.
 func (g *Group) pauseProposals(ctx context.Context) (held int, err error) {
 	for ; held < cap(g.inFlight); held++ {
 		select {
@@ -117,10 +113,7 @@ func (g *Group) pauseProposals(ctx context.Context) (held int, err error) {
 	return held, nil
 }
 
-// catchUp waits until the heir has the last entry of the leader's log. That entry is of the
-// leader's own term. To ask the heir, catchUp sends an AppendEntries message that has no entries,
-// but names the index and the term of the last entry in the log. The message succeeds if the heir
-// has that entry.
+// catchUp probes the target until it has the leader's last entry, which is always of the leader's own term.
 func (g *Group) catchUp(ctx context.Context, lead *leadership, target raft.Server) error {
 	for {
 		answer := new(raft.AppendEntriesResponse)
@@ -139,17 +132,15 @@ func (g *Group) catchUp(ctx context.Context, lead *leadership, target raft.Serve
 	}
 }
 
-// exchange runs the function f and waits for its result. The function sends a message, and returns
-// when the answer arrives, or at the latest when the connections are closed. exchange stops waiting
-// earlier if this replica is not leader any more, or if the context ends.
+// exchange runs the RPC f and waits for its result, but gives up if this replica steps down or ctx is done. f
+// must return at the latest when the transport closes.
 func (g *Group) exchange(ctx context.Context, lead *leadership, f func() error) error {
 	answered := make(chan error, 1)
 	go func() { answered <- f() }()
 	return g.whileLeading(ctx, lead, answered)
 }
 
-// whileLeading waits for an answer, or returns ErrNotLeader when this replica is not leader any
-// more.
+// whileLeading waits for a result on answered. It returns [ErrNotLeader] if lead ends first.
 func (g *Group) whileLeading(ctx context.Context, lead *leadership, answered <-chan error) error {
 	for {
 		changed := g.LeaderChanged()

@@ -7,18 +7,18 @@ import (
 	"phonond/fsm"
 )
 
-// A census counts censusStep locks, and then pauses for censusPause, so that nobody notices it. The next one begins
-// censusInterval after its end at the earliest.
+// A census scans censusStep locks at a time, with censusPause in between so that requests are not delayed. Two
+// censuses are at least censusInterval apart.
 const (
 	censusStep     = 256
 	censusPause    = time.Millisecond
 	censusInterval = 15 * time.Second
 )
 
-// census has the last census of a group.
+// census holds the result of the latest scan of all locks.
 type census struct {
 	last   atomic.Pointer[censusResult]
-	wanted chan struct{} // has a token if somebody has asked since the last census began
+	wanted chan struct{} // signalled when a new census is requested
 }
 
 type censusResult struct {
@@ -26,11 +26,11 @@ type censusResult struct {
 	at time.Time
 }
 
-// censusMaxAge is how long a census is shown.
+// censusMaxAge is how long a census result stays valid.
 const censusMaxAge = 5 * time.Minute
 
-// Census returns the last census of the group, nil if there is none yet, or this replica does not lead. A census is taken
-// only after somebody has asked for it, because it looks at every lock.
+// Census returns the latest lock census and requests a new one. It returns nil if there is no recent result or
+// this replica is not the leader. A census scans every lock, so it runs only on demand.
 func (g *Group) Census() *fsm.LockStats {
 	signal(g.census.wanted)
 	last := g.census.last.Load()
@@ -40,7 +40,7 @@ func (g *Group) Census() *fsm.LockStats {
 	return &last.LockStats
 }
 
-// takeCensus takes a census when one is wanted, until the group stops.
+// takeCensus runs a census whenever one is requested, until the group stops.
 func (g *Group) takeCensus() {
 	for pause := time.Duration(0); g.pause(pause); pause = censusInterval {
 		select {
@@ -52,7 +52,7 @@ func (g *Group) takeCensus() {
 	}
 }
 
-// count returns nil if this replica does not lead the group from the beginning to the end.
+// count scans all locks. It returns nil unless this replica is the leader throughout.
 func (g *Group) count() *censusResult {
 	c := new(censusResult)
 	for db := range fsm.Databases {

@@ -9,19 +9,18 @@ import (
 	"phonond/redisproto/command"
 )
 
-// eventListeners are the calls of EVENTS that wait for the next lock event. An event wakes only the
-// calls whose pattern it matches. If every event woke thousands of goroutines, they would hold up
-// the state machine.
+// eventListeners are the EVENTS calls that wait for the next lock event. An event wakes only the listeners
+// whose pattern matches, because waking thousands of goroutines would stall the state machine.
 type eventListeners struct {
 	mu  sync.Mutex
 	all map[*eventListener]struct{}
 }
 
-// eventListener is a call that waits for an event about a key that matches the call's pattern.
+// eventListener is one call waiting for an event on a key that matches its pattern.
 type eventListener struct {
 	db      int
 	pattern string
-	signal  chan struct{} // holds a token when there is such an event
+	signal  chan struct{} // signalled by a matching event
 }
 
 func (ls *eventListeners) join(l *eventListener) {
@@ -36,7 +35,7 @@ func (ls *eventListeners) leave(l *eventListener) {
 	delete(ls.all, l)
 }
 
-// wake wakes the listeners whose pattern matches an event. The lock is held.
+// wake wakes the listeners whose pattern matches e. ls.mu must be held.
 func (ls *eventListeners) wake(e *fsm.LockEvent) {
 	for l := range ls.all {
 		if e.About(l.db, l.pattern) {
@@ -45,8 +44,8 @@ func (ls *eventListeners) wake(e *fsm.LockEvent) {
 	}
 }
 
-// awaitEvents waits on behalf of a call with the flag Tail, until there is an event for which the
-// call asks. The call's last argument is the longest time to wait, in ms.
+// awaitEvents blocks a call flagged [command.Tail] until a matching event exists. The call's last argument is
+// the timeout in ms.
 func (g *Group) awaitEvents(c command.Call) {
 	if len(c.Args) < 5 {
 		return

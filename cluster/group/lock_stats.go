@@ -11,15 +11,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// LockStats counts the events of locks, permits and references that happened while this replica was
-// leader.
+// LockStats counts the lock, semaphore and reference events that occurred while this replica was the leader.
 type LockStats struct {
 	Granted   int64 // all grants
 	Contended int64 // the grants for which a client had to wait
 	Released  int64
 	Expired   int64
-	Forced    int64 // ended by LOCK.FORCE, or by a command such as DEL
-	Ended     int64 // sessions
+	Forced    int64 // revoked by LOCK.FORCE or by a command such as DEL
+	Ended     int64 // sessions closed or expired
 	Wait      Histogram
 	Hold      Histogram
 }
@@ -36,9 +35,8 @@ func (t *LockStats) Add(o LockStats) {
 	t.Hold.add(o.Hold)
 }
 
-// Histogram counts durations by length. Counts[i] is the number of durations that are longer than
-// Bounds()[i-1] and at most Bounds()[i]. The last count is the number of durations above all
-// bounds.
+// Histogram counts durations. Counts[i] is the number of durations above HistogramBounds()[i-1] and up to
+// HistogramBounds()[i]. The last bucket holds those above all bounds.
 type Histogram struct {
 	Counts [len(bounds) + 1]int64
 	Sum    time.Duration
@@ -49,7 +47,7 @@ var bounds = [...]time.Duration{
 	time.Second, 5 * time.Second, 10 * time.Second, time.Minute, 10 * time.Minute,
 }
 
-// HistogramBounds returns the upper bounds of a histogram's counts.
+// HistogramBounds returns the upper bounds of a [Histogram]'s buckets.
 func HistogramBounds() []time.Duration { return bounds[:] }
 
 func (h *Histogram) add(o Histogram) {
@@ -65,30 +63,29 @@ func (h *Histogram) note(d time.Duration) {
 	h.Sum += d
 }
 
-// keyStats has the counts of one key.
+// keyStats holds the lock statistics of one key.
 type keyStats struct {
 	dbKey
 	granted   int64
 	contended int64         // grants for which a client had to wait
-	waited    time.Duration // the sum of all waits
-	held      time.Duration // the sum of all times for which the key was held
+	waited    time.Duration // total wait time
+	held      time.Duration // total hold time
 }
 
-// lockTracker counts lock events, in total and for each key. It also wakes the calls that wait for
-// lock events.
+// lockTracker counts lock events, in total and per key. It also wakes the calls that wait for them.
 type lockTracker struct {
 	mu        sync.Mutex
 	all       LockStats
 	keyStats  map[dbKey]*keyStats
-	counted   uint64 // the number of the last lock event that was handled; guarded by the group's mu
+	counted   uint64 // sequence number of the last lock event handled; guarded by Group.mu
 	listeners eventListeners
 }
 
-// maxTrackedKeys is the largest number of keys with counts of their own. When there are more, the half with
-// the shortest waits is dropped.
+// maxTrackedKeys limits the keys with their own statistics. At the limit, the half with the least wait time is
+// dropped.
 const maxTrackedKeys = 4096
 
-// maxTrackedKeyLen is the length of the longest key that is counted, in bytes.
+// maxTrackedKeyLen is the length of the longest key that gets its own statistics, in bytes.
 const maxTrackedKeyLen = 1024
 
 func newLockTracker() lockTracker {
@@ -137,7 +134,7 @@ func (t *lockTracker) note(e *fsm.LockEvent) {
 	}
 }
 
-// The method waited records how long a client has waited for a lock, permits or a completion.
+// waited records how long a client waited for a lock, permits or a completion.
 func (t *lockTracker) waited(keys []dbKey, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -167,22 +164,21 @@ func (t *lockTracker) key(k dbKey) *keyStats {
 	return h
 }
 
-// The method sorted returns the keys, beginning with the key that has the longest waits. The caller
-// holds the lock.
+// sorted returns the tracked keys by descending wait time. t.mu must be held.
 func (t *lockTracker) sorted() []*keyStats {
 	return slices.SortedFunc(maps.Values(t.keyStats), func(a, b *keyStats) int {
 		return cmp.Or(cmp.Compare(b.waited, a.waited), cmp.Compare(b.granted, a.granted), cmp.Compare(a.key, b.key), cmp.Compare(a.db, b.db))
 	})
 }
 
-// LockStats returns the counts since the start.
+// LockStats returns the totals since the replica started.
 func (g *Group) LockStats() LockStats {
 	g.locks.mu.Lock()
 	defer g.locks.mu.Unlock()
 	return g.locks.all
 }
 
-// hottest describes up to n keys, beginning with the key that has the longest waits.
+// hottest returns the statistics of up to n keys, by descending wait time.
 func (g *Group) hottest(n int) []resp.Value {
 	g.locks.mu.Lock()
 	list := g.locks.sorted()

@@ -10,11 +10,10 @@ import (
 	"phonond/cluster/storage"
 )
 
-// changeTimeout is how long a change of the members may wait for an earlier change.
+// changeTimeout is how long a membership change may wait for the previous one.
 const changeTimeout = 10 * time.Second
 
-// Configuration returns the members of the group as far as this replica knows them. It does not set
-// their field Up.
+// Configuration returns the group's members as known to this replica. It leaves Up unset.
 func (g *Group) Configuration() []placement.Member {
 	servers := g.Servers()
 	members := make([]placement.Member, len(servers))
@@ -24,9 +23,8 @@ func (g *Group) Configuration() []placement.Member {
 	return members
 }
 
-// ProbeMembers asks all members of the group whether they are up, and returns the members with the
-// answers. It is meant for the leader. A member is up if it follows this leader, has applied the
-// entry with the given index, and has room on its disk.
+// ProbeMembers sends a heartbeat to every member and returns the members with Up set. It is meant for the
+// leader. A member is up if it is in the leader's term, has applied index, and its disk is not full.
 func (g *Group) ProbeMembers(index uint64) []placement.Member {
 	term := g.raft.CurrentTerm()
 	members := g.Configuration()
@@ -57,21 +55,20 @@ func (g *Group) ProbeMembers(index uint64) []placement.Member {
 	return members
 }
 
-// membershipCommitted reports whether the members that the caller has just read are final. The parameter lead
-// is the leadership that the caller read before it read the members. The members are final if this
-// leadership still lasts, and no change of the members is in flight.
+// membershipCommitted reports whether the configuration that the caller just read is committed. That is so if
+// lead, which the caller loaded beforehand, is still current and no membership change is in flight.
 //
-// During a change, raft uses the new members before a majority has stored them. If the leader fails
-// then, the next leader may go on with the old members.
+// Raft adopts a new configuration before a quorum has stored it. If the leader fails then, its successor may
+// continue with the old one.
 func (g *Group) membershipCommitted(lead *leadership) bool {
 	return lead != nil && !g.changingMembers.Load() && g.lead.Load() == lead && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == lead.term
 }
 
-// SetChangeBlocker sets what [Status.Changing] shows.
+// SetChangeBlocker sets [Status.Changing], the reason why the next membership change has to wait.
 func (g *Group) SetChangeBlocker(waits string) { g.changeBlocker.Store(&waits) }
 
-// ChangeMembership makes one change of the members, and returns when the group has committed it. Only one
-// goroutine may call Change. The error is [ErrTransferring] while the leadership is being handed over.
+// ChangeMembership performs one membership change and waits for it to commit. It must not be called
+// concurrently. It returns [ErrTransferring] during a leadership transfer.
 func (g *Group) ChangeMembership(s placement.Step) error {
 	select {
 	case g.membershipLock <- struct{}{}:
@@ -79,7 +76,7 @@ func (g *Group) ChangeMembership(s placement.Step) error {
 	default:
 		return ErrTransferring
 	}
-	g.changingMembers.Store(true) // set this before raft uses the new members: see settled
+	g.changingMembers.Store(true) // must precede raft's switch to the new configuration: see membershipCommitted
 	defer g.changingMembers.Store(false)
 	g.dropLease()
 	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Name)

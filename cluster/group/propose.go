@@ -12,26 +12,24 @@ import (
 )
 
 const (
-	// maxInFlight is how many entries may be in flight at once. The second entry is proposed only if
-	// enough requests wait (see overlapBytes). With two entries in flight, the leader's disk and the
-	// disks of its followers are busy at the same time. More would only make the entries smaller.
+	// maxInFlight limits the entries in flight. A second entry is proposed only if enough requests are queued
+	// (see overlapBytes). Two entries keep the leader's and the followers' disks busy concurrently; more would
+	// only shrink the batches.
 	maxInFlight = 2
-	// minTickInterval is the least time between two entries that the leader proposes without a request, to
-	// expire keys or to log the clock.
+	// minTickInterval is the minimum time between ticks: entries without requests that expire keys or log the
+	// clock.
 	minTickInterval = 100 * time.Millisecond
-	// clockLogInterval is the longest time between two entries while any key has a deadline. Each entry
-	// stores the cluster clock. If all replicas stop together, the clock loses the time since the last
-	// entry.
+	// clockLogInterval is the longest time between two entries while any key has a deadline. Each entry records
+	// the cluster clock; if all replicas stop together, the time since the last entry is lost.
 	clockLogInterval = 10 * time.Second
-	// beginTermRetry is the time after which a new leader tries again if the first entry of its term has
-	// failed.
+	// beginTermRetry is how long a new leader waits before it retries the first entry of its term.
 	beginTermRetry = 50 * time.Millisecond
-	// entryOverhead is how many bytes an entry may need besides its requests.
+	// entryOverhead is an upper bound on an entry's size without its requests, in bytes.
 	entryOverhead = 96
 )
 
-// submitProposal queues a request for the next entry. c.Done gets the outcome, possibly before Propose
-// returns.
+// submitProposal queues a request for the next entry. c.Done receives the outcome, possibly before
+// submitProposal returns.
 func (g *Group) submitProposal(c *proposal) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -48,9 +46,9 @@ func (g *Group) submitProposal(c *proposal) {
 	g.submit(lead, c, g.predict(c.Calls))
 }
 
-// propose puts the queued requests into entries whenever this replica is leader, and returns when
-// the group stops. It never waits for an entry to fill up: an entry contains the requests that
-// arrived while earlier entries were in flight.
+// propose batches queued requests into entries while this replica is the leader, until the group stops. It
+// never waits for a batch to fill: an entry takes the requests that arrived while earlier entries were in
+// flight.
 func (g *Group) propose() {
 	p := proposer{Group: g, timer: time.NewTimer(time.Hour)}
 	defer p.timer.Stop()
@@ -63,11 +61,11 @@ type proposer struct {
 	*Group
 	timer  *time.Timer
 	sent   time.Time // when the last entry was proposed
-	ticked time.Time // when an entry was last proposed only to expire keys or to log the clock
+	ticked time.Time // when the last tick was proposed
 	leads  bool      // raft reports this replica as leader
 }
 
-// step waits for something to do and does it. It returns false when the group stops.
+// step waits for one event and handles it. It returns false when the group stops.
 func (p *proposer) step() bool {
 	p.timer.Reset(p.sleep())
 	due := false
@@ -102,9 +100,8 @@ func (p *proposer) step() bool {
 	return true
 }
 
-// send proposes the next entry, and reports whether it has proposed one. The parameter due is true
-// if a key is due to expire or the clock has to be logged. Both take an entry even if nothing is
-// queued.
+// send proposes the next entry, and reports whether there was one. due means that a key is about to expire or
+// the clock must be logged, which needs an entry even if nothing is queued.
 func (p *proposer) send(due bool) bool {
 	lead := p.lead.Load()
 	if lead == nil {
@@ -121,12 +118,11 @@ func (p *proposer) send(due bool) bool {
 		case p.queue.nothingInFlight():
 			batch = p.queue.takeScripts()
 		case !due:
-			return false // propose nothing: the scripts can be evaluated as soon as no entry is in flight
+			return false // let the entries in flight drain, so that the scripts can be evaluated
 		}
 	}
 	calls, reads, readyKeys := p.queue.take()
-	// Read the time after taking the requests: a time to live must not begin before its request has
-	// arrived.
+	// Read the clock after taking the requests, so that no TTL starts before its request arrived.
 	timestamp := lead.now()
 	p.mu.RLock()
 	wall := p.wallAt(timestamp)
@@ -135,9 +131,9 @@ func (p *proposer) send(due bool) bool {
 	if len(first) > 0 {
 		p.writeLeadingChunks(lead, timestamp, wall, first)
 	}
-	// The effects of scripts come first in the entry, because they were computed on the state before
-	// it. The calls of waiters come before new requests, because the waiters are older.
-	asked := len(first)+len(calls)+len(reads) > 0 // false if no client has asked for this entry
+	// Script effects go first, because they were computed on the state before this entry. Waiters precede new
+	// requests, because they are older.
+	asked := len(first)+len(calls)+len(reads) > 0 // false for a tick
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
 	calls = slices.Concat(first, waiting, calls)
@@ -154,7 +150,7 @@ func (p *proposer) send(due bool) bool {
 		reads = append(reads, t.finishRead)
 	}
 	var intents fsm.Buckets
-	if p.holder.guarded() { // released nodes do not know the declaration
+	if p.holder.guarded() { // older releases do not support the declaration
 		intents = lead.ledger.Declare()
 	}
 	if len(intents) > 0 {
@@ -175,8 +171,8 @@ func (p *proposer) send(due bool) bool {
 	return true
 }
 
-// sleep returns how long the loop may sleep if nothing is queued: until a key expires, until the
-// clock has to be logged, or until the next attempt to begin a term.
+// sleep returns how long the proposer may sleep if nothing is queued: until a key expires, the clock must be
+// logged, or beginTerm should be retried.
 func (p *proposer) sleep() time.Duration {
 	lead, next := p.lead.Load(), p.nextDeadline.Load()
 	p.armedFor.Store(next)
@@ -186,9 +182,9 @@ func (p *proposer) sleep() time.Duration {
 	case lead == nil, next == 0:
 		return time.Hour
 	case p.spaceFull() != nil:
-		return time.Hour // updateAdmission wakes the loop when there is room
+		return time.Hour // updateAdmission wakes the proposer when space is freed
 	}
-	// A deadline may be too far away for a time.Duration.
+	// Clamp first, because a distant deadline would overflow a time.Duration.
 	away := min(next+1-lead.now(), clockLogInterval.Milliseconds())
 	due := min(time.Duration(away)*time.Millisecond, clockLogInterval-time.Since(p.sent))
 	return max(due, minTickInterval-time.Since(p.ticked), 0)
@@ -208,8 +204,7 @@ func (g *Group) entry(term uint64, timestamp, wall int64, calls []*proposal) []b
 	return appendChecksum(e.AppendEncoded(make([]byte, 0, bytes), requests...))
 }
 
-// await waits for the outcome of an entry, and then answers the requests and reads that belong to
-// the entry.
+// await waits for the outcome of an entry, and then completes its requests and reads.
 func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*proposal, reads []func(error)) {
 	if err := raftError(f.Error()); err != nil {
 		g.endLeadership(lead)
@@ -218,7 +213,7 @@ func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets,
 	}
 	done, ok := f.Response().(applied)
 	switch {
-	case !ok: // the replica has failed and applies nothing any more
+	case !ok: // the replica has failed and does not apply entries
 		finish(calls, reads, ErrUncertain)
 	case done.void:
 		g.endLeadership(lead)
@@ -258,10 +253,10 @@ func statusError(s fsm.Status) error {
 		return ErrBusy
 	case fsm.Waiting:
 		return errNotServed
-	case fsm.Void: // an earlier piece of the request was not written
+	case fsm.Void: // an earlier chunk of the request was not written
 		return ErrNotLeader
 	}
-	return ErrUncertain // Stale: the node has acknowledged the reply, and does not wait for it any more
+	return ErrUncertain // Stale: the proposer has already acknowledged the reply and is not waiting for it
 }
 
 // raftError maps an error of raft to ErrNotLeader if the entry will never be applied, else to
@@ -271,14 +266,13 @@ func raftError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
-		errors.Is(err, raftshim.ErrDiskFull): // the entry was not written, and raft gave up the leadership
+		errors.Is(err, raftshim.ErrDiskFull): // the entry was not written, and raft stepped down
 		return ErrNotLeader
 	}
 	return ErrUncertain
 }
 
-// rearm wakes the loop if an entry has set a deadline that is earlier than the deadline for which
-// the timer was set.
+// rearm wakes the proposer if an entry has set a deadline earlier than the one that its timer is armed for.
 func (g *Group) rearm() {
 	next, armed := g.nextDeadline.Load(), g.armedFor.Load()
 	if next != 0 && (armed == 0 || next < armed) {

@@ -12,29 +12,31 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Larger requests than chunkBytes are written in pieces, one in each entry, besides other requests. So no entry takes long to write: others
-// would wait for it, a leader could lose its lead, and raft and its log would need many times its size.
+// Requests larger than chunkBytes are split into chunks, one per entry, alongside other requests. A huge entry
+// would delay other writes, could cost the leader its leadership, and would take many times its size in raft's
+// buffers and log.
 const chunkBytes = maxEntryBytes
 
-// chunkThroughput is how many bytes a second the pieces in one of the entries in flight should reach. If a majority is far away, pieces are
-// larger than chunkBytes, because an entry takes a round trip.
+// chunkThroughput is the target throughput of chunks per in-flight entry, in bytes per second. Each entry takes
+// a round trip, so chunks grow beyond chunkBytes when the quorum is far away.
 const chunkThroughput = 16 << 20
 
-// chunkSizeFor returns how many bytes a piece has if a round trip to a majority of the voters takes so long.
+// chunkSizeFor returns the chunk size for a given round-trip time to a quorum.
 func chunkSizeFor(trip time.Duration) int64 {
 	return min(max(int64(trip.Seconds()*chunkThroughput), chunkBytes), raftshim.MaxMessageBytes)
 }
 
-// chunkSize returns how many bytes the next piece has.
+// chunkSize returns the size of the next chunk in bytes.
 func (q *queue) chunkSize() int { return max(int(q.chunkTarget.Load()), chunkBytes) }
 
-// roundTrips has how long round trips to the other voters take.
+// roundTrips tracks the round-trip times to the other voters.
 type roundTrips struct {
 	mu     sync.Mutex
 	byNode map[string]time.Duration
 }
 
-// note takes the shortest of the last trips: the others have waited for a busy machine.
+// note records a sample. The estimate drops immediately but rises slowly, because high samples usually come
+// from a busy machine.
 func (t *roundTrips) note(node string, took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -47,8 +49,8 @@ func (t *roundTrips) note(node string, took time.Duration) {
 	t.byNode[node] = max(took, 1)
 }
 
-// toQuorum returns how long an entry takes to enough of the other voters, so that they are a majority with this replica. It returns 0
-// if that is not known.
+// toQuorum returns the round-trip time to the nearest voters that form a quorum with this replica, or 0 if it
+// is unknown.
 func (t *roundTrips) toQuorum(voters []string) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,17 +68,17 @@ func (t *roundTrips) toQuorum(voters []string) time.Duration {
 	return known[need-1]
 }
 
-// largeRequest is a request that is being written in pieces.
+// largeRequest is a request that is being proposed in chunks.
 type largeRequest struct {
 	*proposal
-	sent int // bytes that are in entries
+	sent int // bytes proposed so far
 }
 
-// mayChunk reports whether a request of more than chunkBytes is written in pieces.
+// mayChunk reports whether requests larger than chunkBytes may be split.
 func (q *queue) mayChunk() bool { return q.canChunk != nil && q.canChunk() }
 
-// nextChunk returns the next piece of the oldest large request as a request of its own. The last piece gets the outcome. The caller
-// holds the lock.
+// nextChunk returns the next chunk of the oldest large request as a proposal. The last chunk carries the
+// request's outcome. q.mu must be held.
 func (q *queue) nextChunk() *proposal {
 	l := q.large[0]
 	from, to := l.sent, min(l.sent+q.chunkSize(), len(l.Request))
@@ -89,14 +91,14 @@ func (q *queue) nextChunk() *proposal {
 		return chunk
 	}
 	chunk.Done = func(_ []resp.Value, err error) {
-		if err != nil && q.dropLarge(l) { // nothing was applied, because the last piece is not in the log
+		if err != nil && q.dropLarge(l) { // nothing was applied, because the last chunk is not in the log
 			l.Done(nil, ErrNotLeader)
 		}
 	}
 	return chunk
 }
 
-// dropLarge removes a large request from the queue. It returns false if the request is not there any more.
+// dropLarge removes a large request from the queue, and reports whether it was still there.
 func (q *queue) dropLarge(l *largeRequest) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -109,8 +111,9 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 	return true
 }
 
-// writeLeadingChunks writes the changes of scripts that are too large for one entry, except their last pieces, which it leaves in the
-// proposals. The changes hold for the present state, so no other request may come between the pieces.
+// writeLeadingChunks commits all but the last chunk of script effects that exceed one entry, and leaves the
+// last chunk in each proposal. The effects are valid only for the current state, so no other request may come
+// between the chunks.
 func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
 		if len(c.Request) <= chunkBytes || !p.queue.mayChunk() {
@@ -119,7 +122,8 @@ func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, c
 		complete, from, size := c.Request, 0, p.queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
 			chunk := &proposal{Request: fsm.AppendChunk(nil, complete, from, from+size)}
-			// Raft writes what it gets at once in one go, so it gets one piece after the other. After a failure the last piece is void.
+			// Wait for each chunk, because raft would batch them into one large write. After a failure, the
+			// last chunk is void.
 			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}

@@ -7,41 +7,38 @@ import (
 	"sync/atomic"
 )
 
-// The bounds of one log entry. Writes wait for the entries before theirs, so no entry may take long to write.
+// The bounds of one log entry. Every write waits for the entries before it, so entries must be quick to write.
 const (
 	maxEntryBytes    = 256 << 10
 	maxEntryRequests = 4096
-	// overlapBytes is how many bytes of requests must be queued before an entry is proposed while
-	// another is in flight. If fewer bytes are queued, these requests wait, and share the next entry
-	// with the requests that arrive meanwhile. That saves work, because an entry costs every replica
-	// as much as some fifty small requests.
+	// overlapBytes is how many bytes must be queued before an entry is proposed while another is in flight.
+	// Smaller batches wait and keep growing, which pays off because an entry's fixed cost on each replica
+	// equals that of about fifty small requests.
 	overlapBytes = 16 << 10
 	// maxScriptQueue is how many requests with scripts may wait to be evaluated.
 	maxScriptQueue = 16 << 10
 )
 
-// queue holds everything that waits for the next entry: requests, and reads that need an entry as
-// their barrier.
+// queue holds everything that waits for the next entry, including reads that go through the log.
 type queue struct {
 	mu    sync.Mutex
 	calls []*proposal
-	large []*largeRequest // the oldest first
-	// The field pieces is how many bytes the pieces of large requests have, 0 for chunkBytes. canChunk reports whether there may be any;
-	// nil stands for no.
+	large []*largeRequest // oldest first
+	// chunkTarget is the chunk size in bytes; 0 means chunkBytes. canChunk reports whether chunking is allowed;
+	// nil means no.
 	chunkTarget atomic.Int64
 	canChunk    func() bool
 	reads       []func(error)
-	// The field scripts has the requests that run scripts. These requests are evaluated when no entry
-	// is in flight.
+	// scripts holds the requests with scripts, which are evaluated when no entry is in flight.
 	scripts []*evaluation
-	// The field offers has the keys that may hold something for their waiters. The next entry includes
-	// the calls of these waiters. While the disks are full, the keys stay in the queue.
+	// readyKeys holds the keys whose waiters may be servable; the next entry includes their calls. The keys
+	// stay queued while the disks are full.
 	readyKeys map[dbKey]struct{}
 	bytes     int64
 	limit     int64
 	inFlight  int // entries in flight
 	closed    error
-	// The channel wake holds a token when the proposer has something to do.
+	// wake is signalled when the proposer has work.
 	wake chan struct{}
 }
 
@@ -51,10 +48,9 @@ func (q *queue) addProposal(c *proposal) error {
 	return q.addProposalIf(c, func() bool { return true })
 }
 
-// addProposalIf adds a request if the function leads returns true, for example because g.lead has
-// not changed. When the leadership is lost, g.lead is cleared first, and then all requests in the
-// queue get an error. So a request that was added just before g.lead was cleared gets an error,
-// too.
+// addProposalIf queues a request if leads, called under the queue's lock, returns true. On losing the
+// leadership, g.lead is cleared before the queue is failed, so a request that passes this check is either
+// proposed or failed.
 func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	n := int64(len(c.Request))
 	q.mu.Lock()
@@ -79,7 +75,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	return nil
 }
 
-// addReadyKeys asks for an entry that includes the calls of these keys' waiters.
+// addReadyKeys requests an entry that includes the waiters on keys.
 func (q *queue) addReadyKeys(keys ...dbKey) {
 	if len(keys) == 0 {
 		return
@@ -109,8 +105,8 @@ func (q *queue) addScript(e *evaluation) error {
 	return nil
 }
 
-// takeScripts removes and returns the next batch of requests with scripts. A request that has had
-// too many conflicts is a batch of its own.
+// takeScripts dequeues the next batch of script requests. A request that has reached maxConflicts forms a batch
+// of its own.
 func (q *queue) takeScripts() []*evaluation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -127,7 +123,7 @@ func (q *queue) takeScripts() []*evaluation {
 	return batch
 }
 
-// returnScripts puts requests back at the front of the queue if their evaluation has not begun.
+// returnScripts puts evaluations that were not started back at the front of the queue.
 func (q *queue) returnScripts(batch []*evaluation) {
 	if len(batch) == 0 {
 		return
@@ -163,8 +159,7 @@ func (q *queue) addRead(done func(error)) error {
 	return nil
 }
 
-// signalIfWorthwhile wakes the proposer if an entry may be proposed now: see overlapBytes. The
-// caller holds the lock.
+// signalIfWorthwhile wakes the proposer if an entry should be proposed: see overlapBytes. q.mu must be held.
 func (q *queue) signalIfWorthwhile() {
 	if q.inFlight == 0 || q.bytes >= overlapBytes {
 		signal(q.wake)
@@ -194,8 +189,8 @@ func (q *queue) wakeProposer() {
 	signal(q.wake)
 }
 
-// take removes and returns all reads, all offers, and as many requests as fit into one entry, with a piece of a large one. The
-// entry is a barrier for every read, because the reads have arrived before the entry is proposed.
+// take dequeues as many requests as fit into one entry, one chunk of a large request, all reads and all ready
+// keys. The reads arrived before the entry is proposed, so they are linearizable once it is applied.
 func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -225,8 +220,7 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	return calls, reads, readyKeys
 }
 
-// fail removes all requests and reads from the queue, and answers them with an error. None of them
-// was applied.
+// fail empties the queue and completes everything in it with err. None of it was applied.
 func (q *queue) fail(err error) {
 	q.mu.Lock()
 	calls, large, reads, scripts := q.calls, q.large, q.reads, q.scripts

@@ -7,27 +7,24 @@ import (
 	"time"
 )
 
-// roundTimeout returns how long a read waits for the answers of the voters. After that time the
-// read goes through the log. The time is half of the leader's lease, which is how long a leader may
-// go without answers from a majority.
+// roundTimeout returns how long a ReadIndex round may take before its reads fall back to the log: half of
+// raft's leader lease timeout.
 func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 
-// readIndex waits until this replica has applied everything that was acknowledged before Barrier was
-// called. Then it calls the function done. From then on a read of the state is linearizable. If the
-// wait fails, done gets the error. The function must not block.
+// readIndex calls done once this replica has applied every write that was acknowledged before the call, so that
+// reading the state is linearizable. On failure done gets the error. done must not block.
 //
-// To find out whether it still leads, the leader asks the other voters for their terms. Reads that
-// arrive together share one such round. If a majority still has the leader's term, no later leader
-// has been elected. So this replica is still leader, and its commit index covers everything that
-// was acknowledged.
+// The leader confirms its leadership by polling the voters for their terms. Concurrent reads share one round.
+// If a quorum is still in the leader's term, no later leader has been elected, and the commit index covers
+// every acknowledged write.
 //
 // A read waits for the next log entry instead:
 //   - if a key is due to expire, because only an entry can expire it;
-//   - if the parameter clock is true, because the result of the read depends on the time;
-//   - if the round fails or takes too long, or Config.Peers is nil.
+//   - if clock is true, meaning that the reply depends on the time;
+//   - if the round fails or times out, or Config.Peers is nil.
 //
-// While the disks are full, no entries are written. Keys that are due to expire stay until there is
-// room, and reads that depend on the time are refused.
+// While the disks are full, no entries are written: expired keys stay visible, and time-dependent reads are
+// rejected.
 func (g *Group) readIndex(clock bool, done func(error)) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -46,7 +43,7 @@ func (g *Group) readIndex(clock bool, done func(error)) {
 	g.sendRound(r)
 }
 
-// readThroughLog calls the function done when the next log entry has been applied, or with an error.
+// readThroughLog calls done once the next log entry is applied, or with an error.
 func (g *Group) readThroughLog(done func(error)) {
 	err := g.spaceFull()
 	if err == nil {
@@ -57,41 +54,40 @@ func (g *Group) readThroughLog(done func(error)) {
 	}
 }
 
-// readRounds holds the current round, and the reads that wait for the next round. Only one round runs
-// at a time. A read that arrives during a round waits for the next round, because a voter may have
-// answered the current one before the read began.
+// readRounds holds the current ReadIndex round and the reads waiting for the next one. A read cannot join a
+// round in progress, because a voter may have responded before the read began.
 type readRounds struct {
 	mu            sync.Mutex
 	waiting       []func(error)
 	current       *readRound
-	number        uint64            // of the current round
-	lastConfirmed map[string]uint64 // the last round in which each voter has helped
+	number        uint64            // sequence number of the current round
+	lastConfirmed map[string]uint64 // by voter: the last round that it helped to confirm
 }
 
-// readRound is one question to the voters for their term. At first, only as many are asked as are needed: those that have helped
-// last. The others are asked if one of these does not answer within patience.
+// readRound is one poll of the voters' terms. It starts with just enough voters for a quorum, preferring those
+// that confirmed most recently, and polls the rest if it is still undecided after hedgeDelay.
 type readRound struct {
 	number      uint64
 	lead        *leadership
 	index       uint64 // the commit index when the round began
 	voters      []string
-	initial     int // how many voters are asked at first
-	asked       int // how many have been asked
-	need        int // how many more voters have to confirm the term, so that they and this replica are a majority
-	outstanding int // voters that have not answered yet
+	initial     int // number of voters polled first
+	asked       int // number of voters polled so far
+	need        int // confirmations still needed for a quorum
+	outstanding int // voters that have not responded yet
 	reads       []func(error)
-	end         time.Time // when the round fails
+	end         time.Time // the round's deadline
 	timer       *time.Timer
 }
 
-// hedgeDelay is how long a round waits for the voters that are asked first.
+// hedgeDelay is how long a round waits for its initial voters before it polls the rest.
 const hedgeDelay = 5 * time.Millisecond
 
-// fullRoundInterval is in how many rounds all voters are asked once, to find out which are the quickest.
+// Every fullRoundInterval-th round polls all voters, to discover the fastest.
 const fullRoundInterval = 100
 
-// beginRound makes the next round if reads wait and no round is under way. Otherwise it returns
-// nil. The caller holds the lock, releases it, and then passes the result to [Group.sendRound].
+// beginRound returns the next round, or nil if no read is waiting or a round is in progress. g.readRounds.mu
+// must be held; after releasing it, the caller passes the result to [Group.sendRound].
 func (g *Group) beginRound(lead *leadership) *readRound {
 	if g.readRounds.current != nil || len(g.readRounds.waiting) == 0 {
 		return nil
@@ -111,7 +107,7 @@ func (g *Group) beginRound(lead *leadership) *readRound {
 	return r
 }
 
-// sendRound asks the voters of a round for their terms. If the round is nil, ask does nothing.
+// sendRound polls a round's initial voters. It does nothing if r is nil.
 func (g *Group) sendRound(r *readRound) {
 	if r == nil {
 		return
@@ -123,7 +119,7 @@ func (g *Group) sendRound(r *readRound) {
 	g.askVoters(r, r.initial)
 }
 
-// askVoters asks the first n voters of a round, unless they have been asked.
+// askVoters polls those of a round's first n voters that have not been polled yet.
 func (g *Group) askVoters(r *readRound, n int) {
 	g.readRounds.mu.Lock()
 	var voters []string
@@ -136,7 +132,7 @@ func (g *Group) askVoters(r *readRound, n int) {
 	}
 }
 
-// handleRoundTimer asks the other voters of a round, or ends the round if its time is over.
+// handleRoundTimer polls the remaining voters, or fails the round if its deadline has passed.
 func (g *Group) handleRoundTimer(r *readRound) {
 	g.readRounds.mu.Lock()
 	left := time.Until(r.end)
@@ -151,8 +147,7 @@ func (g *Group) handleRoundTimer(r *readRound) {
 	}
 }
 
-// countResponse counts a voter's answer. The parameter same is true if the voter still has the leader's
-// term.
+// countResponse counts a voter's response. same is true if the voter is still in the leader's term.
 func (g *Group) countResponse(r *readRound, voter string, same bool) {
 	g.readRounds.mu.Lock()
 	if g.readRounds.current != r {
@@ -174,9 +169,8 @@ func (g *Group) countResponse(r *readRound, voter string, same bool) {
 	}
 }
 
-// endRound ends a round. The parameter won is true if a majority still has the leader's term. Then
-// the round's reads continue as soon as the round's commit index is applied. Otherwise the reads go
-// through the log.
+// endRound finishes a round. If a quorum confirmed the leader's term, the reads proceed once the round's commit
+// index is applied. Otherwise they go through the log.
 func (g *Group) endRound(r *readRound, confirmed bool) {
 	g.readRounds.mu.Lock()
 	if g.readRounds.current != r {
@@ -206,8 +200,8 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 	g.whenApplied(r.index, func(err error) { finish(nil, r.reads, err) })
 }
 
-// orphans removes and returns the waiting reads if the leadership is lost, because no further round
-// will answer these reads. The caller holds the lock.
+// orphans removes and returns the waiting reads if the leadership is lost, since no further round will serve
+// them. rs.mu must be held.
 func (rs *readRounds) orphans(lost bool) []func(error) {
 	if !lost {
 		return nil
@@ -217,7 +211,7 @@ func (rs *readRounds) orphans(lost bool) []func(error) {
 	return waiting
 }
 
-// progress holds the index of the last applied entry, and functions that wait for a later one.
+// progress tracks the last applied index and the callbacks waiting for a later one.
 type progress struct {
 	mu      sync.Mutex
 	index   uint64
@@ -230,10 +224,8 @@ type waitIndex struct {
 	f     func(error)
 }
 
-// whenApplied calls the function f when this replica has applied the entry with the given index. If
-// that will never happen, f gets an error. The empty entry that raft itself writes when a term
-// begins does not reach the state machine. Such an entry counts as applied when the next command
-// has been applied.
+// whenApplied calls f once this replica has applied index, or with an error if it never will. Raft's no-op at
+// the start of a term does not reach the state machine, so it counts as applied with the next command.
 func (g *Group) whenApplied(index uint64, f func(error)) {
 	p := &g.progress
 	p.mu.Lock()
@@ -247,8 +239,7 @@ func (g *Group) whenApplied(index uint64, f func(error)) {
 	f(err)
 }
 
-// end calls all waiting functions with an error. From then on whenApplied calls each function with
-// that error at once.
+// end fails all pending and future callbacks with err.
 func (p *progress) end(err error) {
 	p.mu.Lock()
 	if p.ended == nil {
@@ -262,7 +253,7 @@ func (p *progress) end(err error) {
 	}
 }
 
-// The method reached is called after an entry was applied.
+// noteApplied advances the applied index and runs the callbacks that were waiting for it.
 func (g *Group) noteApplied(index uint64) {
 	p := &g.progress
 	p.mu.Lock()

@@ -12,25 +12,25 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lease is how long a leader may answer reads without asking the other voters. A majority has promised not to help to
-// elect another leader until then: see [lease].
+// lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
+// granted not to elect another leader: see [raftshim.Raft.GrantLease].
 //
-// The leader counts the time from before it has asked, and a little less than was promised, because clocks run at
-// different speeds. It looks at the lease after it has read: so it does not matter how long the process was paused.
+// The leader measures each grant from before it sent the request, and shortens it to allow for clock drift. It
+// checks the lease after reading the state, so process pauses are harmless.
 type lease struct {
-	until atomic.Int64 // on the clock of Config.Uptime, in ns; 0 if there is no lease
+	until atomic.Int64 // expiry on the Config.Uptime clock, in ns; 0 if there is no lease
 
 	mu        sync.Mutex
-	lead      *leadership              // that the promises were given to
-	grants    map[string]time.Duration // until when each voter has promised, by replica
-	grantsEnd time.Duration            // when all promises have ended that were ever asked for
-	suspended bool                     // set while the leadership is handed over
+	lead      *leadership              // the leadership that the grants belong to
+	grants    map[string]time.Duration // expiry of each voter's grant, by replica
+	grantsEnd time.Duration            // when every grant ever requested will have expired
+	suspended bool                     // set during a leadership transfer
 }
 
-// driftDivisor is how much slower than all others the clock of a voter may run: one part in drift.
+// driftDivisor bounds the tolerated clock drift between voters: one part in driftDivisor.
 const driftDivisor = 50
 
-// maintainLease asks for new promises again and again while this replica leads.
+// maintainLease periodically requests lease grants while this replica is the leader.
 func (g *Group) maintainLease() {
 	if g.cfg.LeaseGrant == 0 || g.cfg.Peers == nil {
 		return
@@ -60,7 +60,7 @@ func (g *Group) requestGrants(lead *leadership) {
 		l.lead, l.grants = lead, map[string]time.Duration{}
 		l.until.Store(0)
 	}
-	if l.suspended || len(voters) == 0 { // without other voters, no read has to wait
+	if l.suspended || len(voters) == 0 { // a sole voter needs no lease
 		l.mu.Unlock()
 		return
 	}
@@ -76,12 +76,12 @@ func (g *Group) requestGrants(lead *leadership) {
 	}
 }
 
-// noteGrant notes that a voter may have promised something at a time.
+// noteGrant records that a voter may have issued a grant at the given uptime.
 func (l *lease) noteGrant(at, lease time.Duration) {
 	l.grantsEnd = max(l.grantsEnd, at+lease+lease/driftDivisor)
 }
 
-// handleGrant notes a promise, and finds out until when a majority has promised.
+// handleGrant records a voter's grant, and extends the lease as far as a quorum of grants allows.
 func (g *Group) handleGrant(lead *leadership, voter string, p HeartbeatResponse, asked time.Duration) {
 	l := &g.lease
 	l.mu.Lock()
@@ -96,20 +96,21 @@ func (g *Group) handleGrant(lead *leadership, voter string, p HeartbeatResponse,
 		all = append(all, l.grants[v])
 	}
 	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
-	if need := (len(all) + 1) / 2; need > 0 { // with this replica, they are a majority
+	if need := (len(all) + 1) / 2; need > 0 { // these voters and the leader form a quorum
 		l.until.Store(int64(all[need-1]))
 	}
 }
 
-// dropLease ends the lease. The members of the group are going to change: a majority of the old voters is not always one
-// of the new ones after two changes.
+// dropLease invalidates the lease before a membership change. After two changes, a quorum of the old voters
+// need not overlap a quorum of the new ones.
 func (g *Group) dropLease() {
 	g.lease.mu.Lock()
 	defer g.lease.mu.Unlock()
 	g.lease.until.Store(0)
 }
 
-// suspendLease ends the lease, and waits until the voters may vote again. It returns the function that allows a new lease.
+// suspendLease invalidates the lease and waits until all grants have expired, so that the voters may vote.
+// Calling resume allows a new lease.
 func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 	l := &g.lease
 	set := func(off bool) (wait time.Duration) {
@@ -120,7 +121,7 @@ func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 		}
 		return l.grantsEnd - g.cfg.Uptime()
 	}
-	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // late answers make it longer
+	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // late responses extend the wait
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -129,20 +130,20 @@ func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 	return func() { set(false) }
 }
 
-// leaseValid reports whether the lease of a leadership still holds.
+// leaseValid reports whether lead still holds its lease.
 func (g *Group) leaseValid(lead *leadership) bool {
 	return g.cfg.LeaseGrant > 0 && int64(g.cfg.Uptime()) < g.lease.until.Load() && g.lead.Load() == lead && g.raft.CurrentTerm() == lead.term
 }
 
-// confirmedRead is a state that may be read: see [Group.beginRead].
+// confirmedRead is permission to serve a linearizable read: see [Group.beginRead].
 type confirmedRead struct {
 	g     *Group
-	lead  *leadership // whose lease has to hold after the state was read; nil if the voters have confirmed this leader
+	lead  *leadership // its lease must still be valid after the read; nil if a quorum confirmed the leader
 	clock bool        // the replies depend on the time
 }
 
-// beginRead calls done when calls that only read can be answered. The parameter clock is that of [Group.readIndex], which
-// beginRead uses unless there is a lease. With an error, the Reading is not ready.
+// beginRead calls done once read-only calls can be served linearizably. Without a valid lease it uses
+// [Group.readIndex], which also explains clock. On error, the confirmedRead is not ready.
 func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 	lead := g.lead.Load()
 	next := g.nextDeadline.Load()
@@ -164,7 +165,8 @@ func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 // Ready reports whether the state can be read.
 func (r confirmedRead) Ready() bool { return r.g != nil }
 
-// Read answers calls that only read. If a later leader may have changed the state since, the error is [ErrNotLeader].
+// Read executes read-only calls. It returns [ErrNotLeader] if the lease has expired, because a new leader may
+// have changed the state.
 func (r confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
 	replies := r.g.Read(calls)
 	if r.lead != nil && !r.g.leaseValid(r.lead) {

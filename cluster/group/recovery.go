@@ -11,22 +11,21 @@ import (
 	"phonond/redisproto/command"
 )
 
-// RecoveryTarget is the replica with which a new life of a group begins.
+// RecoveryTarget is the replica that starts a group's next recovery generation.
 type RecoveryTarget struct {
 	Replica string           // its name
-	Storage *storage.Storage // empty
-	Calls   []command.Call   // executed in one more entry, if there are any
-	Token   uint64           // the highest fencing token that any group is known to have given
+	Storage *storage.Storage // must be empty
+	Calls   []command.Call   // applied in one extra entry, if not nil
+	Token   uint64           // the highest fencing token that any group is known to have issued
 }
 
-// Recover closes this replica, and writes its state into the storage of a successor. The group then has the
-// successor as its only voter. Succeed is meant for a group that has lost the majority of its voters for
-// good.
+// Recover closes this replica and seeds a new one with its state, as the group's only voter. It is meant for a
+// group that has permanently lost its quorum.
 //
-// The state includes all entries in the log of this replica, committed or not. Clients do not know the
-// outcome of those that were not. choose gets this state, and returns the successor.
+// The state includes every entry in the local log, committed or not; clients never learned the outcome of the
+// uncommitted ones. choose receives that state and returns the new replica.
 //
-// The storage of this replica stays as it is. After an error or a crash, Succeed can be repeated.
+// This replica's storage is left unchanged, so Recover can be repeated after an error or a crash.
 func (g *Group) Recover(choose func(*fsm.Machine) (RecoveryTarget, error)) error {
 	err := g.halt()
 	if err == nil {
@@ -72,18 +71,18 @@ func (g *Group) writeRecovered(choose func(*fsm.Machine) (RecoveryTarget, error)
 	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
 }
 
-// LogEnd returns the last vote and the last entry on the disk of this replica, and when that entry was made, in Unix ms.
+// LogEnd returns the last vote and entry on this replica's disk, and the entry's wall-clock time in Unix ms.
 func (g *Group) LogEnd() (end Position, wall int64, err error) {
 	end, err = g.raft.Position()
 	g.mu.RLock()
 	applied := g.machine.Index()
 	wall = g.machine.Clock() + g.machine.Offset()
 	g.mu.RUnlock()
-	// A replica that was started without a leader has not applied the entries of its log.
+	// A replica that has seen no leader since it started has not applied its log.
 	for index := end.Index; err == nil && index > applied; index-- {
 		var l raft.Log
 		if g.raft.GetLog(index, &l) != nil {
-			break // a new leader or a snapshot has just removed it
+			break // just removed by a new leader or by compaction
 		}
 		if l.Type == raft.LogCommand { // Raft's own entries have no time
 			e, _, err := g.decode(&l)

@@ -8,16 +8,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// auditedCall is an administrative or destructive command that a script has executed on its fork.
+// auditedCall is an administrative or destructive command that a script executed on its fork.
 type auditedCall struct {
 	call  command.Call
 	reply resp.Value
 }
 
-// maxAudited is how many calls of the same command are recorded for one request. A script may call it in a loop.
+// maxAudited limits how often one command is recorded per request, since a script may call it in a loop.
 const maxAudited = 16
 
-// noteAudited keeps a call for the audit log until it is known whether the script's effects are applied.
+// noteAudited buffers a call for the audit log until the outcome of the script's effects is known.
 func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	same := 0
 	for _, a := range s.audited {
@@ -36,7 +36,7 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	s.audited = append(s.audited, auditedCall{c, reply})
 }
 
-// auditCalls records the calls of the trial. err is the outcome of its effects.
+// auditCalls writes the buffered calls to the audit log. err is the outcome of proposing the effects.
 func (t *speculation) auditCalls(err error) {
 	if err != nil && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
 		return // nothing was applied

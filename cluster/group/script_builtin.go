@@ -11,17 +11,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// builtinScript is a request with one script that does the same as a known lock script. The log gets the
-// known script instead of the client's script, and the state machines execute it with built-in
-// code. So the request needs no fork, and the proposer does not wait for a script.
+// builtinScript is a request whose single script is equivalent to a well-known lock script. The well-known
+// script is logged in its place and executed by built-in code, so the request needs no fork and does not delay
+// the proposer.
 type builtinScript struct {
 	*Group
 	*evaluation
 	call command.Call
 }
 
-// asBuiltin returns the request as a native. If the request has to be evaluated, asBuiltin returns
-// nil.
+// asBuiltin returns the request as a builtinScript, or nil if it must be evaluated.
 func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
 	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
@@ -29,7 +28,7 @@ func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	}
 	c := calls[0]
 	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
-		return nil // the evaluation returns an error if the script writes, or does what its user may not do
+		return nil // only an evaluation enforces read-only mode and ACLs
 	}
 	sha, text, known := g.Script(c, true)
 	if !known {
@@ -43,9 +42,9 @@ func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	return &builtinScript{g, e, command.Call{Spec: &g.cfg.Machine.Table.Lookup(args).Spec, DB: c.DB, Args: args, Client: c.Client}}
 }
 
-// Script returns the text of the script that a call runs, and its SHA1. The result known is false unless the group has
-// the text: the first EVAL of a text is evaluated, so that the text is stored for EVALSHA. Unless the parameter wait is true,
-// known is also false while an entry is being applied.
+// Script returns the SHA1 and text of the script that a call runs. known is false unless the script is cached;
+// the first EVAL of a script is always evaluated, which caches it for EVALSHA. If wait is false, known is also
+// false while an entry is being applied.
 func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool) {
 	if c.Spec.Scripting == command.RunFunction {
 		return "", "", false
@@ -65,16 +64,15 @@ func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool)
 	return sha, text, known
 }
 
-// try returns the reply that the script would have now, whether the script would change anything,
-// and the versions of the script's keys. If the script would fail, ok is false, and the client's
-// own script has to be evaluated. The built-in code cannot replace a script that fails, for two
-// reasons. The error has to name a line of the client's script. And what the client's script wrote
-// before the error has to stay, but built-in code that fails changes nothing.
+// try returns the script's reply on the current state, whether it would change anything, and the versions of
+// its keys. If the script would fail, ok is false and the client's own script must be evaluated: the error has
+// to name a line of that script, and writes made before the error have to persist, whereas failing built-in
+// code changes nothing.
 func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	if n.machine.Misrouted([]command.Call{n.call}) != nil || n.machine.Fenced(n.call) {
-		return reply, false, false, nil // the evaluation has the right reply
+		return reply, false, false, nil // an evaluation produces the right error
 	}
 	if reply, changes = n.machine.TryLockScript(n.call); reply.IsError() {
 		return reply, false, false, nil
@@ -86,8 +84,7 @@ func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []comma
 	return reply, changes, true, reads
 }
 
-// run answers the script like a read if the script would change nothing. Otherwise run proposes the
-// known script.
+// run serves the script like a read if it would change nothing, and otherwise proposes the well-known script.
 func (n *builtinScript) run() {
 	_, changes, ok, _ := n.try()
 	if !ok || changes {
@@ -107,8 +104,8 @@ func (n *builtinScript) run() {
 	})
 }
 
-// propose proposes the known script. If a key changes before the entry is applied, the known script
-// may fail. So in this case the client's script is evaluated instead.
+// propose proposes the well-known script. If one of its keys changes before the entry is applied, the script
+// might fail, so the client's script is evaluated instead.
 func (n *builtinScript) propose() {
 	_, _, ok, reads := n.try()
 	if !ok || n.cfg.MemoryFull() || n.spaceError(n.cfg.Space()) != nil {

@@ -10,9 +10,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// local answers the commands that do not concern the state machine. If scripts may not use such a
-// command, the answer is an error. For a command that does concern the state machine, local returns
-// an empty value.
+// local executes the commands that do not involve the state machine, and rejects those that scripts may not
+// use. It returns the zero Value for state machine commands.
 func (s *scriptCalls) local(args [][]byte) resp.Value {
 	name := strings.ToLower(string(args[0]))
 	switch {
@@ -34,8 +33,7 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 	return forbidden(args)
 }
 
-// forbiddenCommands has the arities of the commands that Redis does not allow in scripts. These
-// commands concern connections and nodes.
+// forbiddenCommands maps the connection and server commands that Redis forbids in scripts to their arities.
 var forbiddenCommands = arities(`
 	auth -2 debug -2 discard 1 exec 1 hello -1 monitor 1 multi 1 psubscribe -2 punsubscribe -1 quit -1 reset 1 role 1
 	bgrewriteaof 1 bgsave -1 failover -1 psync -3 replconf -1 replicaof 3 save 1 shutdown -1 slaveof 3 sync 1
@@ -73,7 +71,7 @@ func forbidden(args [][]byte) resp.Value {
 		}
 		switch {
 		case ok:
-		case !complete: // the state machine knows some of its subcommands, or none
+		case !complete: // any other subcommand is left to the state machine's command table
 			return resp.Value{}
 		case len(args) == 1:
 			return errScriptArity

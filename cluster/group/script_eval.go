@@ -14,54 +14,50 @@ import (
 
 const (
 	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that takes longer
-	// becomes a slow script: it goes on running while the proposer proposes entries without its
-	// effects.
+	// becomes a slow script: it keeps running while entries are proposed without its effects.
 	slowScriptThreshold = 2 * time.Millisecond
-	// maxScriptBatch is the largest number of requests with scripts that are evaluated for one entry.
+	// maxScriptBatch limits the script requests evaluated for one entry.
 	maxScriptBatch = 512
-	// An attempt to run a script fails if a key that the script has read was changed meanwhile. After
-	// maxConflicts failed attempts, no entry is proposed until the script is done, however long it
-	// takes. After maxAttempts failed attempts, the client gets an error.
+	// An attempt conflicts if a key that the script read has changed in the meantime. After maxConflicts
+	// conflicts, proposals pause until the script finishes, however long it takes. After maxAttempts, the
+	// client gets an error.
 	maxConflicts = 3
 	maxAttempts  = 10
 )
 
-// maxSlowScripts is how many slow scripts may run at once, so that some processors stay free. While
-// maxSlowScripts scripts run, no other script is begun.
+// maxSlowScripts limits concurrent slow scripts, to keep some CPUs free. At the limit, no other script is
+// started.
 var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 
-// evaluation is a request with scripts that waits to be evaluated.
+// evaluation is a request with scripts that is waiting to be evaluated.
 //
-// Scripts are evaluated while no entry is in flight. They run on a fork: a copy of the state as the
-// next entry will find it. The writes that a script makes on the fork are its effects. These come
-// first in the next entry. So the entry changes the state as if it had run the scripts itself.
+// Scripts run while no entry is in flight, on a fork: a copy of the state as the next entry will find it. A
+// script's writes to the fork are its effects. They go first in the next entry, which therefore changes the
+// state as if it had run the scripts itself.
 //
-// The effects of a slow script come in a later entry. By then, a key that the script has read may
-// have changed. To detect this, the effects carry the versions of the keys that the script has
-// read. If such a key has changed, the script is evaluated again.
+// A slow script's effects go into a later entry, so they carry the versions of the keys that the script read.
+// If one of those has changed by then, the script is evaluated again.
 //
-// A script may read a key that an earlier script has written on the same fork. The version of this
-// key on the fork is the version that the next entry will give the key, because that entry contains
-// the same write. If the leadership ends before that, the entry may never be applied, and another
-// write may get the same version. So the result of a script is dropped if the leadership during
-// which the script ran has ended.
+// A script may read a key that an earlier script wrote on the same fork. It sees the version that the next
+// entry will assign to that write. If the leadership ends first, that entry may never be applied and a
+// different write may get the same version. A script's result is therefore discarded once the leadership under
+// which it ran has ended.
 type evaluation struct {
 	Request fsm.Request
-	// Retry is true if an earlier attempt may have been applied. Then the request goes through the
-	// log even if its scripts have no effects, because only the log shows whether the earlier attempt
-	// was applied, and with which replies. If this replica already has these replies, no entry is
-	// needed.
+	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even
+	// without effects, because only the log can tell whether that attempt was applied and with which replies.
+	// No entry is needed if this replica already has the replies.
 	Retry bool
-	// Done is called once, like the function Done of a [proposal].
+	// Done is called exactly once, like [proposal.Done].
 	Done func(replies []resp.Value, err error)
 
 	tries       int
 	skipBuiltin bool   // evaluate the script even if it is a known lock script
-	refreshed   bool   // this node has asked for the functions that it did not know
-	intent      intent // for the covered keys that earlier attempts have changed
+	refreshed   bool   // the node has already refreshed its function libraries for this request
+	intent      intent // write intent for the everywhere keys that earlier attempts changed
 }
 
-// submitScript queues a request with scripts for evaluation. e.Done gets the outcome.
+// submitScript queues a request with scripts for evaluation. e.Done receives the outcome.
 func (g *Group) submitScript(e *evaluation) {
 	err := ErrNotLeader
 	if g.lead.Load() != nil {
@@ -83,9 +79,8 @@ func (g *Group) submitScript(e *evaluation) {
 	}
 }
 
-// admitNonScripts checks the calls of a request that are not scripts. If this node has no memory left
-// and one of these calls may make the state grow, admitNonScripts returns [ErrNoMemory]. The calls in a
-// script are checked one by one, while the script runs.
+// admitNonScripts returns [ErrNoMemory] if memory is full and one of the request's non-script calls may grow
+// the state. A script's own calls are checked one by one as it runs.
 func (g *Group) admitNonScripts(calls []command.Call) error {
 	if !g.cfg.MemoryFull() {
 		return nil
@@ -103,9 +98,9 @@ type evaluated struct {
 	*evaluation
 	speculation
 	lead     *leadership     // the leadership during which the scripts ran
-	redirect *fsm.WrongGroup // not nil if the group does not have all keys
-	pristine bool            // no script before this request had changed the fork
-	replayed bool            // an earlier attempt was applied, and its replies are in the field replies
+	redirect *fsm.WrongGroup // not nil if another group owns some of the keys
+	pristine bool            // no earlier script in the batch had changed the fork
+	replayed bool            // an earlier attempt was applied, and replies holds its replies
 	replies  []resp.Value
 	err      error
 }
@@ -119,7 +114,7 @@ func (g *Group) try(t *evaluated) {
 	g.stats.scripts.Add(1)
 	for _, r := range t.Request.Reads {
 		if !t.fork.Unchanged(r) {
-			t.err = ErrConflict // the client has watched this key, so trying again would not help
+			t.err = ErrConflict // the client WATCHed this key, so a retry cannot help
 			return
 		}
 	}
@@ -148,13 +143,13 @@ func (g *Group) try(t *evaluated) {
 // scriptBatch is a batch of evaluations for which the proposer waits.
 type scriptBatch struct {
 	mu       sync.Mutex
-	waiting  []*evaluated // not begun
+	waiting  []*evaluated // not started yet
 	done     []*evaluated
-	closed   bool // the proposer does not wait any more
+	closed   bool // the proposer has stopped waiting
 	finished chan struct{}
 }
 
-// next returns the evaluation to begin next. It returns nil if none is left or the batch is closed.
+// next returns the next evaluation to start, or nil if none is left or the batch is closed.
 func (b *scriptBatch) next() *evaluated {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -166,8 +161,7 @@ func (b *scriptBatch) next() *evaluated {
 	return t
 }
 
-// add adds a result to the batch. If the proposer does not wait any more, add returns false
-// instead.
+// add adds a result to the batch. It returns false if the proposer has stopped waiting.
 func (b *scriptBatch) add(t *evaluated) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -177,8 +171,8 @@ func (b *scriptBatch) add(t *evaluated) bool {
 	return !b.closed
 }
 
-// close is called when the proposer stops waiting. It returns the results so far, and the
-// evaluations that were not begun.
+// close marks the end of the proposer's wait. It returns the results so far and the evaluations that were not
+// started.
 func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -189,8 +183,7 @@ func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	return b.done, left
 }
 
-// fork prepares a batch for evaluation. The scripts will run on a copy of the state that an entry
-// with the given stamp will find.
+// fork prepares a batch to run on a copy of the state, as an entry with the given timestamp will find it.
 func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int64) *scriptBatch {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -206,7 +199,7 @@ func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int6
 	return b
 }
 
-// run evaluates the requests of a batch, one after the other, until their effects fill an entry.
+// run evaluates the requests of a batch in order, until their effects fill an entry.
 func (g *Group) run(b *scriptBatch) {
 	defer close(b.finished)
 	size, alone := 0, true
@@ -218,17 +211,17 @@ func (g *Group) run(b *scriptBatch) {
 			return
 		}
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
-		// End the batch here in three cases: if a script was undone or waits for intents, because its changes are
-		// still on the fork; if the effects fill an entry; and if waiters have to be served before the
-		// next script runs.
+		// End the batch if the fork holds changes that will not be proposed (the script was rolled back or
+		// needs write intents), if the effects fill an entry, or if waiters must be served before the next
+		// script.
 		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) {
 			return
 		}
 	}
 }
 
-// evaluate evaluates a batch and returns the results that are ready in time. It puts the
-// evaluations that were not begun back into the queue.
+// evaluate runs a batch and returns the results that are ready in time. It requeues the evaluations that were
+// not started.
 func (p *proposer) evaluate(lead *leadership, batch []*evaluation, timestamp, wall int64) []*evaluated {
 	b := p.fork(lead, batch, timestamp, wall)
 	unlimited := batch[0].tries >= maxConflicts // takeScripts returns such a script as a batch of its own
@@ -259,11 +252,11 @@ func (g *Group) finishSlow(t *evaluated) {
 		g.readIndex(t.clock, t.finishRead)
 	}
 	g.slowScripts.Add(-1)
-	g.queue.wakeProposer() // other scripts may have waited for the end of this one
+	g.queue.wakeProposer() // other scripts may be waiting for a free slot
 }
 
-// proposeUnder proposes the effects of a script, which was evaluated during the given leadership.
-// If that leadership has ended, the outcome is [ErrNotLeader].
+// proposeUnder proposes the effects of a script that ran under lead. If that leadership has ended, the proposal
+// fails with [ErrNotLeader].
 func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 	if err := g.spaceFull(); err != nil {
 		c.Done(nil, err)
@@ -272,11 +265,10 @@ func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 	g.enqueue(lead, c)
 }
 
-// effects returns a proposal with the effects of an evaluation, or nil if there is nothing to
-// propose. There is nothing to propose in three cases:
-//   - The effects need intents. In this case the request is evaluated again when they are ready.
-//   - The evaluation has failed. In this case effects passes the error to Done.
-//   - The evaluation can be answered like a read. In this case the caller has to answer it.
+// effects returns a proposal with an evaluation's effects. It returns nil in three cases:
+//   - The effects need write intents. The request is evaluated again once they are ready.
+//   - The evaluation failed. Done has received the error.
+//   - The evaluation can be served like a read. The caller must reply.
 func (g *Group) effects(t *evaluated) *proposal {
 	switch {
 	case missingIntents(t.err) != nil:
@@ -310,17 +302,16 @@ func (g *Group) effects(t *evaluated) *proposal {
 	}}
 }
 
-// evaluateAfter evaluates a request again when its intent has more buckets. The earlier effects are dropped, because
-// what they have read may change meanwhile.
+// evaluateAfter evaluates a request again once its write intent also covers more. The earlier effects are
+// discarded, because the keys that they read may change in the meantime.
 func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	e := t.evaluation
-	e.tries-- // this was no conflict
+	e.tries-- // this attempt does not count as a conflict
 	e.intent.widen(t.lead, more, &e.Done, func() { g.submitScript(e) })
 }
 
-// finishRead answers an evaluation that needs no entry of its own. The parameter err is the result of a
-// barrier (see [Group.readIndex]). If err is nil, the state on which the scripts ran was recent
-// enough.
+// finishRead replies to an evaluation that needs no entry. err is the result of [Group.readIndex]; nil means
+// that the scripts saw a sufficiently recent state.
 func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
@@ -340,8 +331,8 @@ func (g *Group) publish(messages []Message) {
 	}
 }
 
-// scripts evaluates a batch. It returns the proposals with the effects, which go first in the next
-// entry, and the evaluations that are answered like reads.
+// scripts evaluates a batch. It returns the proposals with effects, which go first in the next entry, and the
+// evaluations to serve like reads.
 func (p *proposer) scripts(lead *leadership, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil

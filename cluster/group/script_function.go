@@ -12,7 +12,7 @@ import (
 
 // Function is a function that FCALL may call.
 type Function struct {
-	Name  string // as its library has registered it
+	Name  string // as registered by its library
 	Flags ScriptFlags
 	// Run calls the function. Its parameters and results are those of [Scripts].Run.
 	Run func(ctx context.Context, user string, call func(args [][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, complete bool)
@@ -23,8 +23,8 @@ var (
 	errFunctionKeys = resp.Err("ERR Bad number of keys provided")
 )
 
-// needsUnknownFunction reports whether a call needs a function that this node does not know. The function may have been loaded while
-// this node could not be reached.
+// needsUnknownFunction reports whether a call needs a function that this node does not have. It may have been
+// loaded while the node was unreachable.
 func (g *Group) needsUnknownFunction(calls []command.Call) bool {
 	return slices.ContainsFunc(calls, func(c command.Call) bool {
 		if c.Spec.Scripting != command.RunFunction {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// errKilled is the error of a script that SCRIPT KILL has ended.
+// errKilled is the error of a script aborted by SCRIPT KILL.
 var errKilled error = killed{}
 
 // killed is an error with the text that Redis uses.
@@ -14,7 +14,7 @@ type killed struct{}
 
 func (killed) Error() string { return "Script killed by user with SCRIPT KILL..." }
 
-// runningScripts are the evaluations that run at this moment.
+// runningScripts tracks the evaluations in progress.
 type runningScripts struct {
 	mu  sync.Mutex
 	now map[*runningScript]bool
@@ -23,18 +23,18 @@ type runningScripts struct {
 type runningScript struct {
 	began    time.Time
 	kill     context.CancelCauseFunc
-	function *RunningFunction // nil while a script runs
+	function *RunningFunction // nil unless a function is running
 }
 
-// RunningFunction is a call of a function that has not ended.
+// RunningFunction describes an FCALL in progress.
 type RunningFunction struct {
 	Name    string
 	Command []string
 	Began   time.Time
 }
 
-// begin registers an evaluation as running, until the returned function end is called. The
-// evaluation has to use the returned context, by which SCRIPT KILL can end it.
+// begin registers an evaluation until end is called. The evaluation must use the returned context, which SCRIPT
+// KILL cancels.
 func (r *runningScripts) begin(parent context.Context) (ctx context.Context, s *runningScript, end func()) {
 	ctx, kill := context.WithCancelCause(parent)
 	s = &runningScript{began: time.Now(), kill: kill}
@@ -52,15 +52,14 @@ func (r *runningScripts) begin(parent context.Context) (ctx context.Context, s *
 	}
 }
 
-// setFunction notes which function an evaluation executes, or nil after its end.
+// setFunction records the function that an evaluation is running; f is nil once it has returned.
 func (r *runningScripts) setFunction(s *runningScript, f *RunningFunction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.function = f
 }
 
-// RunningFunction returns the function that has run for longest, of those that KillScripts would end. It returns nil if there is
-// none.
+// RunningFunction returns the longest-running function that KillScripts would abort, or nil.
 func (g *Group) RunningFunction() (longest *RunningFunction) {
 	r := &g.runningScripts
 	r.mu.Lock()
@@ -73,7 +72,8 @@ func (g *Group) RunningFunction() (longest *RunningFunction) {
 	return longest
 }
 
-// KillScripts ends all scripts and functions that have run for longer than slowScriptThreshold, and returns their number.
+// KillScripts aborts all scripts and functions that have run for longer than slowScriptThreshold, and returns
+// their number.
 func (g *Group) KillScripts() int {
 	r := &g.runningScripts
 	r.mu.Lock()

@@ -18,24 +18,24 @@ type Scripts interface {
 	Compile(sha, text string) resp.Value
 	// Flags returns the flags that a script declares in its first line.
 	Flags(text string) ScriptFlags
-	// LockScript returns the script in [fsm.LockScripts] that does the same as the given script, "" if
-	// there is none. It remembers its results, so only the first call for a script takes time.
+	// LockScript returns the well-known script in [fsm.LockScripts] that is equivalent to text, or "". Results
+	// are cached, so only the first call for a script is slow.
 	LockScript(sha, text string) string
-	// Run runs a script. For each command of the script it calls the function call. When the context
-	// ends, Run returns an error reply with the cause. The user is the one whose rights the script has, "" if it may do everything.
+	// Run runs a script, invoking call for each of its commands. user is the ACL user, or "" for an
+	// unrestricted one. If ctx is cancelled, Run returns an error reply with the cause.
 	//
-	// The result whole is false if the context or a limit has ended the script before it was done. Then its changes are undone.
+	// complete is false if cancellation or a limit aborted the script. Its changes are then rolled back.
 	Run(ctx context.Context, user string, call func(args [][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, complete bool)
-	// Function returns the function that FCALL calls by a name. ok is false if this node knows none.
+	// Function looks up an FCALL function by name. ok is false if this node does not have it.
 	Function(name string) (f Function, ok bool)
-	// Refresh calls done when this node knows all functions that were loaded before Refresh was called, or cannot find out. It
-	// does not block.
+	// Refresh calls done once this node has all functions loaded before the call, or has failed to fetch them.
+	// It does not block.
 	Refresh(done func())
 }
 
 // ScriptFlags are the flags that a script declares in its first line.
 type ScriptFlags struct {
-	Declared bool // the script has such a line
+	Declared bool // the script has a shebang line
 	NoWrites bool // the script changes nothing
 	AllowOOM bool // the script may run, and write, when memory is full
 }
@@ -46,13 +46,13 @@ type Message struct {
 	Channel, Payload string
 }
 
-// speculation executes the calls of one request on a fork of the state, to find out what they read, what
-// they change and what they reply.
+// speculation executes the calls of one request on a fork of the state, to capture their reads, effects and
+// replies.
 type speculation struct {
 	g            *Group
 	ctx          context.Context
 	fork         *fsm.Machine
-	stateVersion uint64 // the fork's version of the whole state when the trial began
+	stateVersion uint64 // the fork's state version at the start
 
 	reads       []command.KeyVersion
 	seen        map[dbKey]struct{} // the same keys as in reads
@@ -61,20 +61,20 @@ type speculation struct {
 	effects     []command.Call
 	messages    []Message
 	audited     []auditedCall
-	begun       int   // how many effects there were when the script began
-	size        int   // of effects, in bytes
-	timeMicros  int64 // what TIME replies to the call that is being run, Unix µs; 0 until it is asked
+	begun       int   // len(effects) when the current script started
+	size        int   // total size of effects, in bytes
+	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
 	inTx        bool  // the calls are a transaction
-	replyBudget int64 // bytes that further replies may have
-	undone      bool  // the changes of a script were undone
+	replyBudget int64 // bytes left for further replies
+	undone      bool  // a script was rolled back
 	running     *runningScript
 }
 
 // The bounds of the effects and replies that a request with scripts may bring into the log.
 const (
 	maxEffects     = 64 << 20 // bytes of all effects
-	maxScriptReply = 16 << 20 // bytes of all replies, which the state remembers
-	effectOverhead = 8        // bytes for each argument besides its text
+	maxScriptReply = 16 << 20 // bytes of all replies, which the state machine stores for deduplication
+	effectOverhead = 8        // bytes per argument in addition to its length
 )
 
 var (
@@ -83,9 +83,9 @@ var (
 	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 )
 
-// run executes the calls and returns their replies. The parameter inTx is true for MULTI/EXEC, whose calls share one entry.
-// The calls of other requests are executed up to a script that was undone, or until their effects fill an entry or their
-// replies the room. The replies after that are empty, and the router sends these calls again.
+// run executes calls and returns their replies. inTx is true for MULTI/EXEC, whose calls must share one entry.
+// Otherwise execution stops after a script is rolled back, the effects fill an entry, or the reply budget runs
+// out. The remaining replies are empty, and the router resends those calls.
 func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 	replies := make([]resp.Value, len(calls))
 	t.replyBudget, t.inTx = maxScriptReply, inTx
@@ -118,10 +118,10 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 	return replies
 }
 
-// call executes a call of the request itself.
+// call executes a call that is not inside a script.
 func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
 
-// record executes a call by the given function of the fork, and notes what it has read and changed.
+// record executes a call with try, and records its reads and effects.
 func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
 	t.noteReads(c)
 	before := t.fork.StateVersion()
@@ -137,11 +137,11 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 	return reply
 }
 
-// maxMergedDelKeys is how many keys a call of DEL in the log may have because several calls became one. With more keys, the state
-// machine would need a map for them.
+// maxMergedDelKeys limits the keys of a DEL merged from several calls. With more keys, the state machine would
+// need a map for them.
 const maxMergedDelKeys = 8
 
-// add adds an effect. Calls of DEL that follow each other in a script become one, which costs the replicas less.
+// add appends an effect. It merges consecutive DELs of one script, which are cheaper to apply as one call.
 func (t *speculation) add(c command.Call) {
 	t.size += sizeOf(c.Args)
 	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
@@ -154,7 +154,7 @@ func (t *speculation) add(c command.Call) {
 	t.effects = append(t.effects, c)
 }
 
-// time returns the reply of TIME. Time stands still during a script or a transaction.
+// time returns the TIME reply, which is frozen during a script or transaction.
 func (t *speculation) time(reply resp.Value) resp.Value {
 	if reply.IsError() {
 		return reply
@@ -165,12 +165,12 @@ func (t *speculation) time(reply resp.Value) resp.Value {
 	return timeReply(t.timeMicros)
 }
 
-// noteReads records what a call may read: the keys that it names, or all keys.
+// noteReads adds the keys that a call may read to the read set: those that it names, or all keys.
 func (t *speculation) noteReads(c command.Call) {
 	t.clock = t.clock || c.Spec.Has(command.Clock)
 	t.everyKey = t.everyKey || c.Spec.Has(command.EveryKey) || c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
 	if t.everyKey {
-		return // no versions of keys are needed: the effects are applied only if nothing in the state has changed
+		return // the effects will be conditional on the whole state's version instead
 	}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
@@ -194,8 +194,8 @@ func sizeOf(args [][]byte) (n int) {
 	return n
 }
 
-// effectOf returns the call that goes into the log for c. On any replica and at any later time,
-// that call has the effect that c had on the fork. The result ok is false if c had no effect.
+// effectOf returns the deterministic call to log for c: on any replica and at any later time, it has the effect
+// that c had on the fork. ok is false if c had no effect.
 func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
 	table := t.g.cfg.Machine.Table
 	cmd := table.Lookup(c.Args)
@@ -221,7 +221,7 @@ func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
 	return r.Append(nil)
 }
 
-// script runs the script of EVAL, EVALSHA and their like.
+// script runs the script of EVAL, EVALSHA or their _RO variants.
 func (t *speculation) script(c command.Call) resp.Value {
 	bySHA := c.Spec.Scripting == command.RunSHA
 	if bySHA && len(c.Args[1]) != 2*sha1.Size {
@@ -270,7 +270,7 @@ func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(contex
 	return t.attempt(s, run)
 }
 
-// attempt runs a script, and undoes its changes if it was not executed to its end.
+// attempt runs a script, and rolls its changes back if it does not run to completion.
 func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
@@ -278,7 +278,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
 	audited := len(t.audited)
 	t.begun = effects
-	if t.inTx { // the calls after the script need a fork without its changes
+	if t.inTx { // later calls in the transaction need a fork without the script's changes
 		before = t.fork.Copy()
 	}
 	reply, complete := run(ctx, s)
@@ -288,7 +288,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	case !complete || ctx.Err() != nil:
 	case reply.Size() > t.replyBudget:
 		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
-			reply = resp.Value{} // it has more room when the router sends the call again
+			reply = resp.Value{} // the router resends the call, which then has the full reply budget
 		}
 	default:
 		return reply
@@ -298,8 +298,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	return reply
 }
 
-// loadOf returns a call of SCRIPT LOAD that stores a script. EVAL needs it, because EVAL stores its
-// script, too.
+// loadOf returns a SCRIPT LOAD call for text, because EVAL also caches its script.
 func (t *speculation) loadOf(text []byte) command.Call {
 	args := [][]byte{[]byte("SCRIPT"), []byte("LOAD"), text}
 	return command.Call{Spec: &t.g.cfg.Machine.Table.Lookup(args).Spec, Args: args}
@@ -332,14 +331,14 @@ type scriptCalls struct {
 	*speculation
 	db       int
 	client   *string // the client that sent the script
-	user     string  // whose rights the script has, "" if it may do everything
+	user     string  // the ACL user; "" if unrestricted
 	readOnly bool
-	noMemory bool // refuse commands that may need more memory
-	marked   bool // the client has to be recognized in all changes that the script makes
-	// The function stop ends the script. Then its changes are undone.
+	noMemory bool // reject commands that may need more memory
+	marked   bool // all changes must be attributed to the client, for CLIENT TRACKING NOLOOP
+	// stop aborts the script and rolls its changes back.
 	stop context.CancelCauseFunc
-	// The field wrote is true after the script's first write. From then on no command is refused for
-	// want of memory or disk space: like Redis, this server does not stop a script half-way for that.
+	// wrote is true after the script's first write. As in Redis, later commands are not rejected for lack of
+	// memory or disk space, so that the script is not left half done.
 	wrote bool
 }
 
@@ -399,7 +398,7 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	return reply
 }
 
-// waitTime returns how long a call of a command for streams would wait, and a negative number for others.
+// waitTime returns the BLOCK timeout of a stream command in ms, or a negative number for any other call.
 func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, errReply resp.Value) {
 	if cmd.Group != "stream" || !cmd.Has(command.Blocking) {
 		return -1, errReply
@@ -407,23 +406,25 @@ func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, errReply resp.Value) {
 	return fsm.BlockTimeout(args)
 }
 
-// checkOwnership returns an error if the group does not have all keys that a call needs, or is restoring one.
+// checkOwnership returns an error reply if the group does not own all keys of a call, or is restoring one of
+// them.
 func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	what := ""
 	if s.g.cfg.WrongGroup != nil {
 		what = s.g.cfg.WrongGroup(&c)
 	}
 	lacks := s.fork.Misrouted([]command.Call{c}) != nil
-	// After a move, the state knows better than this node which of the named keys the group has.
+	// After a migration, the state machine is more authoritative about named keys than this node's routing
+	// table.
 	sure := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {
 	case what != "" && (lacks || !sure):
 		return resp.Err(errScriptForeign + what)
 	case lacks:
-		s.stop(errScriptMoving) // TRYAGAIN promises that nothing was applied
+		s.stop(errScriptMoving) // TRYAGAIN guarantees that nothing was applied
 		return resp.Err(errScriptMoving.Error())
 	case s.fork.Fenced(c):
-		s.stop(errScriptFenced) // so does LOADING
+		s.stop(errScriptFenced) // LOADING also guarantees that nothing was applied
 		return fsm.ErrRestoring
 	}
 	return errReply

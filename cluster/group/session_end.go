@@ -11,8 +11,8 @@ import (
 
 var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
-// endSessions ends expired sessions. It does not wait for those that hold covered keys, because the
-// end of other sessions must not wait for intents.
+// endSessions closes expired sessions. Those that hold everywhere keys are closed in the background, so that
+// the others do not wait for write intents.
 func (g *Group) endSessions(lead *leadership, ids []string) {
 	ids, everywhereIDs, buckets := g.splitEverywhere(ids)
 	if len(everywhereIDs) > 0 {
@@ -21,7 +21,7 @@ func (g *Group) endSessions(lead *leadership, ids []string) {
 	g.stopSessions(lead, ids, nil)
 }
 
-// splitEverywhere separates the sessions whose end or next drain releases covered keys.
+// splitEverywhere separates the sessions whose close or next drain releases everywhere keys from the rest.
 func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, buckets fsm.Buckets) {
 	if g.holder.coverage.Load() == nil {
 		return ids, nil, nil
@@ -38,8 +38,8 @@ func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, bu
 	return plain, everywhereIDs, buckets
 }
 
-// stopSessions proposes the end of sessions, and waits for the outcome. Below feature level 5 an entry
-// releases all that its sessions hold, so that may take several entries.
+// stopSessions proposes closing sessions and waits for the outcome. Below feature level 5, an entry must
+// release all grants of the sessions that it closes, so they may be spread over several entries.
 func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets) {
 	for len(ids) > 0 {
 		var err error
@@ -57,8 +57,8 @@ func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets
 	}
 }
 
-// sessionsPerEntry returns how many of the given sessions, counted from the first, have at most
-// [fsm.DrainLimit] grants together. It returns at least 1.
+// sessionsPerEntry returns the length of the longest prefix of ids that holds at most [fsm.DrainLimit] grants,
+// but at least 1.
 func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -70,8 +70,8 @@ func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	return max(n, 1)
 }
 
-// drainSessions proposes one entry that releases grants of ended sessions, and reports whether it was
-// applied. The cursor rotates the sessions, so that a small one does not wait until a large one is done.
+// drainSessions proposes one entry that releases grants of closed sessions, and reports whether it was applied.
+// The cursor rotates through the sessions, so that a large one does not starve small ones.
 func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -92,7 +92,8 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	return err == nil, err
 }
 
-// drainEverywhere proposes one entry that releases covered keys of ended sessions, and then wakes the keeper.
+// drainEverywhere proposes one entry that releases everywhere keys of closed sessions, and then wakes the
+// expirer.
 func (g *Group) drainEverywhere(lead *leadership, ids []string, buckets fsm.Buckets) {
 	if g.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, drainLimit) != nil {
 		g.pause(expirerMaxSleep)

@@ -9,54 +9,52 @@ import (
 	"phonond/fsm"
 )
 
-// sessionExpirer ends the sessions of clients that send no more keep-alives. While this replica is
-// leader, the keeper remembers when the last keep-alive of each session arrived. So a keep-alive
-// writes nothing to the log; only the end of a session does.
+// sessionExpirer expires sessions whose keep-alives have stopped. The leader tracks the last keep-alive of each
+// session in memory, so keep-alives cost no log entries; only an expiry does.
 //
-// A new leader does not know when the last keep-alives arrived. It treats every session as if a
-// keep-alive had just arrived. So a session may end late, by its time to live at most.
+// A new leader treats every session as if a keep-alive had just arrived, so a session may expire up to one TTL
+// late.
 //
-// But no session ends too early. A leader confirms a keep-alive only after it has proved that it is
-// still leader (see [Group.readIndex]). So every confirmed keep-alive arrived before the next leader
-// was elected, and that leader counts the time to live from a later moment.
+// It never expires early. A leader acknowledges a keep-alive only after [Group.readIndex] has confirmed its
+// leadership. Every acknowledged keep-alive therefore precedes the election of the next leader, which restarts
+// the TTL.
 type sessionExpirer struct {
 	drainingEverywhere atomic.Bool // [Group.drainEverywhere] is running
 
 	mu   sync.Mutex
-	lead *leadership // nil while this replica is not leader; then no session is tracked
+	lead *leadership // nil, and no session is tracked, unless this replica is the leader
 	byID map[string]*trackedSession
 	due  sessionHeap
-	// The field slack is the total time for which this process was suspended, for example while its
-	// virtual machine was moved. Keep-alives that arrived during a suspension may still be unread. So
-	// sessions live longer by the time of the suspension.
+	// slack is the total time for which this process was suspended, for example during a VM migration.
+	// Keep-alives sent in that time may still be unread, so sessions are extended by it.
 	slack time.Duration
-	wake  chan struct{} // holds a token when the next session to check may have changed
+	wake  chan struct{} // signalled when the next session to check may have changed
 }
 
 type trackedSession struct {
 	id            string
 	ttl           time.Duration
 	lastKeepAlive time.Time     // when the last keep-alive arrived
-	slack         time.Duration // the keeper's slack when the last keep-alive arrived
+	slack         time.Duration // the expirer's slack at lastKeepAlive
 	at            time.Time     // when the session is checked next
-	heapIndex     int           // the session's index in due, -1 while it is being ended
+	heapIndex     int           // index in sessionExpirer.due; -1 while the session is being expired
 	ending        bool
 }
 
-// The timing of the session keeper.
+// The timing of the session expirer.
 const (
-	// expirerMaxSleep is the longest sleep of the keeper while there are sessions. If the keeper wakes up
-	// more than suspendThreshold after the planned time, the process was suspended.
+	// expirerMaxSleep is the expirer's longest sleep while there are sessions. Waking more than
+	// suspendThreshold late means that the process was suspended.
 	expirerMaxSleep  = time.Second
 	suspendThreshold = 250 * time.Millisecond
-	// maxSessionsPerEntry is how many sessions one entry ends or drains. So even if many sessions expire at once,
-	// other requests are served between the entries that end them.
+	// maxSessionsPerEntry limits the sessions that one entry expires or drains, so that other requests are
+	// served during a mass expiry.
 	maxSessionsPerEntry = 512
 )
 
 func newExpirer() sessionExpirer { return sessionExpirer{wake: make(chan struct{}, 1)} }
 
-// begin starts to track all sessions in the state.
+// begin starts tracking all sessions in the state.
 func (k *sessionExpirer) begin(lead *leadership, m *fsm.Machine) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -68,8 +66,7 @@ func (k *sessionExpirer) begin(lead *leadership, m *fsm.Machine) {
 	signal(k.wake)
 }
 
-// end stops the tracking of sessions, if the tracking began with the given leadership. If the
-// parameter lead is nil, end stops the tracking in any case.
+// end stops tracking sessions if tracking began under lead, or unconditionally if lead is nil.
 func (k *sessionExpirer) end(lead *leadership) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -78,7 +75,7 @@ func (k *sessionExpirer) end(lead *leadership) {
 	}
 }
 
-// changed is called when an entry has begun, changed or ended a session.
+// changed is called when an entry has opened, updated or closed a session.
 func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -97,7 +94,7 @@ func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 	}
 }
 
-// add starts to track a session. The lock is held.
+// add starts tracking a session. k.mu must be held.
 func (k *sessionExpirer) add(s fsm.Session) {
 	now, ttl := time.Now(), time.Duration(s.TTL)*time.Millisecond
 	added := &trackedSession{id: s.ID, ttl: ttl, lastKeepAlive: now, slack: k.slack, at: now.Add(ttl)}
@@ -105,13 +102,13 @@ func (k *sessionExpirer) add(s fsm.Session) {
 	heap.Push(&k.due, added)
 }
 
-// touch records a keep-alive. It returns false if the session is being ended.
+// touch records a keep-alive. It returns false if the session is being expired.
 func (k *sessionExpirer) touch(id string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	s := k.byID[id]
 	if s == nil {
-		return true // the caller finds out from the state whether the session exists
+		return true // the caller checks in the state machine whether the session exists
 	}
 	if s.ending {
 		return false
@@ -120,7 +117,7 @@ func (k *sessionExpirer) touch(id string) bool {
 	return true
 }
 
-// failed is called with the sessions that could not be ended. The keeper checks them again later.
+// failed reschedules sessions whose expiry could not be committed.
 func (k *sessionExpirer) failed(ids []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -132,8 +129,8 @@ func (k *sessionExpirer) failed(ids []string) {
 	}
 }
 
-// next returns the expired sessions and marks them as being ended. The result nap is the time until
-// the next check, or 0 if no session is left to check.
+// next returns the sessions that are due and marks them as expiring. sleep is the time until the next check, or
+// 0 if no session is left.
 func (k *sessionExpirer) next() (lead *leadership, ended []string, sleep time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -164,7 +161,7 @@ func (k *sessionExpirer) noteSuspension(d time.Duration) {
 	k.slack += d
 }
 
-// expireSessions ends expired sessions and drains ended ones, in turns, until the group stops.
+// expireSessions alternates between expiring due sessions and draining closed ones, until the group stops.
 func (g *Group) expireSessions() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
@@ -199,20 +196,20 @@ func (g *Group) expireSessions() {
 	}
 }
 
-// touchSession records a client's keep-alive for a session. If the session is being ended, touchSession
-// returns false, and the caller must not confirm the keep-alive. touchSession does not check whether
-// the session exists. The caller reads that from the state after a [Group.readIndex].
+// touchSession records a keep-alive for a session. It returns false if the session is being expired, in which case
+// the caller must not acknowledge it. It does not check that the session exists; the caller does that with a
+// linearizable read.
 func (g *Group) touchSession(session string) bool { return g.expirer.touch(session) }
 
-// Sessions returns how many sessions this replica tracks as leader. If the home of a session is
-// another group, this group may have a part of the session. Such parts count too.
+// Sessions returns the number of sessions that this replica tracks as leader, including sub-sessions of
+// sessions homed in other groups.
 func (g *Group) Sessions() int {
 	g.expirer.mu.Lock()
 	defer g.expirer.mu.Unlock()
 	return len(g.expirer.byID)
 }
 
-// sessionHeap is a heap of sessions, the next one to check first.
+// sessionHeap orders sessions by the time of their next check.
 type sessionHeap []*trackedSession
 
 func (d sessionHeap) Len() int           { return len(d) }

@@ -12,21 +12,19 @@ import (
 // snapshotPoll is the longest time between two checks whether a snapshot is due.
 const snapshotPoll = 5 * time.Second
 
-// snapshotRetry is the time from a failed snapshot to the next attempt. Without this pause, a
-// replica whose disk has no room for the snapshot would keep the disk busy for nothing.
+// snapshotRetry is the pause after a failed snapshot. Without it, a replica with too little disk space would
+// keep its disk busy with doomed attempts.
 const snapshotRetry = time.Minute
 
-// lowSpaceDivisor divides Limits.SnapshotBytes while the disk is low. So the next snapshot is due
-// sooner, and old entries are deleted sooner.
+// lowSpaceDivisor divides Limits.SnapshotBytes while the disk is low on space, so that the log is compacted
+// sooner.
 const lowSpaceDivisor = 8
 
-// maxTrailing is the largest number of entries that are kept after a snapshot, however small they
-// are.
+// maxTrailing is the maximum number of entries kept after a snapshot, regardless of their size.
 const maxTrailing = 100_000
 
-// snapshots takes a snapshot whenever one is due, and decides how much of the log raft keeps after
-// the snapshot. Raft's own rule is not used: it counts only the entries, although their sizes
-// differ widely, and ignores the time.
+// snapshots takes a snapshot whenever one is due, and decides how much log raft keeps afterwards. Raft's own
+// trigger is not used, because it ignores entry sizes and elapsed time.
 func (g *Group) snapshots() {
 	t := time.NewTicker(min(snapshotPoll, g.cfg.Limits.SnapshotInterval))
 	defer t.Stop()
@@ -41,7 +39,7 @@ func (g *Group) snapshots() {
 		}
 		wasLow := low
 		low = g.cfg.Space().Level != storage.SpaceOK
-		atOnce = low && (atOnce || !wasLow) // take a snapshot at once when the disk gets low, to delete old entries
+		atOnce = low && (atOnce || !wasLow) // compact the log as soon as the disk becomes low on space
 		g.adjustRetention(low)
 		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()
 		if !atOnce && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
@@ -70,8 +68,8 @@ func (g *Group) Snapshot() error {
 	}
 }
 
-// adjustRetention sets how many entries raft keeps after a snapshot: about as many as fill TrailingBytes,
-// but at least TrailingEntries. While the disk is low, raft keeps only TrailingEntries.
+// adjustRetention sets how many entries raft keeps after a snapshot: about TrailingBytes worth, but at least
+// TrailingEntries. While the disk is low on space, it keeps only TrailingEntries.
 func (g *Group) adjustRetention(low bool) {
 	entries := g.stats.entries.Load()
 	if entries == 0 {

@@ -22,7 +22,7 @@ type counters struct {
 	elected  atomic.Int64 // how often this replica has become leader
 
 	scripts       atomic.Int64 // evaluations of requests with scripts, retries included
-	scriptRetries atomic.Int64 // retries because a key that a script had read was changed
+	scriptRetries atomic.Int64 // retries caused by a change to a key that the script had read
 
 	snapshots     atomic.Int64
 	snapshotBytes atomic.Int64
@@ -44,38 +44,38 @@ type Status struct {
 	Voters   []string // the nodes of the voters
 	Learners []string // the nodes of the learners
 	Replicas []string // the names of all members
-	Settled  bool     // the replica is leader, and a majority has stored who the members are
-	Changing string   // on the leader: what the next change of the members waits for
-	Leases   bool     // the replica has reads with a lease, see [Config.LeaseGrant]
-	Leased   bool     // as leader it has a lease, or had one a moment ago
+	Settled  bool     // the replica is the leader, and its configuration is committed
+	Changing string   // on the leader: why the next membership change has to wait
+	Leases   bool     // lease reads are enabled: see [Config.LeaseGrant]
+	Leased   bool     // the leader holds a lease, or did a moment ago
 	LastLog  uint64   // index of the last entry in the log
 	Commit   uint64
 	Applied  uint64 // index of the last command applied
 	Digest   uint64 // the rolling digest after that command
 	Clock    int64  // cluster clock, ms
-	Token    uint64 // the highest fencing token given
+	Token    uint64 // the highest fencing token issued
 
-	Bytes  int64 // about how much memory the keys take
+	Bytes  int64 // estimated memory used by the keys
 	Reaped int64 // keys that have expired since the start
 
 	Space storage.Space // the space on the replica's disk
 
-	LogWrite time.Duration // how long a write to the log takes lately, 0 if that is not known
-	DiskWait time.Duration // how long clients have waited for this replica's disk alone, since the start
-	SlowDisk bool          // the disk was so slow lately that the node should lead no group; set by the node
+	LogWrite time.Duration // recent latency of log writes; 0 if unknown
+	DiskWait time.Duration // total time that commits have waited for this replica's disk alone
+	SlowDisk bool          // the disk was recently too slow for the node to lead any group; set by the node
 
 	LastContact time.Duration // time since the leader's last message; -1 if there was none, 0 on the leader itself
 
 	// Nodes of release 0.2.0 do not send the fields below.
-	Recent        uint64 `json:",omitempty"` // index of the last entry that the log had a few seconds ago
-	Done          uint64 `json:",omitempty"` // index of the last entry that the replica has executed, of any kind
-	Peers         []Peer `json:",omitempty"` // on the leader: what it knows of the other replicas
-	CachedScripts int    `json:",omitempty"` // how many scripts EVALSHA can run
+	Recent        uint64 `json:",omitempty"` // the last log index a few seconds ago
+	Done          uint64 `json:",omitempty"` // index of the last applied entry of any type
+	Peers         []Peer `json:",omitempty"` // on the leader: the progress of the other replicas
+	CachedScripts int    `json:",omitempty"` // number of scripts in the script cache
 
 	// Nodes of release b77a793 do not send the fields below.
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
-	// The replica's node sets these.
-	ClientRefusal string `json:",omitempty"` // why the node holds or rejects its own clients
+	// The node sets the next four fields.
+	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients
 	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap
 	MemoryLimit   int64  `json:",omitempty"` // max_memory; 0 for none
 	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
@@ -83,8 +83,8 @@ type Status struct {
 	Elected           int64 // how often the replica has become leader since the start
 	Entries, Requests int64 // applied since the start
 	Scripts           int64 // evaluations of requests with scripts on this node, retries included
-	ScriptRetries     int64 // retries because a key that a script had read was changed
-	Waiting           int   // blocked calls that this replica keeps as leader
+	ScriptRetries     int64 // retries caused by a change to a key that the script had read
+	Waiting           int   // blocked calls queued on this leader
 	Snapshots         int64 // snapshots written since the start
 	SnapshotBytes     int64 // size of the last snapshot
 	SnapshotStall     time.Duration
@@ -92,7 +92,7 @@ type Status struct {
 	RestoreTook       time.Duration
 }
 
-// Status returns the present state of the replica.
+// Status returns the current status of the replica.
 func (g *Group) Status() Status {
 	s := Status{
 		Group: g.cfg.Name, Node: g.cfg.Node, Replica: g.cfg.Replica, State: strings.ToLower(g.raft.State().String()),
@@ -152,7 +152,7 @@ func (g *Group) LastContact() time.Duration {
 	}
 }
 
-// Elections returns how often this replica has become leader since the start, and the present term.
+// Elections returns how often this replica has become leader since it started, and the current term.
 func (g *Group) Elections() (elected int64, term uint64) {
 	return g.stats.elected.Load(), g.raft.CurrentTerm()
 }
@@ -160,24 +160,25 @@ func (g *Group) Elections() (elected int64, term uint64) {
 // Entries returns how many entries the replica has applied since the start.
 func (g *Group) Entries() int64 { return g.stats.entries.Load() }
 
-// DiskWait returns for how long clients have waited lately for the disk of this leader alone, and how long a write takes there.
+// DiskWait returns how long commits have recently waited for this leader's disk alone, and the disk's recent
+// write latency.
 func (g *Group) DiskWait() (waited, write time.Duration) {
 	waited, _ = g.raft.DiskWait()
 	return waited, g.raft.WriteLatency()
 }
 
-// Servers returns the members of the group, as far as this replica knows them.
+// Servers returns the Raft configuration as known to this replica.
 func (g *Group) Servers() []raft.Server {
 	f := g.raft.GetConfiguration()
 	if f.Error() != nil {
 		return nil
 	}
-	return slices.Clone(f.Configuration().Servers) // raft goes on using its own list
+	return slices.Clone(f.Configuration().Servers) // raft keeps using the original slice
 }
 
 func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * time.Microsecond }
 
-// Members returns the members of the group that a leader reports.
+// Members returns the group's members as listed in the status.
 func (s *Status) Members() (members []placement.Member) {
 	for _, name := range s.Replicas {
 		members = append(members, placement.Member{Name: name, Voter: slices.Contains(s.Voters, placement.ReplicaNode(name))})
@@ -185,16 +186,15 @@ func (s *Status) Members() (members []placement.Member) {
 	return members
 }
 
-// Position returns the last vote and the last applied entry of this replica. Applied entries are
-// committed, so they are never removed from the log again. The result ok is false after a failed
-// write, because the content of the disk is unknown then.
+// Position returns this replica's latest vote and last applied entry. Applied entries are committed and are
+// never truncated. ok is false after a failed write, because the disk's contents are then unknown.
 func (g *Group) Position() (p Position, ok bool) {
 	p.Vote = g.raft.CurrentTerm()
 	g.mu.RLock()
 	p.Term, p.Index = g.machine.Term(), g.machine.Index()
 	g.mu.RUnlock()
-	// Check for failures after reading the term. Raft does not learn that writing its term has failed,
-	// so the term that it returned may not be on the disk.
+	// Check for a failure after reading the term. Raft is not told when persisting its term fails, so the term
+	// may not be on disk.
 	return p, !g.failed.Load() && g.raft.Err() == nil
 }
 

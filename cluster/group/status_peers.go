@@ -10,18 +10,18 @@ import (
 	"phonond/cluster/storage"
 )
 
-// Peer is what a leader knows of another replica.
+// Peer is the leader's view of another replica.
 type Peer struct {
 	Node    string
-	Replica string        // its name
-	Voter   bool          // it counts for the majority
-	Last    uint64        // the index of the last entry that the replica has confirmed, 0 if unknown
-	Filling bool          // it is being sent a snapshot
-	Space   storage.Space // on a voter's disk, as far as known
-	Contact time.Duration // time since its last answer, -1 if there was none
+	Replica string        // the replica's name
+	Voter   bool          // the replica counts toward the quorum
+	Last    uint64        // index of the last entry that the replica acknowledged; 0 if unknown
+	Filling bool          // the replica is being sent a snapshot
+	Space   storage.Space // last reported free space; known only for voters
+	Contact time.Duration // time since the replica's last response; -1 if there was none
 }
 
-// Peers returns what this replica knows of the others if it is leader, else nil.
+// Peers returns the progress of the other replicas, or nil if this replica is not the leader.
 func (g *Group) Peers() []Peer {
 	if !g.IsLeader() {
 		return nil
@@ -39,17 +39,17 @@ func (g *Group) Peers() []Peer {
 	return list
 }
 
-// recentEnds is how many looks [Status.Recent] is old.
+// recentEnds is the number of samples by which [Status.Recent] trails the log.
 const recentEnds = 3
 
-// logEnds remembers where the log ended at the last looks, one a second. Under load every replica lacks the entries that are on
-// their way. So a replica counts as up to date if it has what the leader's log had a moment ago.
+// logEnds holds the latest samples of the last log index, one per second. Under load every follower lags by the
+// entries in flight, so it counts as up to date if it has reached the oldest sample.
 type logEnds struct {
 	mu   sync.Mutex
-	ends [recentEnds]uint64 // the oldest one first
+	ends [recentEnds]uint64 // oldest first
 }
 
-// begin is called when the replica is opened, so that its log never seems empty.
+// begin fills all samples when the replica opens, so that its log never appears empty.
 func (l *logEnds) begin(end uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

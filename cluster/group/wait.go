@@ -11,27 +11,27 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// ErrCancelled is the answer to a blocking call that has ended without a result. The call has taken
-// nothing, and will take nothing later.
+// ErrCancelled is returned for a blocking call that ended without being served. The call has not consumed
+// anything and never will.
 var ErrCancelled = errors.New("the wait is cancelled")
 
-// Wait is a blocking call as a node sends it to the leader. If the node gets no answer, it sends
-// the call again with the same id, to the same leader or to the next one.
+// Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
+// the same leader or the next one.
 type Wait struct {
-	Origin, Seq uint64   // the id
-	Done        []uint64 // the numbers of earlier calls whose replies the node has: see [fsm.Request]
+	Origin, Seq uint64   // the request ID
+	Done        []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
 	Call        *fsm.BlockingCall
-	Since       time.Time // when the client began to wait
-	// Ended is true if the client has stopped waiting. The answer is the reply that the call has got
-	// already, or can get at once. If there is no such reply, the answer is ErrCancelled.
+	Since       time.Time // when the client started waiting
+	// Ended is true if the client has stopped waiting. The call then gets its earlier reply, if any, or one
+	// that is available immediately, or else ErrCancelled.
 	Ended bool
 	// Reply is called once, with the reply or with one of the errors of this package. It must not
 	// block.
 	Reply func(reply resp.Value, err error)
 }
 
-// submitWait answers a blocking call now or later. If the leader already has a waiter with the same id,
-// no second waiter is added. Instead wait.Reply gets the reply to the waiter that is there already.
+// submitWait serves a blocking call, immediately or once it is ready. If a waiter with the same ID exists, its
+// reply is redirected to wait.Reply.
 func (g *Group) submitWait(wait *Wait) {
 	if g.lead.Load() == nil {
 		wait.Reply(noReply, ErrNotLeader)
@@ -48,11 +48,10 @@ func (g *Group) submitWait(wait *Wait) {
 	errReply := g.machine.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
 	ready := g.ready(w)
-	// Check the origin now. Otherwise the entry that could serve the call would reject it, and would
-	// serve a younger waiter instead.
+	// Check the proposer up front. Otherwise the entry that could serve the call would reject it and serve a
+	// younger waiter instead.
 	unknown := !wait.Ended && !g.machine.HasProposer(wait.Origin)
-	// Add the waiter to the table before g.mu is released, because no entry can be applied until then.
-	// Otherwise an entry could bring something for the waiter before the table has the waiter.
+	// Add the waiter while g.mu still blocks Apply. Otherwise an entry could make its key ready unnoticed.
 	var next followUp
 	switch {
 	case replied, unknown:
@@ -79,14 +78,13 @@ func (g *Group) submitWait(wait *Wait) {
 		g.queue.addReadyKeys(w.keys...)
 	}
 	if g.lead.Load() == nil {
-		g.failWaiters() // the lead was lost meanwhile, perhaps before w was in the table
+		g.failWaiters() // the leadership was lost, possibly before w entered the table
 	}
 }
 
-// replyToEnded answers a call whose client had stopped waiting before this leader received the call.
-// It is called after a barrier, with the barrier's error. If an earlier leader has served the call,
-// the client gets that reply. Otherwise the call is tried now, because every call is tried once,
-// however short its time-out is.
+// replyToEnded replies to a call whose client stopped waiting before it reached this leader. err is the result
+// of [Group.readIndex]. If a previous leader served the call, the client gets that reply. Otherwise the call is
+// tried once, as every call is, however short its timeout.
 func (g *Group) replyToEnded(w *waiter, err error) {
 	if err != nil {
 		w.wait.Reply(noReply, err)
@@ -113,10 +111,9 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	}
 }
 
-// ready reports whether a call can be served now. A queued call also has to be the next call in the
-// queues of all its keys. Older calls of the same client are ignored there: a client that calls
-// again through another node must not wait for its own first call. The caller holds g.mu, so that
-// no entry is applied meanwhile.
+// ready reports whether a waiter can be served. A queued call must also be first in the queues of all its keys.
+// Older calls of the same client are ignored, so that a client retrying through another node does not wait
+// behind itself. g.mu must be held.
 func (g *Group) ready(w *waiter) bool {
 	if !g.machine.Ready(w.call) {
 		return false
@@ -125,7 +122,7 @@ func (g *Group) ready(w *waiter) bool {
 		return true
 	}
 	if g.machine.Misrouted([]command.Call{w.call.Call}) != nil {
-		return true // the answer is where the key is: its queue is there, too
+		return true // serve it with a redirect: the key and its queue are in another group
 	}
 	if g.machine.Fenced(w.call.Call) {
 		return true
@@ -137,8 +134,7 @@ func (g *Group) ready(w *waiter) bool {
 	})
 }
 
-// memoize returns a function that calls the function ask only once for each waiter, and remembers the
-// answer. This saves time, because a waiter can be the first in the queues of a thousand keys.
+// memoize caches the result of ask per waiter, since one waiter can head the queues of a thousand keys.
 func memoize(ask func(*fsm.BlockingCall) bool) func(*waiter) bool {
 	known := map[*waiter]bool{}
 	return func(w *waiter) bool {
@@ -151,12 +147,11 @@ func memoize(ask func(*fsm.BlockingCall) bool) func(*waiter) bool {
 	}
 }
 
-// Waiters returns how many calls wait.
+// Waiters returns the number of blocked calls.
 func (g *Group) Waiters() int { return int(g.waiters.count.Load()) }
 
-// EndWait ends a blocking call whose client has stopped waiting. If the call can be served now, it
-// is served. Otherwise its answer is ErrCancelled. If the node has sent the call again meanwhile,
-// EndWait does nothing.
+// EndWait ends a blocking call whose client has stopped waiting. The call is served if it is ready, and
+// otherwise fails with ErrCancelled. EndWait does nothing if the call has been resent since.
 func (g *Group) EndWait(wait *Wait) {
 	if wait.Call.Reads {
 		if w := g.waiters.endReader(wait); w != nil {
@@ -175,12 +170,12 @@ func (g *Group) EndWait(wait *Wait) {
 	g.followUp(next)
 }
 
-// CancelWait ends a blocking call whose client cannot get a reply any more. Unlike EndWait, it does
-// not try to serve the call. Only an entry that is in flight already may still serve the call.
+// CancelWait ends a blocking call whose client can no longer receive a reply. Unlike EndWait it does not try to
+// serve the call, although an entry already in flight still may.
 func (g *Group) CancelWait(wait *Wait) { g.followUp(g.waiters.endWait(wait, false)) }
 
-// followUp completes a change of the waiter table. The parameter next, which the change has
-// returned, says which replies to send and which call to propose. The caller holds no lock.
+// followUp sends the replies and proposes the call that a change to the waiter table has left to do. No lock
+// may be held.
 func (g *Group) followUp(next followUp) {
 	if next.replaced != nil {
 		next.replaced.Reply(noReply, ErrUncertain)
@@ -209,15 +204,14 @@ func (g *Group) followUp(next followUp) {
 	}
 }
 
-// proposal returns the call of a waiter as a request for the next entry. The caller has called
-// [waiter.joinEntry] for that entry.
+// proposal wraps a waiter's call for the next entry. The caller must have called [waiter.joinEntry].
 func (g *Group) proposal(w *waiter) *proposal {
 	return &proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
 }
 
-// proposeWaiterAfter queues the call of a waiter when intents for buckets are ready. The caller has called [waiter.joinEntry].
-// [Group.waitersFor] decides whether the call is proposed, and where: another entry may serve it meanwhile, and younger
-// waiters must not stand before it.
+// proposeWaiterAfter queues a waiter's call once write intents for buckets are ready. The caller must have
+// called [waiter.joinEntry]. [Group.waitersFor] decides whether and where the call is proposed, because another
+// entry may serve it in the meantime and younger waiters must not precede it.
 func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -239,7 +233,7 @@ func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	})
 }
 
-// awaitsOrdinaryKey reports whether a waiter waits for a key that others can change without an intent.
+// awaitsOrdinaryKey reports whether w waits for a key that can change without a write intent.
 func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
 	c := g.holder.coverage.Load()
 	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })
@@ -253,7 +247,7 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 	}
 	unserved := errors.Is(err, errNotServed)
 	if unserved {
-		err = ErrCancelled // the answer if the client has stopped waiting; otherwise the waiter goes on waiting
+		err = ErrCancelled // delivered only if the client has stopped waiting; otherwise the waiter stays queued
 	}
 	receiver, recheck := g.waiters.entryDone(w, unserved)
 	switch {
@@ -271,9 +265,8 @@ func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
 	}
 }
 
-// serveReadyKeys finds the marked keys whose waiters can be answered now, and asks for an entry with
-// the calls of these waiters. A key is marked when an entry changes the key, and when a waiter
-// leaves the key's queue.
+// serveReadyKeys finds the marked keys whose waiters can be served, and requests an entry for those waiters. A
+// key is marked when an entry changes it or a waiter leaves its queue.
 func (g *Group) serveReadyKeys() {
 	keys := g.waiters.takeMarked()
 	if len(keys) == 0 || g.lead.Load() == nil {
@@ -296,7 +289,7 @@ func (g *Group) serveReadyKeys() {
 	g.replyToReaders(false, readers...)
 }
 
-// sessionChanged is called when an entry has changed or ended a session.
+// sessionChanged is called when an entry has opened, updated or closed a session.
 func (g *Group) sessionChanged(s fsm.Session, ended bool) {
 	g.expirer.changed(s, ended)
 	if ended {
@@ -304,9 +297,8 @@ func (g *Group) sessionChanged(s fsm.Session, ended bool) {
 	}
 }
 
-// failWaiters answers all waiters with [ErrNotLeader]. An entry in flight may still serve some of
-// these waiters. Their nodes send the calls again, with the same ids, to the next leader, and get
-// the replies of that entry.
+// failWaiters fails all waiters with [ErrNotLeader]. An entry in flight may still serve some of them; they get
+// its replies when their nodes resend the calls to the next leader.
 func (g *Group) failWaiters() {
 	for _, wait := range g.waiters.clear() {
 		wait.Reply(noReply, ErrNotLeader)

@@ -2,20 +2,19 @@ package group
 
 import "time"
 
-// A client that waits for a lock may repeat its call: after a time-out, or through another node
-// when the first node hangs or is down. The client keeps its place in the queue when it repeats the
-// call.
+// A client waiting for a lock may repeat its call after a timeout, or through another node if the first one
+// hangs or is down. It keeps its position in the queue when it does.
 
-// positionGrace is how long a client keeps its place while none of its calls waits.
+// positionGrace is how long a client keeps its queue position while none of its calls is waiting.
 const positionGrace = 2 * time.Second
 
-// queuePosition is the place of a client in the queue of a key. If a call waits for several keys, its
-// client has a place only in the queue of the first key.
+// queuePosition is a client's position in a key's queue. A call that waits for several keys holds a position
+// only in the first key's queue.
 type queuePosition struct {
 	id      positionID
 	since   time.Time // when the client began to wait
-	waiters int       // how many calls of the client wait now
-	expires time.Time // when the place is given up, unless a call of the client waits then
+	waiters int       // number of the client's calls that are waiting
+	expires time.Time // when the position is dropped, unless a call is waiting by then
 }
 
 type positionID struct {
@@ -23,8 +22,7 @@ type positionID struct {
 	client string // see [fsm.BlockingCall.Identity]
 }
 
-// takePosition gives a waiter the place of its client. If the client has no place yet, takePosition makes
-// one. The caller holds the lock.
+// takePosition attaches a waiter to its client's queue position, creating one if necessary. t.mu must be held.
 func (t *waiterTable) takePosition(w *waiter) {
 	if w.call.Identity == "" {
 		return
@@ -43,16 +41,15 @@ func (t *waiterTable) takePosition(w *waiter) {
 	w.keepAge()
 }
 
-// keepAge makes a waiter as old as the place of its client, if the place is older.
+// keepAge backdates a waiter to its client's queue position, if that is older.
 func (w *waiter) keepAge() {
 	if w.queuePosition != nil && w.queuePosition.since.Before(w.wait.Since) {
 		w.wait.Since = w.queuePosition.since
 	}
 }
 
-// leavePosition takes a waiter from the place of its client, before the client gets the reply. If the
-// call got nothing, the place is kept for the client's next call. Otherwise the client loses its
-// place. The caller holds the lock.
+// leavePosition detaches a waiter from its client's queue position before the reply is sent. If the call was
+// not served, the position is kept for the client's next call; otherwise it is dropped. t.mu must be held.
 func (t *waiterTable) leavePosition(w *waiter, unserved bool) {
 	p := w.queuePosition
 	if p == nil {

@@ -19,9 +19,8 @@ func (t *waiterTable) queuesFor(w *waiter) map[dbKey][]*waiter {
 	return t.pops
 }
 
-// enqueue puts a waiter in the queues of its keys, which are ordered by age. A new waiter is the
-// youngest, unless it has waited at another leader before, or its client has a place in the queue.
-// The caller holds the lock.
+// enqueue inserts a waiter into its keys' queues, which are ordered by age. A new waiter goes last, unless it
+// already waited on a previous leader or its client holds a queue position. t.mu must be held.
 func (t *waiterTable) enqueue(w *waiter) {
 	t.takePosition(w)
 	queues := t.queuesFor(w)
@@ -39,12 +38,12 @@ func (t *waiterTable) enqueue(w *waiter) {
 	t.count.Add(1)
 }
 
-// dequeue removes a waiter from its queues. The caller holds the lock.
+// dequeue removes a waiter from its queues. t.mu must be held.
 func (t *waiterTable) dequeue(w *waiter) {
 	queues := t.queuesFor(w)
 	for _, k := range w.keys {
 		if removeFrom(queues, k, w) && !w.call.Reads {
-			t.mark(k) // the next waiter may have been blocked by w alone, or has to hear that the key is elsewhere
+			t.mark(k) // the next waiter may have been blocked only by w, or may need a redirect
 		}
 	}
 	removeFrom(t.bySession, w.call.Session, w)
@@ -67,8 +66,7 @@ func removeFrom[K comparable](lists map[K][]*waiter, k K, w *waiter) (left bool)
 	return true
 }
 
-// The method changed is called while an entry is applied that has stored something under a key, or
-// has deleted the key.
+// changed marks a key that has waiters when an entry stores or deletes it.
 func (t *waiterTable) changed(db int, key string) {
 	if t.count.Load() == 0 {
 		return
@@ -80,8 +78,7 @@ func (t *waiterTable) changed(db int, key string) {
 	}
 }
 
-// The method swapped is called when the databases with the numbers a and b have changed places. If
-// both numbers are equal, that database was emptied.
+// swapped marks the awaited keys of databases a and b after SWAPDB. If a equals b, that database was flushed.
 func (t *waiterTable) swapped(a, b int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,7 +91,7 @@ func (t *waiterTable) swapped(a, b int) {
 	}
 }
 
-// mark notes that there may be something for the waiters of a key. The caller holds the lock.
+// mark records that k may be ready. t.mu must be held.
 func (t *waiterTable) mark(k dbKey) {
 	if t.marked == nil {
 		t.marked = map[dbKey]struct{}{}
@@ -117,9 +114,8 @@ func (t *waiterTable) takeMarked() []dbKey {
 	return keys
 }
 
-// next returns the first of a key's queued calls that still has to be served, nil if there is none.
-// It skips calls that have ended. It also skips calls whose clients hold the key already: these
-// clients are about to get their replies, and keep nobody waiting.
+// next returns the first queued call on k that still needs serving, or nil. It skips calls that have ended, and
+// calls whose clients already hold the key: those are about to get their replies and block no one.
 func (t *waiterTable) next(k dbKey, holds func(*waiter) bool) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,8 +137,7 @@ func (t *waiterTable) inQueue(db int, key string) (list []fsm.QueuedCall) {
 	return list
 }
 
-// sessionEnded makes the waiters whose calls name this session urgent: now they can only get an
-// error.
+// sessionEnded marks the waiters of a closed session as urgent, since they can only get an error.
 func (t *waiterTable) sessionEnded(id string) {
 	if t.count.Load() == 0 {
 		return
@@ -154,10 +149,9 @@ func (t *waiterTable) sessionEnded(id string) {
 	}
 }
 
-// markUrgent makes a waiter urgent: the next entry has an answer for the waiter, whatever its place in
-// the queue. There are two reasons. Either the waiter's session has ended, or its client has got
-// the grant by another call, for example through a second node when the first node hangs. The
-// caller holds the lock.
+// markUrgent makes the next entry serve a waiter regardless of its queue position. That is needed when its
+// session has closed, or when its client got the grant through another call, for example via a second node.
+// t.mu must be held.
 func (t *waiterTable) markUrgent(w *waiter) {
 	if !w.urgent {
 		w.urgent = true

@@ -8,24 +8,20 @@ import (
 )
 
 const (
-	// maxWaitersPerKey is how many waiters for a key are chosen for one entry if it is unknown how many of
-	// them the entry can serve. If the key still holds something afterwards, the next entry contains
-	// the next waiters.
+	// maxWaitersPerKey is how many of a key's waiters go into an entry when it is unknown how many the entry
+	// can serve. If the key is still ready afterwards, the next entry takes the next waiters.
 	maxWaitersPerKey = 64
-	// maxWaitersPerEntry is the largest number of waiters in one entry. There is a limit because the state
-	// machine looks at all these waiters after each call.
+	// maxWaitersPerEntry limits the waiters in one entry, because the state machine checks all of them after
+	// each call.
 	maxWaitersPerEntry = 1024
 )
 
-// waitersFor chooses the waiters that an entry with the given calls may serve. It returns their
-// requests, the oldest first. It chooses among the waiters for keys that the calls write or
-// release, and for the keys in the parameter offered.
+// waitersFor selects the waiters that an entry with the given calls may serve, and returns their proposals,
+// oldest first. It considers readyKeys and the keys that the calls write or release.
 //
-// For each key, waitersFor chooses as many waiters as the entry may serve. Some waiters may already
-// be in an earlier entry that is still in flight. Such waiters are chosen in addition, in case the
-// earlier entry does not serve them.
-//
-// The waiters of the proposals in announced are chosen too, unless they have been answered.
+// For each key it selects as many waiters as the entry could serve. Waiters that are already in an entry in
+// flight are selected in addition, in case that entry does not serve them. So are the waiters in announced,
+// whose write intents are ready, unless they already have a reply.
 func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
@@ -34,7 +30,7 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	}
 	released := g.releasedBy(calls)
 	var unused []*proposal
-	defer func() { finish(unused, nil, errNotServed) }() // after the lock is released
+	defer func() { finish(unused, nil, errNotServed) }() // runs after t.mu is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.newSelection()
@@ -90,7 +86,7 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 			for _, key := range keys {
 				k := dbKey{call.DB, string(key)}
 				if queue := t.pops[k]; queue != nil {
-					c.add(queue, max(len(call.Args)-2, 1)) // all but the name and the key may be elements, as in RPUSH
+					c.add(queue, max(len(call.Args)-2, 1)) // every argument after the key may be an element, as in RPUSH
 				}
 				c.addGroups(t.streams[k], 1)
 				c.addQueued(t.queued[k])
@@ -107,7 +103,8 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	return requests
 }
 
-// splitAnnounced separates the calls of waiters whose intents are ready from the other queued requests.
+// splitAnnounced separates the proposals of waiters whose write intents are ready from the other queued
+// requests.
 func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
 	calls = queued[:0]
 	for _, c := range queued {
@@ -120,8 +117,8 @@ func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
 	return calls, announced
 }
 
-// expiredBy returns the keys that an entry with the given stamp would delete because they have
-// expired, and the keys with a lock that would expire. If there are no waiters, it returns no keys.
+// expiredBy returns the keys and locks that an entry with the given timestamp would expire. It returns nil if
+// there are no waiters.
 func (g *Group) expiredBy(timestamp int64) (expired []dbKey) {
 	if next := g.nextDeadline.Load(); next == 0 || next >= timestamp || g.Waiters() == 0 {
 		return nil
@@ -132,9 +129,8 @@ func (g *Group) expiredBy(timestamp int64) (expired []dbKey) {
 	return expired
 }
 
-// releasedBy returns the keys that the given calls release by ending or draining sessions, up to
-// [fsm.DrainLimit] grants. The waiters for any other key that is released get the next entry: see
-// [Group.serveReadyKeys].
+// releasedBy returns the keys that calls release by closing or draining sessions, up to [fsm.DrainLimit]
+// grants. Waiters on any further keys go into the next entry: see [Group.serveReadyKeys].
 func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	grants := 0
 	for _, c := range calls {
@@ -163,17 +159,15 @@ type selection struct {
 	bytes   int
 }
 
-// newSelection begins the choice for the next entry. The caller holds the table's lock until the choice
-// is complete.
+// newSelection starts the selection for the next entry. t.mu must be held until the selection is complete.
 func (t *waiterTable) newSelection() selection {
 	t.selections++
 	return selection{t: t}
 }
 
-// add chooses waiters of a queue, in order, until it has chosen n waiters whose calls are in no
-// entry in flight. It also chooses the waiters between them whose calls are in an entry in flight,
-// but does not count these. A call such as BLMOVE moves an element to another key. For such a call,
-// add also chooses the first waiter for the other key.
+// add selects waiters from the front of queue until it has n that are not already in flight. In-flight waiters
+// along the way are selected but not counted. For a call such as BLMOVE, which pushes to another key, add also
+// selects that key's first waiter.
 func (c *selection) add(queue []*waiter, n int) {
 	for _, w := range queue {
 		switch {
@@ -198,8 +192,8 @@ func (c *selection) take(w *waiter) {
 	}
 }
 
-// addGroups chooses the first n waiters of each consumer group, because groups read a stream
-// independently. Calls of XREAD need no entry.
+// addGroups selects the first n waiters of each consumer group, since consumer groups read a stream
+// independently. Plain XREAD needs no entry.
 func (c *selection) addGroups(queue []*waiter, n int) {
 	var taken map[string]int
 	for _, w := range queue {
@@ -216,10 +210,8 @@ func (c *selection) addGroups(queue []*waiter, n int) {
 	}
 }
 
-// addQueued chooses waiters that can be served together from a queue of queued calls. If the first
-// call is for a shared lock, addQueued chooses all waiters before the first call that is not for a
-// shared lock. Otherwise it chooses only the first waiter. Urgent waiters are chosen too, wherever
-// they are in the queue.
+// addQueued selects the waiters of a lock queue that can be served together: a leading run of shared requests,
+// or else the first waiter alone. Urgent waiters are selected regardless of their position.
 func (c *selection) addQueued(queue []*waiter) {
 	n := 1
 	for n < len(queue) && queue[n-1].call.Shared && queue[n].call.Shared {
@@ -236,7 +228,7 @@ func (c *selection) addQueued(queue []*waiter) {
 	}
 }
 
-// byAge returns the chosen waiters, the oldest first.
+// byAge returns the selected waiters, oldest first.
 func (c *selection) byAge() []*waiter {
 	slices.SortStableFunc(c.waiters, func(x, y *waiter) int { return x.wait.Since.Compare(y.wait.Since) })
 	return c.waiters

@@ -10,10 +10,10 @@ import (
 	"phonond/redisproto/command"
 )
 
-// waitID is the id of a blocking call: the origin and number of its request.
+// waitID identifies a blocking call by its proposer and sequence number.
 type waitID struct{ proposerID, seq uint64 }
 
-// dbKey is a key of one of the databases.
+// dbKey is a key qualified by its database number.
 type dbKey struct {
 	db  int
 	key string
@@ -23,18 +23,18 @@ type dbKey struct {
 type waiter struct {
 	id      waitID
 	call    *fsm.BlockingCall
-	request []byte  // encoded, as entries contain it
-	keys    []dbKey // the keys that the call waits for, without duplicates: the waiter is in the queue of each key
+	request []byte  // the call as encoded in log entries
+	keys    []dbKey // the distinct keys that the call waits on; the waiter is in the queue of each
 	targets []dbKey // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
 	state         waiterState
-	wait          *Wait              // the newest Wait with this id: the reply goes there
+	wait          *Wait              // the latest attempt, which receives the reply
 	entries       int                // how many entries in flight contain the call
-	selectedIn    uint64             // the last choice that the waiter was part of: see [selection]
-	ready         bool               // a call of XREAD that could be answered when it came, perhaps with an error
-	urgent        bool               // to be answered whatever its place in the queue: see [waiterTable.markUrgent]
-	queuePosition *queuePosition     // the place of its client in the queue; only queued calls have one
-	intent        *everywhere.Intent // stays open until it is answered: see [waiterTable.keepIntent]
+	selectedIn    uint64             // the last [selection] that included this waiter
+	ready         bool               // an XREAD that could be served on arrival, possibly with an error
+	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
+	queuePosition *queuePosition     // the client's queue position; only for queued calls
+	intent        *everywhere.Intent // held open until the reply: see [waiterTable.keepIntent]
 }
 
 type waiterState uint8
@@ -42,13 +42,11 @@ type waiterState uint8
 const (
 	// stateWaiting: the waiter is in its queues, and no entry in flight contains its call.
 	stateWaiting waiterState = iota
-	// stateInFlight: the waiter is in its queues, and an entry in flight contains its call. The
-	// waiter is not answered before the outcome of that entry is known, unless the leadership is
-	// lost.
+	// stateInFlight: the waiter is in its queues, and an entry in flight contains its call. It gets no reply
+	// until that entry's outcome is known, unless the leadership is lost.
 	stateInFlight
-	// stateAnswered: the waiter is in no queue any more, but an entry in flight still contains its
-	// call. The waiter stays in the table until the outcome of that entry is known. If its node
-	// asks again with the same id, that outcome is the answer.
+	// stateAnswered: the waiter has left its queues, but an entry in flight still contains its call. It stays
+	// in the table until that entry's outcome is known, which becomes the reply if the call is resent.
 	stateAnswered
 )
 
@@ -63,8 +61,7 @@ func newWaiter(w *Wait) *waiter {
 	return added
 }
 
-// distinct returns the given keys of a database without duplicates, and without the keys in the
-// parameter except.
+// distinct returns the keys in all, without duplicates and without those in except.
 func distinct(db int, all [][]byte, except []dbKey) []dbKey {
 	keys := make([]dbKey, 0, len(all))
 	for _, key := range all {
@@ -75,34 +72,33 @@ func distinct(db int, all [][]byte, except []dbKey) []dbKey {
 	return keys
 }
 
-// waiterTable has the waiters of a leader. On other replicas it is empty.
+// waiterTable holds the leader's waiters. It is empty on followers.
 type waiterTable struct {
-	count      atomic.Int64 // waiters that are not answered; read without the lock
+	count      atomic.Int64 // waiters without a reply; read without mu
 	mu         sync.Mutex
 	byID       map[waitID]*waiter
-	pops       map[dbKey][]*waiter  // the queues of pop calls, the oldest waiter first
-	streams    map[dbKey][]*waiter  // the calls of XREAD and XREADGROUP, the oldest waiter first
-	queued     map[dbKey][]*waiter  // the queues of queued calls, the oldest waiter first
+	pops       map[dbKey][]*waiter  // pop calls by key, oldest first
+	streams    map[dbKey][]*waiter  // XREAD and XREADGROUP calls by key, oldest first
+	queued     map[dbKey][]*waiter  // lock and other queued calls by key, oldest first
 	bySession  map[string][]*waiter // the waiters whose calls name a session
 	positions  map[positionID]*queuePosition
-	marked     map[dbKey]struct{} // keys that may have something for their waiters: see [Group.serveReadyKeys]
+	marked     map[dbKey]struct{} // keys that may be ready: see [Group.serveReadyKeys]
 	urgent     int                // how many waiters are urgent
-	selections uint64             // counts the entries for which waiters were chosen
+	selections uint64             // sequence number of the latest selection
 }
 
-// followUp is what remains to be done for waiters when the locks are released: see
-// [Group.followUp].
+// followUp is the work left for [Group.followUp] once the locks are released.
 type followUp struct {
-	known     bool    // the waiter is in the table, and will be answered
-	replaced  *Wait   // gets ErrUncertain, because the node has sent the call again
+	known     bool    // the waiter is in the table and will get a reply
+	replaced  *Wait   // gets ErrUncertain, because the call was resent
 	cancelled *Wait   // gets ErrCancelled
-	overtaken bool    // what the cancelled call asks for is free, but goes to an older waiter: answer when that is committed
-	propose   *waiter // the waiter whose call goes into the next entry, which answers the call
+	overtaken bool    // the cancelled call's lock is free but goes to an older waiter; reply once that grant is committed
+	propose   *waiter // the waiter to include in the next entry
 }
 
-// add puts a waiter in the table, unless its client has stopped waiting or its call is refused. If
-// the table already has a waiter with the same id, that waiter stays, and the reply to it goes to
-// the new receiver. The parameter ready is true if the call can be served now.
+// add puts a waiter in the table, unless its client has stopped waiting or the call was rejected. If a waiter
+// with the same ID exists, its reply is redirected to the new attempt instead. ready is true if the call can be
+// served.
 func (t *waiterTable) add(w *waiter, ready, rejected bool) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,8 +111,7 @@ func (t *waiterTable) add(w *waiter, ready, rejected bool) followUp {
 	return followUp{}
 }
 
-// addReady does the same as add for a waiter that can be served now. The call of a new waiter goes
-// into the next entry, which answers the call.
+// addReady is like add for a waiter that can be served. A new waiter's call goes into the next entry.
 func (t *waiterTable) addReady(w *waiter) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +123,7 @@ func (t *waiterTable) addReady(w *waiter) followUp {
 	return followUp{known: true, propose: w}
 }
 
-// enter puts a waiter in the table. The caller holds the lock.
+// enter inserts a new waiter. t.mu must be held.
 func (t *waiterTable) enter(w *waiter) {
 	if t.byID == nil {
 		t.byID, t.bySession = map[waitID]*waiter{}, map[string][]*waiter{}
@@ -138,8 +133,7 @@ func (t *waiterTable) enter(w *waiter) {
 	t.enqueue(w)
 }
 
-// replace notes a new receiver for the reply to a waiter, because the waiter's node has sent the
-// call again. The caller holds the lock.
+// replace redirects a waiter's reply to a new attempt of the same call. t.mu must be held.
 func (t *waiterTable) replace(w *waiter, receiver *Wait, ready bool) followUp {
 	next := followUp{known: true}
 	if w.state == stateAnswered {
@@ -155,9 +149,8 @@ func (t *waiterTable) replace(w *waiter, receiver *Wait, ready bool) followUp {
 	return next
 }
 
-// end stops the waiting of a client. If an entry in flight contains the call, the outcome of that
-// entry is the answer. Otherwise the call is proposed if it can be served now, and cancelled if
-// not. The caller holds the lock.
+// end handles a client that has stopped waiting. If its call is in flight, the entry's outcome is the reply.
+// Otherwise the call is proposed if it is ready, and cancelled if not. t.mu must be held.
 func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 	switch {
 	case w.state == stateInFlight:
@@ -170,8 +163,8 @@ func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 	}
 }
 
-// endWait does the same as end for the waiter whose reply goes to the given Wait. If the node has
-// sent the call again meanwhile, the reply goes to a newer Wait, and endWait does nothing.
+// endWait calls end for the waiter of the given attempt. It does nothing if a newer attempt has replaced that
+// one.
 func (t *waiterTable) endWait(wait *Wait, ready bool) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,14 +175,14 @@ func (t *waiterTable) endWait(wait *Wait, ready bool) (next followUp) {
 	return next
 }
 
-// find returns the waiter whose reply goes to the given Wait, nil if there is none.
+// find returns the waiter whose current attempt is wait, or nil.
 func (t *waiterTable) find(wait *Wait) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.waiterOf(wait)
 }
 
-// waiterOf does the same as find. The caller holds the lock.
+// waiterOf is find with t.mu held.
 func (t *waiterTable) waiterOf(wait *Wait) *waiter {
 	w := t.byID[waitID{wait.Origin, wait.Seq}]
 	if w == nil || w.wait != wait || w.state == stateAnswered {
@@ -198,29 +191,27 @@ func (t *waiterTable) waiterOf(wait *Wait) *waiter {
 	return w
 }
 
-// joinEntry notes that one more entry in flight contains the call of a waiter. The caller holds the
-// table's lock.
+// joinEntry records that one more entry in flight contains the waiter's call. The table's lock must be held.
 func (w *waiter) joinEntry() {
 	w.entries++
 	w.state = stateInFlight
 }
 
-// entryDone notes the outcome of an entry that contained the call of a waiter. If the parameter
-// nothing is true, the entry has not served the waiter. The result receiver gets the reply. It is
-// nil if the waiter stays in its queues or was answered before. The result offer is true if other
-// waiters may be served now.
+// entryDone records the outcome of an entry that contained a waiter's call. unserved is true if the entry did
+// not serve it. receiver is the attempt to reply to, or nil if the waiter stays queued or already has a reply.
+// recheck is true if other waiters may have become ready.
 func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, recheck bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w.entries--
-	if t.byID[w.id] != w { // the lead was lost meanwhile, and all waiters were answered
+	if t.byID[w.id] != w { // the leadership was lost, and all waiters were failed
 		return nil, false
 	}
 	if unserved && w.state == stateInFlight && !(w.wait.Ended && w.entries == 0) {
 		if w.entries == 0 {
 			w.state = stateWaiting
 		}
-		if w.call.Grouped { // it may have lost its group
+		if w.call.Grouped { // its consumer group may have been deleted
 			t.mark(w.keys[0])
 		}
 		return nil, w.call.Grouped
@@ -237,9 +228,8 @@ func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, reche
 	return t.remove(w), recheck || unserved
 }
 
-// remove takes a waiter out of its queues. It also takes the waiter out of the table, unless an
-// entry in flight contains the waiter's call. It returns the receiver of the reply, nil if the
-// waiter was answered before. The caller holds the lock.
+// remove takes a waiter out of its queues, and out of the table unless its call is still in flight. It returns
+// the attempt to reply to, or nil if the waiter already has a reply. t.mu must be held.
 func (t *waiterTable) remove(w *waiter) (receiver *Wait) {
 	if w.state != stateAnswered {
 		t.dequeue(w)
@@ -252,8 +242,9 @@ func (t *waiterTable) remove(w *waiter) (receiver *Wait) {
 	return receiver
 }
 
-// keepIntent leaves an intent open for a waiter, and reports whether it has. An ordinary key is not reserved while the
-// waiter's intent is announced, so a younger call may take it. With an open intent, that happens only once.
+// keepIntent attaches an open write intent to a waiter, and reports whether it did. An ordinary key is not
+// reserved while the waiter's intent is being announced, so a younger call may take it. Keeping the intent open
+// ensures that this happens at most once.
 func (t *waiterTable) keepIntent(w *waiter, i *everywhere.Intent) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -264,7 +255,7 @@ func (t *waiterTable) keepIntent(w *waiter, i *everywhere.Intent) bool {
 	return true
 }
 
-// clear empties the table and returns the receivers of the waiters that were not answered.
+// clear empties the table and returns the attempts that still need a reply.
 func (t *waiterTable) clear() []*Wait {
 	if t.count.Load() == 0 {
 		return nil

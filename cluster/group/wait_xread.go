@@ -1,10 +1,10 @@
 package group
 
-// Calls of XREAD wait in the table like other blocking calls, but need no log entry: they change
-// nothing. When an entry has changed one of their keys, this leader reads for them. So it does for calls
-// of XREADGROUP that have lost their stream or group, and get an error.
+// Blocked XREAD calls wait in the waiter table like others, but need no log entry because they change nothing.
+// The leader serves them as reads after an entry has changed one of their keys. It does the same for XREADGROUP
+// calls whose stream or consumer group was deleted, which get an error.
 
-// waitToRead answers a call of XREAD now or later.
+// waitToRead serves an XREAD call, immediately or once it is ready.
 func (g *Group) waitToRead(wait *Wait) {
 	if wait.Ended {
 		g.followUp(g.waiters.dropReader(waitID{wait.Origin, wait.Seq}))
@@ -14,7 +14,7 @@ func (g *Group) waitToRead(wait *Wait) {
 	added := newWaiter(wait)
 	g.mu.RLock()
 	_, added.ready = g.machine.ReadNow(wait.Call, true)
-	// As in [Group.submitWait], the waiter has to be in the table before an entry can bring something for it.
+	// As in [Group.submitWait], the waiter must be in the table before another entry is applied.
 	next := g.waiters.add(added, false, false)
 	g.mu.RUnlock()
 	g.followUp(next)
@@ -22,12 +22,11 @@ func (g *Group) waitToRead(wait *Wait) {
 		g.replyToReaders(true, w)
 	}
 	if g.lead.Load() == nil {
-		g.failWaiters() // the lead was lost meanwhile, perhaps before the waiter was in the table
+		g.failWaiters() // the leadership was lost, possibly before the waiter entered the table
 	}
 }
 
-// readOnce answers a call whose client has stopped waiting. It is called after a barrier, with the
-// barrier's error.
+// readOnce replies to a call whose client has stopped waiting. err is the result of [Group.readIndex].
 func (g *Group) readOnce(wait *Wait, err error) {
 	if err != nil {
 		wait.Reply(noReply, err)
@@ -42,9 +41,8 @@ func (g *Group) readOnce(wait *Wait, err error) {
 	wait.Reply(reply, err)
 }
 
-// replyToReaders answers waiters whose calls need no log entry, if they can be answered after a barrier.
-// Others go on waiting, unless their clients have stopped. The parameter arrive says whether the calls
-// have just arrived.
+// replyToReaders runs a ReadIndex round and then replies to those read-only waiters that are ready. The others
+// keep waiting unless their clients have stopped. arrive is true for newly arrived calls.
 func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
@@ -69,8 +67,8 @@ func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	})
 }
 
-// readableNow returns the waiters for a key that can be answered without an entry. The result offer says
-// whether an entry can serve any of the others that wait for entries of a stream. The caller holds g.mu.
+// readableNow returns the stream waiters on k that can be served without an entry, and reports whether an entry
+// could serve any of the others. g.mu must be held.
 func (g *Group) readableNow(k dbKey, ready func(*waiter) bool) (now []*waiter, recheck bool) {
 	for _, w := range g.waiters.ofStream(k) {
 		if _, ok := g.machine.ReadNow(w.call, false); ok {
@@ -82,7 +80,7 @@ func (g *Group) readableNow(k dbKey, ready func(*waiter) bool) (now []*waiter, r
 	return now, recheck
 }
 
-// ofStream returns the calls of XREAD and XREADGROUP that wait for a key.
+// ofStream returns the XREAD and XREADGROUP calls waiting on k.
 func (t *waiterTable) ofStream(k dbKey) (list []*waiter) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,9 +92,8 @@ func (t *waiterTable) ofStream(k dbKey) (list []*waiter) {
 	return list
 }
 
-// removeReader takes a waiter out of the table and returns the receiver of its reply. If ready is false,
-// it does so only if the client has stopped waiting. It returns nil if the waiter stays, if it was
-// answered before, and if an entry in flight may serve it.
+// removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the Wait to reply
+// to. It returns nil if the waiter stays, already has a reply, or is in an entry in flight.
 func (t *waiterTable) removeReader(w *waiter, ready bool) *Wait {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,8 +103,8 @@ func (t *waiterTable) removeReader(w *waiter, ready bool) *Wait {
 	return t.remove(w)
 }
 
-// endReader notes that the client of a reading call has stopped waiting, and returns its waiter. It
-// returns nil if the node has sent the call again meanwhile, or if the call was answered.
+// endReader records that the client of an XREAD has stopped waiting, and returns its waiter. It returns nil if
+// the call has been resent or already has a reply.
 func (t *waiterTable) endReader(wait *Wait) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,7 +115,7 @@ func (t *waiterTable) endReader(wait *Wait) *waiter {
 	return w
 }
 
-// dropReader takes a reading call out of the table, because its node has sent it again.
+// dropReader removes an XREAD waiter whose call has been resent.
 func (t *waiterTable) dropReader(id waitID) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

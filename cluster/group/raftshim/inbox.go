@@ -8,34 +8,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// inbox passes the messages of other replicas on to raft, one after the other.
+// inbox delivers incoming RPCs to raft, one at a time.
 //
-// inbox removes from each message the entries that this replica has already applied. Applied
-// entries are committed, so the leader has the same entries, and nothing is lost. If raft got these
-// entries, it would compare them with its log. But the log may lack them, because a snapshot covers
-// them. Then raft would refuse the message, and the leader would send older entries each time. In
-// the end raft would install a snapshot that is older than the state that clients have already
-// read.
+// It trims entries that this replica has already applied. They are committed, so the leader has the same ones
+// and nothing is lost. Raft would compare them with its log, which may have been compacted. It would then
+// reject the request, the leader would back up further and further, and raft would finally install a snapshot
+// older than the state that clients have already read.
 //
-// While a promise forbids this replica to vote, inbox refuses the candidates itself: see [leaseGrants].
-//
-// inbox also lets raft vote for candidates that have become voters a moment ago: see admit.
-//
-// After a snapshot was installed, inbox removes the part of the log that contradicts the snapshot
-// (hashicorp/raft#697).
+// The inbox also rejects candidates while a lease grant is in force (see [leaseGrants]), lets raft vote for a
+// newly promoted voter (see [inbox.disguiseAsVoter]), and drops log entries that conflict with an installed
+// snapshot (hashicorp/raft#697).
 type inbox struct {
 	in            <-chan raft.RPC
 	out           chan raft.RPC
 	store         *guardedStore
 	logs          raft.LogStore // the log as raft sees it
 	raft          *raft.Raft
-	header        raft.RPCHeader // the header of answers
+	header        raft.RPCHeader // header for responses
 	grants        *leaseGrants
-	waiting       []raft.RPC // messages that arrived while raft was writing to the disk, in order
+	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
 	response      chan raft.RPCResponse
-	campaigns     chan struct{}     // has a token when this replica has to ask for votes
-	notices       chan commitNotice // the latest of the leader, which names a committed entry
-	pendingNotice *commitNotice     // nil once raft knows it
+	campaigns     chan struct{}     // signalled when this replica should start an election
+	notices       chan commitNotice // holds the leader's newest commit notice
+	pendingNotice *commitNotice     // nil once delivered to raft
 	stop          chan struct{}
 	stopped       chan struct{}
 }
@@ -43,7 +38,7 @@ type inbox struct {
 // commitNotice identifies an entry that the leader of its term has reported as committed.
 type commitNotice struct{ term, index uint64 }
 
-// newInbox returns an inbox that passes no messages on until run is called.
+// newInbox returns an inbox that delivers nothing until run is called.
 func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, promise *leaseGrants) *inbox {
 	return &inbox{
 		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: promise,
@@ -51,7 +46,7 @@ func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, promi
 	}
 }
 
-// run passes messages on until close is called.
+// run delivers RPCs until close is called.
 func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 	defer close(b.stopped)
 	b.raft, b.header = r, header
@@ -78,10 +73,10 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 	}
 }
 
-// notifyCommitted makes raft learn soon that an entry is committed. Raft itself tells its followers with the next entries, or up to 100 ms later.
+// notifyCommitted queues a commit notice for raft, replacing any older one.
 func (b *inbox) notifyCommitted(n commitNotice) {
 	select {
-	case <-b.notices: // an older one
+	case <-b.notices: // discard the older notice
 	default:
 	}
 	select {
@@ -90,7 +85,8 @@ func (b *inbox) notifyCommitted(n commitNotice) {
 	}
 }
 
-// deliverNotice passes the latest news to raft as a message of the leader without entries, as soon as the log here has come as far.
+// deliverNotice delivers the pending commit notice to raft as an empty AppendEntries from the leader, once the
+// local log has reached its index.
 func (b *inbox) deliverNotice() {
 	n := b.pendingNotice
 	if n.index > b.raft.LastIndex() {
@@ -106,7 +102,7 @@ func (b *inbox) deliverNotice() {
 	b.deliver(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
 }
 
-// campaign makes raft ask for votes now, as if the leader had handed over the leadership.
+// campaign makes raft start an election immediately, as in a leadership transfer.
 func (b *inbox) campaign() {
 	select {
 	case b.campaigns <- struct{}{}:
@@ -114,14 +110,14 @@ func (b *inbox) campaign() {
 	}
 }
 
-// close ends run. Raft must already have ended.
+// close stops run. Raft must already be shut down.
 func (b *inbox) close() {
 	close(b.stop)
 	<-b.stopped
 }
 
 func (b *inbox) handle(rpc raft.RPC) {
-	if err := b.store.failure(); err != nil { // this replica stores nothing any more: it must not keep a leader in place
+	if err := b.store.failure(); err != nil { // a replica that stores nothing must not keep a leader in power
 		rpc.Respond(nil, err)
 		return
 	}
@@ -130,7 +126,7 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.skipSnapshot(snapshot, rpc)
 		return
 	}
-	var rejection any // the answer to a candidate that may get no vote yet
+	var rejection any // the response to a candidate if a lease grant forbids voting
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		trimApplied(req, b.raft.AppliedIndex())
@@ -154,12 +150,12 @@ func (b *inbox) handle(rpc raft.RPC) {
 	rpc.Respond(response.Response, response.Error)
 }
 
-// disguiseAsVoter makes raft judge a candidate by its term and its log only. Raft would also refuse every
-// candidate that is no voter in the configuration that this replica knows. But the entry that made
-// the candidate a voter may not have arrived here yet. If the leader that wrote the entry is lost,
-// the group would never have a leader again: this replica's log is older than the candidate's.
+// disguiseAsVoter makes raft evaluate a candidate by its term and log alone. Raft would also reject a candidate
+// that is not a voter in this replica's configuration, but the entry that promoted the candidate may not have
+// arrived yet. If the leader that wrote that entry is lost, the group could never elect another: this replica's
+// log is behind the candidate's.
 //
-// Raft reads the candidate's ID only for this check, so admit replaces it by the ID of a voter.
+// Raft uses the candidate's ID only for this check, so the ID is replaced with that of a known voter.
 func (b *inbox) disguiseAsVoter(candidate *raft.RPCHeader) {
 	for _, s := range b.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -169,15 +165,15 @@ func (b *inbox) disguiseAsVoter(candidate *raft.RPCHeader) {
 	}
 }
 
-// writesToDisk reports whether raft writes to the disk before it answers a message.
+// writesToDisk reports whether raft writes to disk before it responds to a message.
 func writesToDisk(message any) bool {
 	entries, appends := message.(*raft.AppendEntriesRequest)
 	_, installs := message.(*raft.InstallSnapshotRequest)
 	return installs || appends && len(entries.Entries) > 0
 }
 
-// deliver gives a message to raft and returns the answer. While raft installs a snapshot or stores entries, pass answers heartbeats
-// itself.
+// deliver hands a message to raft and returns the response. While raft installs a snapshot or stores entries,
+// deliver responds to heartbeats itself.
 func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	select {
 	case b.out <- raft.RPC{Command: message, Reader: data, RespChan: b.response}:
@@ -200,14 +196,13 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	}
 }
 
-// handleHeartbeat answers a heartbeat while raft installs a snapshot or stores entries. That may take minutes for a snapshot, and a second for
-// a large value on a busy machine, and a leader that gets no answers from a majority gives up the leadership. If the message has to
-// wait for raft, beat returns false.
+// handleHeartbeat responds to a heartbeat while raft installs a snapshot or stores entries. The former can take
+// minutes and the latter a second, and a leader steps down without responses from a quorum. It returns false if
+// the RPC must wait for raft.
 //
-// beat answers only if raft already follows the sender in the sender's term. In this case raft
-// would give the same answer and change nothing. Raft also has its own handler for heartbeats,
-// which does not wait for raft's main loop. This handler is not used, because it changes raft's
-// term and state at the wrong moment (hashicorp/raft#695).
+// It responds only if raft already follows the sender in the sender's term, in which case raft would send the
+// same response and change nothing. Raft's own heartbeat fast path is not used, because it changes the term and
+// state concurrently with the main loop (hashicorp/raft#695).
 func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || lastIndexOf(req) > 0 || req.LeaderCommitIndex > 0 {
@@ -221,16 +216,14 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	return true
 }
 
-// trimApplied removes the applied entries from a message. The parameter applied is the index of the
-// last applied entry. trimApplied also limits the message's commit index to the index of the
-// message's last entry. This replica's log may contain later entries, but the leader has not
-// compared these with its own log.
+// trimApplied removes the entries up to index applied from a request. It also caps the commit index at the
+// request's last entry, because the leader has not verified any later entries in this replica's log.
 func trimApplied(req *raft.AppendEntriesRequest, applied uint64) {
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(req))
 	if req.PrevLogEntry > applied {
 		return
 	}
-	req.PrevLogEntry, req.PrevLogTerm = 0, 0 // raft then compares no earlier entry
+	req.PrevLogEntry, req.PrevLogTerm = 0, 0 // disables raft's check of the previous entry
 	first := slices.IndexFunc(req.Entries, func(l *raft.Log) bool { return l.Index > applied })
 	if first < 0 {
 		first = len(req.Entries)
@@ -238,9 +231,8 @@ func trimApplied(req *raft.AppendEntriesRequest, applied uint64) {
 	req.Entries = req.Entries[first:]
 }
 
-// lastIndexOf returns the index of the last entry that a message covers. When a follower has accepted
-// the message, its log is the same as the leader's up to this entry. For a heartbeat the index is
-// 0, because a heartbeat does not concern the log.
+// lastIndexOf returns the index up to which a follower's log matches the leader's once it accepts req. It is 0
+// for a heartbeat.
 func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 	if n := len(req.Entries); n > 0 {
 		return req.Entries[n-1].Index
@@ -248,23 +240,22 @@ func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 	return req.PrevLogEntry
 }
 
-// skipSnapshot handles a snapshot that contains nothing new for this replica. It reports success to
-// the sender without installing the snapshot. Instead of the snapshot, raft gets a heartbeat, from
-// which it learns the leader and the term.
+// skipSnapshot acknowledges a snapshot that holds nothing new, without installing it. Raft gets a heartbeat
+// instead, from which it learns the leader and the term.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
 	response := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
 	if beat, ok := response.Response.(*raft.AppendEntriesResponse); ok {
 		response.Response = &raft.InstallSnapshotResponse{RPCHeader: beat.RPCHeader, Term: beat.Term, Success: beat.Success}
 	}
-	// Read the snapshot's data on another goroutine, so that other messages do not wait for it. The
-	// goroutine ends when the connection is closed, if not before.
+	// Discard the snapshot's data in the background, so that other RPCs do not wait. The goroutine exits at the
+	// latest when the connection closes.
 	go func() {
 		_, _ = io.Copy(io.Discard, rpc.Reader)
 		rpc.Respond(response.Response, response.Error)
 	}()
 }
 
-// installed is called when raft has installed a snapshot, or has failed to install it.
+// installed trims the log after raft has attempted to install a snapshot.
 func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 	if b.raft.AppliedIndex() < req.LastLogIndex {
 		return
@@ -274,17 +265,13 @@ func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 	}
 }
 
-// dropConflicting compares the log with a snapshot. The parameters index and term are those of
-// the last entry that the snapshot covers. If the log has an entry with this index and this term,
-// the log agrees with the snapshot, and nothing is removed. Otherwise dropConflicting removes all
-// entries up to this index, for two reasons. Raft itself would keep these wrong entries, and send
-// them to followers when it is leader. And if the log ended before this index, the next entry would
-// leave a gap, which not every log store accepts.
+// dropConflicting deletes the log up to index unless it agrees with a snapshot that ends at index and term.
+// Raft would keep the conflicting entries and replicate them once it becomes leader. And if the log ends before
+// index, the next entry would leave a gap, which not every log store accepts.
 //
-// Wrong entries after this index stay. Raft remembers the index of the log's last entry, and has to
-// find that entry when it compares logs. Raft deletes the wrong entries when a leader sends others
-// for the same indexes. Until then this replica is not elected, because its log looks older than
-// those of a majority.
+// Conflicting entries after index are kept, because raft caches the last index and must find that entry when it
+// compares logs. Raft truncates them when a leader sends replacements. Until then this replica cannot be
+// elected, because its log is less up to date than a quorum's.
 func dropConflicting(logs raft.LogStore, index, term uint64) error {
 	first, err1 := logs.FirstIndex()
 	last, err2 := logs.LastIndex()

@@ -10,20 +10,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaseGrants is what a voter has promised to its leader: not to help to elect another leader for a while. Meanwhile the
-// leader answers reads without asking anybody: see [lease].
-//
-// A promise binds the replica in both directions: it grants no votes, and asks for none.
+// leaseGrants tracks the lease grants that a voter has issued. While one is in force, the voter neither grants
+// nor requests votes, so the leader can serve reads without contacting a quorum.
 type leaseGrants struct {
 	uptime func() time.Duration
 	mu     sync.Mutex
 	until  time.Duration
-	// voting is true while raft decides about a vote. Raft may grant it after it has told its old term.
+	// voting is true while raft handles a vote request. Raft may report its old term during that time and still
+	// grant the vote.
 	voting bool
 }
 
-// grant promises not to vote for d. The caller reads the term of the replica after that, and sends it with the promise.
-// The result is 0 if no promise can be given now.
+// grant commits the replica not to vote for d. It returns d, or 0 if a vote is being decided.
 func (p *leaseGrants) grant(d time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -34,7 +32,7 @@ func (p *leaseGrants) grant(d time.Duration) time.Duration {
 	return d
 }
 
-// tryVote calls f, in which raft may vote, unless a promise forbids it.
+// tryVote calls f, in which raft may vote, unless a lease grant is in force. It reports whether it called f.
 func (p *leaseGrants) tryVote(f func()) (allowed bool) {
 	p.mu.Lock()
 	p.voting = p.uptime() >= p.until
@@ -49,7 +47,7 @@ func (p *leaseGrants) tryVote(f func()) (allowed bool) {
 	return allowed
 }
 
-// errLeaseGranted is the error of raft's requests for votes while a promise forbids them.
+// errLeaseGranted fails raft's vote requests while a lease grant is in force.
 var errLeaseGranted = errors.New("this replica has promised its leader not to ask for votes yet")
 
 func (p *leaseGrants) checkExpired() error {
@@ -59,7 +57,7 @@ func (p *leaseGrants) checkExpired() error {
 	return nil
 }
 
-// remaining returns for how long the promise still binds this replica.
+// remaining returns the time until all lease grants have expired.
 func (p *leaseGrants) remaining() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,9 +74,9 @@ func (t transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args 
 	return t.sendVoteRequest(func() error { return t.NetworkTransport.RequestPreVote(id, to, args, resp) })
 }
 
-// sendVoteRequest asks another voter unless a promise forbids it, and asks again while the connection turns out to be closed. Raft keeps
-// up to pooledConnections to another replica, and all of them are closed if its process has started again since. Raft itself
-// would ask again only in the next election.
+// sendVoteRequest sends a vote request unless a lease grant is in force, and retries if the connection turns
+// out to be closed. After a peer restarts, all pooled connections to it are dead, and raft itself would retry
+// only in the next election.
 func (t transport) sendVoteRequest(ask func() error) (err error) {
 	for range pooledConnections + 1 {
 		if err = t.grants.checkExpired(); err != nil {
@@ -91,12 +89,12 @@ func (t transport) sendVoteRequest(ask func() error) (err error) {
 	return err
 }
 
-// isConnClosed reports whether the other replica's system has closed the connection.
+// isConnClosed reports whether err means that the peer has closed the connection.
 func isConnClosed(err error) bool {
 	if decoding, ok := errors.AsType[interface {
 		error
 		Cause() error
-	}](err); ok { // raft's decoder wraps errors, but does not unwrap them
+	}](err); ok { // raft's decoder wraps errors without implementing Unwrap
 		err = decoding.Cause()
 	}
 	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {

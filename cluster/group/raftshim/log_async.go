@@ -11,41 +11,36 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// asyncLog writes a leader's entries to disk while raft sends them to the followers. So a commit
-// waits only for the slower disk, not for one disk after the other (section 10.2.1 of Ongaro's
-// thesis on Raft).
+// asyncLog writes the leader's entries to disk concurrently with their replication, so that a commit waits for
+// the slower of two disks rather than for both in sequence (Ongaro's thesis, section 10.2.1).
 //
-// As soon as StoreLogs returns, raft counts the leader among the replicas that have the entry. So
-// raft may regard an entry as committed before the leader has written it to disk. Until the entry
-// is on the leader's disk, the leader does not apply it ([asyncLog.await]) and does not report it
-// to followers as committed ([asyncLog.commitLimit]).
+// Raft counts the leader toward an entry's quorum as soon as StoreLogs returns, so it may consider an entry
+// committed before the leader has written it. Until the write completes, the leader neither applies the entry
+// ([asyncLog.await]) nor reports it to followers as committed ([asyncLog.commitLimit]).
 //
-// A committed entry must not be lost when another leader is elected. Therefore replicas that have
-// the entry do not vote for a candidate that lacks it. Raft counts the old leader among these
-// replicas. So the old leader writes all its entries to disk before it stores a later term or a
-// vote.
+// A committed entry survives elections because the replicas that hold it reject candidates that lack it. The
+// old leader is one of those replicas, so it flushes all its entries before it stores a later term or a vote.
 type asyncLog struct {
 	*guardedStore
 	raft  atomic.Pointer[raft.Raft] // nil until raft runs
-	waits storage.WaitTracker       // of entries that a majority of the voters would have without this replica
+	waits storage.WaitTracker       // time that entries already replicated to a quorum waited for this disk
 
 	mu             sync.Mutex
-	unwritten      []*raft.Log   // entries whose writing has not begun
-	firstUnwritten uint64        // the index of the first entry that is not on the disk, 0 if all entries are
-	last           uint64        // the index of the last entry that raft has stored
-	failed         bool          // a write has failed, and no further write will be tried
-	written        chan struct{} // closed when the present write ends, even if it fails
+	unwritten      []*raft.Log   // entries not yet handed to the disk
+	firstUnwritten uint64        // index of the first entry that is not on disk; 0 if there is none
+	last           uint64        // index of the last entry that raft has stored
+	failed         bool          // a write has failed; no further write is attempted
+	written        chan struct{} // closed when the current write ends, even if it fails
 }
 
 func (e *asyncLog) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs stores entries. Raft calls it on its main goroutine. This replica wins and loses the
-// leadership on the same goroutine, so neither happens during the call.
+// StoreLogs stores entries. Raft calls it on its main goroutine, where leadership changes also happen, so the
+// replica's role cannot change during the call.
 func (e *asyncLog) StoreLogs(ls []*raft.Log) error {
 	r := e.raft.Load()
-	// Only commands may be written later: they have no effect before Apply, and Apply waits for the
-	// disk. Raft's own entries, such as membership changes, take effect without Apply, so they are
-	// written at once.
+	// Only commands may be written asynchronously: they take effect in Apply, which waits for the disk. Raft's
+	// own entries, such as membership changes, take effect without Apply and are written synchronously.
 	if r == nil || r.State() != raft.Leader || slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
 		e.flush()
 		return e.guardedStore.StoreLogs(ls)
@@ -90,7 +85,7 @@ func (e *asyncLog) write() {
 	}
 }
 
-// await returns when all entries up to the given index are on the disk, or a write has failed.
+// await blocks until all entries up to index are on disk, or a write has failed.
 func (e *asyncLog) await(index uint64) {
 	e.mu.Lock()
 	for e.firstUnwritten != 0 && e.firstUnwritten <= index && !e.failed {
@@ -102,7 +97,7 @@ func (e *asyncLog) await(index uint64) {
 	e.mu.Unlock()
 }
 
-// awaitCommitted returns when an entry that raft regards as committed is on the disk, or a write has failed.
+// awaitCommitted is await for a committed entry. It also records the time spent waiting.
 func (e *asyncLog) awaitCommitted(index uint64) {
 	e.mu.Lock()
 	written := e.firstUnwritten == 0 || e.firstUnwritten > index || e.failed
@@ -115,7 +110,7 @@ func (e *asyncLog) awaitCommitted(index uint64) {
 	e.waits.End()
 }
 
-// flush returns when all entries that raft has stored are on the disk, or a write has failed.
+// flush blocks until all stored entries are on disk, or a write has failed.
 func (e *asyncLog) flush() {
 	e.mu.Lock()
 	last := e.last
@@ -133,8 +128,8 @@ func (e *asyncLog) commitLimit() uint64 {
 	return e.firstUnwritten - 1
 }
 
-// The methods below are raft's other operations on the log, and its writes of terms and votes. Each
-// first waits until the entries that it may depend on are on the disk.
+// The remaining log and stable store operations first wait for the entries that they may depend on to reach the
+// disk.
 
 func (e *asyncLog) FirstIndex() (uint64, error) {
 	e.flush()
@@ -146,8 +141,8 @@ func (e *asyncLog) LastIndex() (uint64, error) {
 	return e.guardedStore.LastIndex()
 }
 
-// GetLog reads an entry from the disk, and waits if the entry is not written yet. It rarely has to
-// wait, because raft gets the newest entries from the [logCache].
+// GetLog reads an entry from disk, waiting for its write if necessary. That is rare, because [logCache] serves
+// the newest entries.
 func (e *asyncLog) GetLog(index uint64, l *raft.Log) error {
 	e.await(index)
 	return e.guardedStore.GetLog(index, l)
@@ -158,8 +153,7 @@ func (e *asyncLog) DeleteRange(from, to uint64) error {
 	return e.guardedStore.DeleteRange(from, to)
 }
 
-// SetUint64 stores a number, such as the new term when a term begins. It first waits until the
-// entries of earlier terms are on the disk.
+// SetUint64 flushes the entries of earlier terms and then stores a number, such as a new term.
 func (e *asyncLog) SetUint64(key []byte, n uint64) error {
 	e.flush()
 	return e.guardedStore.SetUint64(key, n)

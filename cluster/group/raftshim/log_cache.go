@@ -6,20 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The bounds of the cache. Raft's own cache limits only the number of entries. That is not enough,
-// because the largest entries are a million times as large as the smallest.
+// The bounds of the cache. Raft's own cache limits only the number of entries, which does not bound memory
+// because entry sizes vary by six orders of magnitude.
 const (
 	cachedEntries = 512
 	cachedBytes   = 4 << 20
 )
 
-// logCache keeps the newest entries of a log in memory, because they are read soon: leaders send
-// them to followers, and all replicas apply them.
+// logCache keeps the newest log entries in memory, since they are about to be replicated and applied.
 type logCache struct {
 	raft.LogStore
 
 	mu         sync.RWMutex
-	ring       [cachedEntries]*raft.Log // by index modulo cachedEntries
+	ring       [cachedEntries]*raft.Log // indexed by log index modulo cachedEntries
 	first, end uint64                   // the cache has the entries with first <= index < end
 	bytes      int
 }
@@ -61,8 +60,7 @@ func (t *logCache) StoreLogs(ls []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange removes the oldest entries or the newest entries. The oldest are removed when a
-// snapshot covers them, the newest when they differ from the leader's.
+// DeleteRange removes a prefix of the log (compaction) or a suffix (a conflict with the leader's log).
 func (t *logCache) DeleteRange(from, to uint64) error {
 	t.mu.Lock()
 	switch {
@@ -75,8 +73,7 @@ func (t *logCache) DeleteRange(from, to uint64) error {
 	return t.LogStore.DeleteRange(from, to)
 }
 
-// drop removes from the cache the entries with from <= index < to. They must be the oldest or the
-// newest entries in the cache. The lock is held.
+// drop evicts the entries in [from, to), which must be a prefix or a suffix of the cache. t.mu must be held.
 func (t *logCache) drop(from, to uint64) {
 	for i := from; i < to; i++ {
 		t.bytes -= len(t.ring[i%cachedEntries].Data)

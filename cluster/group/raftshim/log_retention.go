@@ -10,27 +10,24 @@ import (
 	"phonond/cluster/storage"
 )
 
-// RetentionTime is how long the log is kept for a follower that does not answer.
+// RetentionTime is how long the log is retained for an unresponsive follower.
 const RetentionTime = 2 * time.Minute
 
-// retentionLog is the log store that raft uses. When raft deletes old entries, this store keeps those
-// that followers still need.
+// retentionLog is the log store that raft uses. It holds back compaction of entries that followers still need.
 //
-// After a snapshot raft keeps a fixed number of entries. If more entries than that are written
-// while a follower installs the snapshot, the follower lacks entries that are deleted already. It
-// would need the next snapshot, and so on for ever. So the leader keeps all entries that reachable
-// followers still need. There are two exceptions: followers that are too far behind, and times when
-// the disk is low.
+// Raft keeps a fixed number of entries after a snapshot. If more are written while a follower installs the
+// snapshot, the follower needs another one, and so on forever. The leader therefore retains everything that a
+// reachable follower needs, unless the follower is too far behind or the disk is low on space.
 type retentionLog struct {
 	*stubLog
 	space       func() storage.Space
-	maxRetained atomic.Uint64 // how many entries may be kept for a follower, besides those that raft keeps
+	maxRetained atomic.Uint64 // limit on the entries retained for a follower, in addition to raft's trailing entries
 
 	mu          sync.Mutex
-	end         uint64        // the index of the entry that was added last
-	grown       chan struct{} // closed when entries are added, nil if nobody waits for that
+	end         uint64        // index of the last appended entry
+	grown       chan struct{} // closed on the next append; nil if there is no waiter
 	followers   map[raft.ServerID]followerState
-	lastContact map[raft.ServerID]time.Time // when the other replicas have last answered
+	lastContact map[raft.ServerID]time.Time // time of each replica's last response
 }
 
 func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionLog {
@@ -40,31 +37,29 @@ func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionL
 	}
 }
 
-// followerState says which part of the log a follower needs.
+// followerState records which part of the log a follower needs.
 type followerState struct {
-	last  uint64    // the index of the last entry that the follower has: the next message refers to that entry
-	until time.Time // the end of the time for which the log is kept; zero (no end) while the follower gets a snapshot
-	// installing is true while the follower needs a snapshot that ends with last. Until it has installed that, it has only the
-	// entries up to confirmed.
+	last  uint64    // index of the follower's last entry, which the next AppendEntries refers to
+	until time.Time // when retention ends; zero (never) while a snapshot is being sent
+	// installing is true while the follower needs a snapshot that ends at last. Until it has installed that
+	// snapshot, it has only the entries up to match.
 	installing bool
 	match      uint64
 }
 
-// The method has is called after entries or a snapshot were sent to a follower. The parameter last
-// is the index of the last entry that the follower has. That entry and all later ones are kept for
-// the follower until RetentionTime has passed.
+// noteMatch records that a follower has the log up to last. That entry and all later ones are retained for
+// [RetentionTime].
 func (r *retentionLog) noteMatch(follower raft.ServerID, last uint64) {
 	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), match: last})
 }
 
-// The method installs is called before a snapshot is sent to a follower. The parameter last is the
-// index of the last entry in the snapshot. That entry and all later ones are kept for the follower
-// until [retentionLog.noteMatch] or [retentionLog.noteSnapshotFailure] is called.
+// noteSnapshotStart records that a snapshot ending at last is about to be sent. That entry and all later ones
+// are retained until noteMatch or noteSnapshotFailure is called.
 func (r *retentionLog) noteSnapshotStart(follower raft.ServerID, last uint64) {
 	r.note(follower, followerState{last: last, installing: true, match: r.progress(follower).Match})
 }
 
-// The method lacks is called when a follower has not installed a snapshot, which raft sends again.
+// noteSnapshotFailure records that a follower did not install a snapshot. Raft will send it again.
 func (r *retentionLog) noteSnapshotFailure(follower raft.ServerID, last uint64) {
 	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), installing: true, match: r.progress(follower).Match})
 }
@@ -75,15 +70,15 @@ func (r *retentionLog) note(follower raft.ServerID, n followerState) {
 	r.followers[follower] = n
 }
 
-// noteContact is called when another replica has answered, whatever the message was.
+// noteContact records a response of any kind from another replica.
 func (r *retentionLog) noteContact(replica raft.ServerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lastContact[replica] = time.Now()
 }
 
-// DeleteRange deletes entries at the end of the log, or at its beginning. At the beginning it keeps
-// the entries that followers still need.
+// DeleteRange removes a prefix or a suffix of the log. In a prefix, it spares the entries that followers still
+// need.
 func (r *retentionLog) DeleteRange(from, to uint64) error {
 	last, err := r.LastIndex()
 	if err != nil {
@@ -109,7 +104,7 @@ func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// appendedAfter returns a channel that is closed when the log has an entry after this one.
+// appendedAfter returns a channel that is closed once the log extends beyond last.
 func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,10 +119,9 @@ func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	return more
 }
 
-// compactionLimit returns the index of the last entry that may be deleted. Its parameter is the index of
-// the last entry that raft asks to delete. That entry always stays. It may be the last entry in the
-// snapshot. In that case the first message to a follower that has installed the snapshot refers to
-// that entry.
+// compactionLimit returns the last index that may be deleted when raft asks to compact up to the index to.
+// Entry to itself is always kept: it may be the snapshot's last entry, which the first AppendEntries after an
+// installation refers to.
 func (r *retentionLog) compactionLimit(to uint64) uint64 {
 	free := to - 1
 	if r.space().Level != storage.SpaceOK {

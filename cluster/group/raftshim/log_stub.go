@@ -8,32 +8,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StubThreshold is a size in bytes. If a command has this size or more, raft gets only its outline.
-// Raft reads up to maxAppendEntries entries for one message. If all of them are smaller than
-// StubThreshold, they fit into the message.
+// StubThreshold is the size in bytes from which raft reads a command as a stub. A full batch of
+// maxAppendEntries smaller commands fits into one message.
 const StubThreshold = MaxMessageBytes / maxAppendEntries
 
-// stubMarker marks an entry as the outline of a command. An outline has the index and the term of the
-// command, but not its data.
+// stubMarker marks an entry as a stub: the index and term of a command, without its data.
 var stubMarker = []byte("outlined")
 
-// stubLog is a log store from which raft reads large commands as outlines. Raft reads up to 512
-// entries for each message to a follower, and for each batch that it applies. With their data,
-// these entries could take gigabytes of memory. Raft itself needs only their indexes and terms.
-// [transport] and [raftFSM] read the data of each command when they need it.
+// stubLog is a log store that hands raft large commands as stubs. Raft reads up to 512 entries per
+// AppendEntries request and per apply batch, which could take gigabytes, yet needs only their indexes and
+// terms. [transport] and the state machine load each command's data on demand.
 type stubLog struct {
 	raft.LogStore
 
 	mu       sync.Mutex
-	terms    map[uint64]uint64 // the terms of large commands that were read before, by index
-	removals int               // how often entries were removed from the log
+	terms    map[uint64]uint64 // terms of the large commands read so far, by index
+	removals int               // number of DeleteRange calls
 }
 
 func newStubLog(logs raft.LogStore) *stubLog {
 	return &stubLog{LogStore: logs, terms: map[uint64]uint64{}}
 }
 
-// GetLog reads an entry. For a large command it returns only the outline.
+// GetLog reads an entry, or its stub if it is a large command.
 func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 	o.mu.Lock()
 	term, known := o.terms[index]
@@ -45,7 +42,7 @@ func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 		}
 		term = l.Term
 		o.mu.Lock()
-		if o.removals == removals { // otherwise the log may have another leader's entry at this index by now
+		if o.removals == removals { // otherwise another leader's entry may have replaced this one
 			o.terms[index] = term
 		}
 		o.mu.Unlock()
@@ -54,7 +51,7 @@ func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// DeleteRange removes the oldest entries, or the newest.
+// DeleteRange removes a prefix or a suffix of the log.
 func (o *stubLog) DeleteRange(from, to uint64) error {
 	err := o.LogStore.DeleteRange(from, to)
 	o.mu.Lock()
@@ -64,7 +61,7 @@ func (o *stubLog) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// expand returns an entry with its data. If l is an outline, whole reads the entry again.
+// expand returns l with its data, which it reads from the log if l is a stub.
 func (o *stubLog) expand(l *raft.Log) (*raft.Log, error) {
 	if len(l.Extensions) == 0 {
 		return l, nil

@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Position is the last vote and the last entry of a replica. A replica tells others its position
-// ([Group.Position]) only when the vote and the entry are safely on its disk. So if the disk is
-// behind that position when the replica starts again, the disk holds an older copy of the data.
+// Position is a replica's latest vote and the end of its log. A replica reports its position to others only
+// once both are durable. If its disk is behind a reported position after a restart, the data directory is a
+// stale copy.
 type Position struct {
 	Vote  uint64 `json:"vote"`  // the last term in which the replica may have voted
-	Term  uint64 `json:"term"`  // of the last entry
+	Term  uint64 `json:"term"`  // index of the last entry
 	Index uint64 `json:"index"` // of the last entry
 }
 
@@ -27,9 +27,8 @@ func (p Position) Max(q Position) Position {
 	return p
 }
 
-// compareLog compares the ends of two logs as raft does before it grants a vote. The log whose last
-// entry has the higher term is ahead. If the terms are equal, the log with the higher last index is
-// ahead. The log that is ahead has all committed entries of the other log.
+// compareLog orders two logs by Raft's up-to-date rule: by last term, then by last index. The more up-to-date
+// log has all committed entries of the other.
 func (p Position) compareLog(q Position) int {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
 }

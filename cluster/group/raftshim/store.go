@@ -16,20 +16,17 @@ import (
 	"phonond/cluster/storage"
 )
 
-// guardedStore stands between raft and the disk. It
-//   - stops the node at the first write that fails. After a failed write the content of the disk is
-//     unknown, and a second sync may report lost pages as written.
-//   - stops the node when a write, or the reading of an entry, hangs. Otherwise a leader with a
-//     hung disk would go on sending heartbeats. So no other leader would be elected, and the group
-//     would wait for ever (hashicorp/raft#503).
-//   - refuses writes for which the disk has no room. This refusal is meant for followers. A leader
-//     whose write fails gives up the leadership, wins it again, fails again, and so on
-//     (hashicorp/raft#614). So a leader refuses requests before they become entries: see
-//     [Group.admit]. The store tries to write some entries even without room: those that begin a
-//     term or change the group's members, and those that replace deleted entries (see DeleteRange).
-//   - stores the term and the candidate of a vote in one write. With two writes, a crash between
-//     them would make the node vote without comparing the candidate's log with its own
-//     (hashicorp/raft#661).
+// guardedStore sits between raft and the disk. It
+//   - stops the node at the first failed write. The disk's contents are unknown afterwards, and a second
+//     fsync may report lost pages as written.
+//   - stops the node when a write or the read of an entry hangs. A leader with a hung disk would otherwise
+//     keep sending heartbeats and block its group forever (hashicorp/raft#503).
+//   - rejects writes that the disk has no space for. This is meant for followers. A leader whose write
+//     fails steps down and is re-elected in a loop (hashicorp/raft#614), so package group rejects requests
+//     before they become entries. Entries that start a term, change the membership, or replace truncated
+//     entries (see DeleteRange) are attempted even on a full disk.
+//   - stores the term and the candidate of a vote in one write. After a crash between two separate writes,
+//     the node would vote without comparing logs (hashicorp/raft#661).
 type guardedStore struct {
 	raft.LogStore
 	stable    raft.StableStore
@@ -45,24 +42,23 @@ type guardedStore struct {
 	writes     storage.WriteLatency
 
 	raftRunning atomic.Bool // raft has been started
-	// When the end of the log is deleted, truncatedAt is set to the index of the first deleted entry.
-	// The next call of accept sets it back to 0.
+	// truncatedAt is the first index removed by the latest truncation of the log's suffix. The next call of
+	// accept resets it to 0.
 	truncatedAt atomic.Uint64
 
 	mu         sync.Mutex
-	watchdogs  map[int]*time.Timer // the timers of the operations that have not ended
+	watchdogs  map[int]*time.Timer // timers of the disk operations in progress
 	next       int
 	closed     bool
-	err        error  // the first failure: after it nothing is written
-	unreadable error  // the error of the last snapshot that could not be opened
-	term       uint64 // the term of a vote, until raft stores the candidate; used on raft's goroutine only
+	err        error  // the first failure; nothing is written after it
+	unreadable error  // why the last snapshot that failed to open did so
+	term       uint64 // term of a vote whose candidate raft has yet to store; used only on raft's goroutine
 	hasTerm    bool
-	arrivals   [maxArrivals]arrival // the arrival times of entries, by index modulo maxArrivals
+	arrivals   [maxArrivals]arrival // arrival times of entries, indexed by log index modulo maxArrivals
 }
 
-// maxArrivals is how many arrival times are kept: those of the newest entries. This number is
-// enough for a follower that keeps up, because such a follower never has so many stored entries
-// left to apply.
+// maxArrivals is how many of the newest entries have their arrival time recorded. A follower that keeps up
+// never has this many entries left to apply.
 const maxArrivals = 2048
 
 type arrival struct {
@@ -91,7 +87,7 @@ func (w *guardedStore) close() error {
 	return w.closer.Close()
 }
 
-// write runs one write to the disk. If the write fails, the node stops.
+// write performs one disk write, and stops the node if it fails.
 func (w *guardedStore) write(what string, f func() error) error {
 	err := w.tryWrite(what, f)
 	if err != nil {
@@ -100,8 +96,8 @@ func (w *guardedStore) write(what string, f func() error) error {
 	return err
 }
 
-// tryWrite runs one write to the disk, unless an earlier one has failed. If this write returns an
-// error, the node does not stop.
+// tryWrite performs one disk write unless an earlier one has failed. Unlike in write, an error does not stop
+// the node.
 func (w *guardedStore) tryWrite(what string, f func() error) error {
 	if err := w.failure(); err != nil {
 		return err
@@ -109,7 +105,7 @@ func (w *guardedStore) tryWrite(what string, f func() error) error {
 	return w.timed(what, f)
 }
 
-// failure returns the failure that is about to end the node, nil if there is none.
+// failure returns the error that is stopping the node, or nil.
 func (w *guardedStore) failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,16 +116,15 @@ func (w *guardedStore) failOp(what string, err error) {
 	w.fail(fmt.Errorf("%s in %s failed: %w", what, w.path, err))
 }
 
-// stallSteps is how many timers make up the time limit of an operation. They run one after the
-// other. A process may be suspended, for example because its virtual machine is moved. During that
-// time at most one timer runs out, so the operation still has the time of the other timers.
+// stallSteps is the number of consecutive timers that make up an operation's time limit. While the process is
+// suspended, for example during a VM migration, at most one of them expires, so a suspension is not mistaken
+// for a hung disk.
 const stallSteps = 10
 
-// minDiskThroughput is the least speed at which a disk has to write, in bytes a second.
+// minDiskThroughput is the write throughput required of a disk, in bytes per second.
 const minDiskThroughput = 4 << 20
 
-// armWatchdog starts the next timer of an operation. When the operation's last timer runs out, the
-// node stops. The caller holds the lock.
+// armWatchdog starts an operation's next timer. When the last one expires, the node stops. w.mu must be held.
 func (w *guardedStore) armWatchdog(id int, what string, limit time.Duration, steps int) {
 	w.watchdogs[id] = time.AfterFunc(limit/stallSteps, func() {
 		w.mu.Lock()
@@ -145,11 +140,10 @@ func (w *guardedStore) armWatchdog(id int, what string, limit time.Duration, ste
 	})
 }
 
-// The method timed runs an operation on the disk. If the operation hangs, the node stops.
+// timed runs a disk operation, and stops the node if it hangs.
 func (w *guardedStore) timed(what string, f func() error) error { return w.timedBytes(what, 0, f) }
 
-// timedBytes runs an operation that writes the given number of bytes. If the operation hangs, the
-// node stops. The time limit grows with the number of bytes.
+// timedBytes is like timed, but extends the time limit by the time needed to write the given number of bytes.
 func (w *guardedStore) timedBytes(what string, bytes int, f func() error) error {
 	w.mu.Lock()
 	id := w.next
@@ -186,8 +180,7 @@ func (w *guardedStore) StoreLogs(ls []*raft.Log) error {
 	return w.writeEntries(ls)
 }
 
-// accept records the arrival time of entries, or returns ErrDiskFull if the disk has no room for
-// them.
+// accept records the arrival time of entries, or returns [ErrDiskFull] if they do not fit on the disk.
 func (w *guardedStore) accept(ls []*raft.Log) error {
 	if cut := w.truncatedAt.Swap(0); (cut == 0 || cut != ls[0].Index) && !w.hasSpaceFor(ls) {
 		return ErrDiskFull
@@ -224,9 +217,8 @@ func (w *guardedStore) writeEntries(ls []*raft.Log) error {
 	return err
 }
 
-// hasSpaceFor reports whether the disk has room for entries. The result is also true if all these
-// entries begin a term or change the group's members, so that the store always tries to write such
-// entries.
+// hasSpaceFor reports whether entries should be written: either they fit on the disk, or all of them start a
+// term or change the membership.
 func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
 	space, need := w.space(), uint64(0)
 	for _, l := range ls {
@@ -235,8 +227,7 @@ func (w *guardedStore) hasSpaceFor(ls []*raft.Log) bool {
 	return need <= space.Room && space.Level != storage.SpaceFull || !slices.ContainsFunc(ls, func(l *raft.Log) bool { return l.Type == raft.LogCommand && !w.essential(l.Data) })
 }
 
-// arrivalTime returns when an entry arrived at this replica, or the present time if that is not
-// known.
+// arrivalTime returns when an entry reached this replica, or the current time if that is unknown.
 func (w *guardedStore) arrivalTime(index uint64) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -246,13 +237,12 @@ func (w *guardedStore) arrivalTime(index uint64) time.Time {
 	return time.Now()
 }
 
-// DeleteRange deletes the oldest entries, or the newest.
+// DeleteRange removes a prefix or a suffix of the log.
 //
-// A follower deletes its newest entries when they differ from the leader's. Right after that raft
-// stores their replacements. If the write of the replacements were refused, raft would still count
-// the deleted entries as present, confirm them to the next leader, and panic when these entries are
-// committed. So either the deletion itself is refused, or the replacements are written whatever
-// room there is.
+// A follower truncates a suffix that conflicts with the leader's log, and raft stores the replacements
+// immediately afterwards. If that write were rejected, raft would still count the deleted entries as present,
+// acknowledge them to the next leader, and panic once they are committed. So either the truncation itself is
+// rejected, or the replacements are written regardless of free space.
 func (w *guardedStore) DeleteRange(from, to uint64) error {
 	first, err1 := w.FirstIndex()
 	last, err2 := w.LastIndex()
@@ -268,8 +258,8 @@ func (w *guardedStore) DeleteRange(from, to uint64) error {
 	return w.write("trimming the log", func() error { return w.LogStore.DeleteRange(from, to) })
 }
 
-// GetLog reads an entry. A damaged entry stops the node, because raft would ignore the error and
-// continue without the entry.
+// GetLog reads an entry. A corrupt entry stops the node, because raft would ignore the error and skip the
+// entry.
 func (w *guardedStore) GetLog(index uint64, l *raft.Log) error {
 	err := w.timed("reading the log", func() (err error) {
 		defer func() {
@@ -286,16 +276,14 @@ func (w *guardedStore) GetLog(index uint64, l *raft.Log) error {
 	if !w.raftRunning.Load() {
 		return err
 	}
-	// Raft would panic if it could not read an entry that it has to apply. A panic is not needed,
-	// because the node is already stopping, and has reported the reason. So raft gets an empty entry.
-	// This entry has no effect, because nothing is applied, written or sent any more. A leader that
-	// asks about the entry is told that the logs differ.
+	// Raft panics if it cannot read an entry that it must apply, but the node is already stopping and has
+	// reported why. Return a no-op instead. It has no effect, because nothing is applied, written or sent after
+	// a failure, and a leader that checks this entry sees a log mismatch.
 	*l = raft.Log{Index: index, Type: raft.LogNoop}
 	return nil
 }
 
-// Raft stores the term and the candidate of a vote under the first two keys. This store keeps both
-// values under the third key.
+// Raft stores a vote's term and candidate under the first two keys. guardedStore combines them under the third.
 const (
 	keyVoteTerm = "LastVoteTerm"
 	keyVoteCand = "LastVoteCand"
@@ -310,9 +298,9 @@ func (w *guardedStore) SetUint64(key []byte, n uint64) error {
 		w.term, w.hasTerm = n, true // written together with the candidate, which raft stores next
 		return nil
 	}
-	// Raft would panic if it learned that its term was not written. A panic is not needed, because the
-	// node is already stopping, and has reported the reason. So raft gets no error, and may go on:
-	// nothing is written any more, so this replica stores no vote and no entry of that term.
+	// Raft panics if its term cannot be written, but the node is already stopping and has reported why.
+	// Dropping the error is safe: nothing is written after a failure, so this replica stores no vote and no
+	// entry of that term.
 	_ = w.write("writing the term", func() error { return w.stable.SetUint64(key, n) })
 	return nil
 }
@@ -358,14 +346,13 @@ func (w *guardedStore) vote() (term uint64, candidate []byte, err error) {
 	return binary.BigEndian.Uint64(v), v[8:], nil
 }
 
-// ErrDiskFull is returned for a write that was refused before it began. The error wraps ENOSPC, so
-// [isDiskFull] treats it like the error of a full disk.
+// ErrDiskFull is returned for a write that was rejected before it started. It wraps ENOSPC.
 var ErrDiskFull = fmt.Errorf("the write was refused, to keep some disk space free: %w", syscall.ENOSPC)
 
-// isDiskFull reports whether a write failed for want of space.
+// isDiskFull reports whether a write failed for lack of space.
 func isDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// DiskUsage returns about how much disk space an entry of n bytes takes in a log store.
+// DiskUsage estimates the disk space that a log entry of n bytes takes.
 func DiskUsage(n int) uint64 { return uint64(n) + uint64(n)/8 + 512 }

@@ -16,18 +16,17 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// guardedSnapshots watches the writes of snapshots. A failed write to the log stops the node. But a
-// snapshot may fail for want of disk space, because nothing depends on the snapshot yet. In that
-// case its remains are removed.
+// guardedSnapshots monitors snapshot writes. Unlike a log write, a snapshot may fail for lack of disk space
+// without stopping the node, because nothing depends on it yet. Its partial files are then removed.
 type guardedSnapshots struct {
 	raft.SnapshotStore
 	w   *guardedStore
-	dir string // the directory of the snapshots, "" if they are in memory
+	dir string // the snapshot directory; "" if snapshots are in memory
 
-	// The channel turn holds a token while a snapshot is created or removed. A mutex would not do for
-	// the tests with a virtual clock: that clock stands still while a goroutine waits for a mutex.
+	// lock is held while a snapshot is created or removed. It is a channel because virtual time in tests does
+	// not advance while a goroutine waits for a mutex.
 	lock  chan struct{}
-	open  map[string]bool // the ids of the snapshots that are being written
+	open  map[string]bool // IDs of the snapshots being written
 	begun time.Time       // when the last snapshot was created
 }
 
@@ -42,8 +41,8 @@ func newGuardedSnapshots(s *storage.Storage, w *guardedStore) *guardedSnapshots 
 // stateFile is the library's name for the file with the content of a snapshot.
 const stateFile = "state.bin"
 
-// List returns the snapshots. The library leaves out snapshots that it cannot open. So List first
-// frees spare file descriptors, and no snapshot is left out for want of a descriptor.
+// List returns the snapshots. The library silently omits those that it cannot open, so List first releases
+// spare file descriptors.
 func (s *guardedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 	err = atomicfile.WithSpareDescriptors(func() error {
 		list, err = s.SnapshotStore.List()
@@ -52,8 +51,8 @@ func (s *guardedSnapshots) List() (list []*raft.SnapshotMeta, err error) {
 	return list, err
 }
 
-// Open opens a snapshot. If that fails, Open also stores the error in the field unreadable, because
-// raft reports only that no snapshot could be read.
+// Open opens a snapshot. It saves an error in guardedStore.unreadable, because raft reports only that no
+// snapshot could be read.
 func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, err error) {
 	err = atomicfile.RetryOpen(func() (err error) {
 		meta, r, err = s.SnapshotStore.Open(id)
@@ -68,7 +67,7 @@ func (s *guardedSnapshots) Open(id string) (meta *raft.SnapshotMeta, r io.ReadCl
 	return meta, r, err
 }
 
-// Create creates a snapshot, to be written by the caller.
+// Create starts a new snapshot, unless the disk is full.
 func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	space := s.w.space()
 	if space.Level == storage.SpaceFull {
@@ -76,9 +75,8 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	}
 	s.lock <- struct{}{}
 	defer func() { <-s.lock }()
-	// The library names the directory of a snapshot by the last entry and the present millisecond.
-	// Without this pause, a snapshot that this replica takes and a snapshot that it receives from the
-	// leader could get the same directory.
+	// The library names a snapshot's directory after its last entry and the current millisecond. Without this
+	// pause, a local snapshot and one from the leader could get the same name.
 	time.Sleep(time.Millisecond - time.Since(s.begun))
 	defer func() { s.begun = time.Now() }()
 	var sink raft.SnapshotSink
@@ -95,9 +93,9 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	return &guardedSink{SnapshotSink: sink, s: s, spare: min(space.Room/2, maxLogReserve)}, nil
 }
 
-// write runs one write to a snapshot. An error stops the node, with three exceptions: no space, no
-// free file descriptor, and a file that exists already. A file can exist already if the clock was
-// set back, because the name of a snapshot contains the time.
+// write performs one write to a snapshot. An error stops the node unless the disk is full, file descriptors are
+// exhausted, or the file exists. The last can happen after the clock was set back, because snapshot names
+// contain the time.
 func (s *guardedSnapshots) write(what string, f func() error) error {
 	err := s.w.tryWrite(what, f)
 	if err != nil && !isDiskFull(err) && !atomicfile.IsOutOfDescriptors(err) && !errors.Is(err, fs.ErrExist) {
@@ -106,8 +104,7 @@ func (s *guardedSnapshots) write(what string, f func() error) error {
 	return err
 }
 
-// removeFailed removes the remains of failed snapshots. The caller has put its token into the channel
-// s.turn.
+// removeFailed removes the files of failed snapshots. s.lock must be held.
 func (s *guardedSnapshots) removeFailed() error {
 	if s.dir == "" {
 		return nil
@@ -124,8 +121,7 @@ func (s *guardedSnapshots) removeFailed() error {
 				continue
 			}
 			path := filepath.Join(s.dir, e.Name())
-			// The library may have left the file open. In that case removing the file does not free its
-			// space, but truncating it does.
+			// The library may have left the file open. Then only truncating it frees its space.
 			if err := os.Truncate(filepath.Join(path, stateFile), 0); !errors.Is(err, os.ErrNotExist) {
 				errs = append(errs, err)
 			}
@@ -135,8 +131,8 @@ func (s *guardedSnapshots) removeFailed() error {
 	})
 }
 
-// sync syncs the written part of a snapshot to the disk. It opens the file again, because the
-// library gives no access to the file that it has open.
+// sync flushes the written part of a snapshot to disk. It reopens the file, because the library does not expose
+// its handle.
 func (s *guardedSnapshots) sync(id string) error {
 	if s.dir == "" {
 		return nil
@@ -152,8 +148,7 @@ func (s *guardedSnapshots) sync(id string) error {
 	})
 }
 
-// The method done is called when a snapshot is complete or has failed. It removes the remains of a
-// failed snapshot.
+// done marks a snapshot as finished, and removes its files if it failed.
 func (s *guardedSnapshots) done(id string, failed bool) error {
 	s.lock <- struct{}{}
 	defer func() { <-s.lock }()
@@ -164,15 +159,15 @@ func (s *guardedSnapshots) done(id string, failed bool) error {
 	return nil
 }
 
-// A snapshot leaves some space to the log: half of the free space, or maxLogReserve if that is less.
-// The free space is checked whenever spaceCheckBytes more bytes of the snapshot are written.
+// A snapshot leaves half of the free space to the log, up to maxLogReserve. Free space is rechecked after every
+// spaceCheckBytes written.
 const (
 	maxLogReserve   = 256 << 20
 	spaceCheckBytes = 1 << 20
 )
 
-// syncBytes is how many bytes of a snapshot are written between two syncs. The log's syncs wait for those of a snapshot, so
-// each has to be short. After each, the disk is left to the log for as long as the sync took.
+// syncBytes is how much of a snapshot is written between two fsyncs. The log's fsyncs queue behind them, so
+// each must be short. After each one, the writer yields the disk to the log for as long as the fsync took.
 const syncBytes = 1 << 20
 
 // guardedSink is a snapshot that is being written.
@@ -209,8 +204,7 @@ func (k *guardedSink) Close() error {
 	return errors.Join(err, k.s.done(k.ID(), err != nil))
 }
 
-// Cancel gives up a snapshot. The library still writes its buffer to the file. If the disk has no
-// room for the buffer, that does not matter.
+// Cancel aborts the snapshot. The library still flushes its buffer, so a full disk is not an error here.
 func (k *guardedSink) Cancel() error {
 	err := k.s.w.timed("giving up a snapshot", k.SnapshotSink.Cancel)
 	if isDiskFull(err) {

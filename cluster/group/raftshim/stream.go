@@ -7,12 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// minBandwidth is the least bandwidth that a link between replicas needs, in bytes a second.
+// minBandwidth is the bandwidth required between replicas, in bytes per second.
 const minBandwidth = 512 << 10
 
-// scaledDeadlines is a stream layer that gives long messages to other replicas more time. Raft allows the
-// same time for a heartbeat and for a value of 16 MiB. Over a slow link such a value would never
-// arrive in that time, however often raft sent it.
+// scaledDeadlines is a stream layer that extends a connection's deadline in proportion to the bytes written.
+// Raft allows the same time for a heartbeat as for a 16 MiB value, which would never arrive over a slow link.
 type scaledDeadlines struct{ raft.StreamLayer }
 
 // Dial connects to another replica.
@@ -29,13 +28,13 @@ type scaledDeadlineConn struct {
 	deadline time.Time
 }
 
-// SetDeadline sets the deadline of the next message and its answer.
+// SetDeadline sets the deadline of the next request and its response.
 func (c *scaledDeadlineConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
-// Write sends bytes. Before that it extends the deadline by the time that sending them may take.
+// Write extends the deadline by the time that b takes at minBandwidth, and then sends b.
 func (c *scaledDeadlineConn) Write(b []byte) (int, error) {
 	if !c.deadline.IsZero() {
 		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(b)) * time.Second / minBandwidth)); err != nil {
@@ -45,7 +44,7 @@ func (c *scaledDeadlineConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// hangupNotifier tells the group that a connection from another replica has ended.
+// hangupNotifier is a stream layer that signals when an incoming connection closes.
 type hangupNotifier struct {
 	raft.StreamLayer
 	ended chan<- struct{}

@@ -12,26 +12,20 @@ import (
 	"phonond/cluster/storage"
 )
 
-// transport is raft's network transport with these differences:
-//   - Heartbeats go through raft's main loop, like all other messages. Raft's own transport has a
-//     short cut, which handles heartbeats beside the main loop. So a heartbeat could change raft's
-//     term and state in the middle of the loop's work, and an old leader could write an entry with
-//     the new term (hashicorp/raft#695).
-//   - Messages from other replicas pass an [inbox] before they reach raft.
-//   - A voter whose disk is full gets no snapshot. Otherwise raft would send the voter a snapshot
-//     every few seconds, and the voter would have to throw each one away.
-//   - A follower that could not store entries is not confused with a follower whose log differs
-//     from the leader's.
-//   - The leader tells its followers that an entry is committed only when the entry is on the
-//     leader's own disk, too.
-//   - A voter that has promised its leader not to vote asks for no votes: see [leaseGrants].
-//   - A replica learns that it has no vote any more only when that is committed.
-//   - The next entries do not wait for the answer to a message without entries.
-//   - The size of a message is limited, so that it arrives in time and fits into the follower's
-//     memory.
+// transport is raft's network transport with these changes:
+//   - Heartbeats go through raft's main loop. The library's fast path handles them concurrently, so it can
+//     change the term in the middle of the loop's work, and a deposed leader could write an entry with the
+//     new term (hashicorp/raft#695).
+//   - Incoming RPCs pass through an [inbox].
+//   - No snapshot is sent to a voter whose disk is full. It would be resent every few seconds.
+//   - A follower's failure to store entries is not mistaken for a log mismatch.
+//   - The commit index sent to followers covers only entries that are on the leader's disk.
+//   - A voter does not campaign while its lease grant is in force: see [leaseGrants].
+//   - A voter learns of its demotion or removal only after the change is committed.
+//   - New entries do not wait for the response to an empty AppendEntries.
+//   - Message size is limited, so that a message arrives in time and fits into the follower's memory.
 //
-// The struct embeds a concrete type, not an interface, because raft finds out by a type assertion
-// whether a transport supports pre-vote.
+// It embeds the concrete type because raft detects pre-vote support with a type assertion.
 type transport struct {
 	*raft.NetworkTransport
 	inbox  *inbox
@@ -39,33 +33,30 @@ type transport struct {
 	log    *retentionLog // the log store that raft uses
 	space  func(node string) storage.Space
 	grants *leaseGrants
-	// The channel stopped is closed when the group stops.
+	// stopped is closed when the group stops.
 	stopped <-chan struct{}
 }
 
-// maxAppendEntries is how many entries raft puts into a message. The transport ends the message
-// with the entry that reaches MaxMessageBytes, so a message may be longer than that. The other
-// entries follow with the next message.
+// Raft puts up to maxAppendEntries entries into a request. The transport cuts the request after the entry that
+// reaches MaxMessageBytes, so it may exceed that size. The rest follows in the next request.
 const (
 	maxAppendEntries = 512
 	MaxMessageBytes  = 4 << 20
 )
 
-// pooledConnections is how many connections to another replica are kept. As many are in use at once: for heartbeats, for
-// entries, and for what is committed.
+// pooledConnections is the number of idle connections kept per peer: one each for heartbeats, entries and
+// commit index updates.
 const pooledConnections = 3
 
-// resendDelay is the time after which a follower that could not store entries gets them again.
+// resendDelay is the pause before entries are resent to a follower that could not store them.
 const resendDelay = time.Second
 
 // AppendEntries sends entries to a follower.
 //
-// A follower without room for the entries needs a special treatment. Its answer looks to raft like
-// that of a follower whose log differs: raft would send older and older entries, and finally a
-// snapshot that the follower does not need. If this method returned an error instead, raft would
-// wait longer after each attempt, up to 10 s. That is too long when the follower has room again. So
-// after a pause this method removes the entries from args and reports success. To raft it looks as
-// if the message had contained no entries. So raft sends the same entries again.
+// To raft, the response of a follower with a full disk looks like a log mismatch: it would back up through its
+// log and finally send a needless snapshot. Returning an error would make raft back off for up to 10 s, too
+// long once space is freed. So after a pause, AppendEntries clears args.Entries and reports success, which
+// makes raft resend the same entries.
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
 	if len(args.Entries) == 0 && args.PrevLogEntry > 0 {
@@ -76,7 +67,7 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 	}
 	t.withholdDemotion(id, args)
 	if err := t.store.failure(); err != nil {
-		// The entries in args may be the empty ones that GetLog returns after a failure.
+		// args may contain the no-op placeholders that GetLog returns after a failure.
 		return fmt.Errorf("no entries are sent after a failure of the disk: %w", err)
 	}
 	if err := t.NetworkTransport.AppendEntries(id, to, args, resp); err != nil {
@@ -94,12 +85,12 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 	case <-pause.C:
 		args.Entries, resp.Success = nil, true
 		return nil
-	case <-t.stopped: // raft still runs: an error makes it pause, so that it does not retry in a tight loop
+	case <-t.stopped: // raft is still running; an error makes it back off instead of spinning
 		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
 	}
 }
 
-// noteResponse notes that a follower has answered a message, and up to where its log is the same if it has accepted that.
+// noteResponse records contact with a follower and, on success, its match index.
 func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	t.log.noteContact(id)
 	if last := lastIndexOf(args); resp.Success && last > 0 {
@@ -107,9 +98,9 @@ func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesReques
 	}
 }
 
-// sendCommitIndex sends a message without entries, which tells a follower how much is committed. Raft sends the next entries only after the
-// answer, which takes a round trip. So as soon as there are any, sendCommitIndex waits no longer. The answer would change nothing: raft
-// learns from the next one, too, if the follower has another log or a higher term.
+// sendCommitIndex sends an empty AppendEntries that only carries the commit index. Raft would hold back new
+// entries for a round trip until the response arrives, so sendCommitIndex reports success as soon as there are
+// any. Nothing is lost: the next response also reveals a log mismatch or a higher term.
 func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.store.failure(); err != nil {
 		return fmt.Errorf("nothing is sent after a failure of the disk: %w", err)
@@ -129,9 +120,8 @@ func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args
 	}
 }
 
-// expandEntries prepares the entries of a message. Raft has only the outlines of large commands, so fill
-// reads their data. It removes the entries that are too much for one message. Raft sends the
-// removed entries with the next message.
+// expandEntries replaces the stubs in a request with full entries, and cuts the request at [MaxMessageBytes].
+// Raft sends the remaining entries in the next request.
 func (t transport) expandEntries(args *raft.AppendEntriesRequest) error {
 	bytes := 0
 	for i, l := range args.Entries {
@@ -149,13 +139,13 @@ func (t transport) expandEntries(args *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// withholdDelay is how long the leader waits before it looks again whether it may send a withheld entry.
+// withholdDelay is how long the leader waits before it retries a withheld entry.
 const withholdDelay = 10 * time.Millisecond
 
-// withholdDemotion removes the entry that takes a replica's vote from a message, and all that follow it, while the entry is not
-// committed. Otherwise the replica may be the only one that has the entry when the leader fails. Then it would not ask for
-// votes, and would refuse its own to the others, whose logs are shorter. Without the leader's disk, the group would never
-// have a leader again.
+// withholdDemotion cuts a request before an uncommitted configuration in which the recipient is not a voter.
+// Otherwise the recipient could be the only holder of that entry when the leader fails. It would neither
+// campaign nor vote for the others, whose logs are shorter, and the group could not elect a leader until the
+// old one returns.
 func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	i := slices.IndexFunc(args.Entries, func(l *raft.Log) bool {
 		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !isVoter(raft.DecodeConfiguration(l.Data), id)
@@ -202,8 +192,8 @@ var (
 	_ raft.WithClose   = transport{}
 )
 
-// idAsAddress makes raft use a replica's id as the replica's address. When raft connects to a
-// replica, package mux finds the real address of the node.
+// idAsAddress makes raft use a replica's ID as its address. The stream layer resolves the ID to a network
+// address when it dials.
 type idAsAddress struct{}
 
 func (idAsAddress) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
