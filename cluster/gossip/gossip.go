@@ -1,7 +1,7 @@
-// Package gossip finds out which nodes are alive, and their regions and addresses, with the library
-// memberlist. Each node has one [Gossip]. The results only help to find nodes: they never remove a
-// voter, start an election, or end a lock, session or reference. The system group decides who belongs
-// to the cluster.
+// Package gossip discovers nodes' liveness, regions and addresses, using hashicorp/memberlist. Package
+// membership runs one [Gossip] per node. The results are only hints for finding nodes: they never remove a
+// voter, start an election, or release a lock, session or reference. Cluster membership is decided by the
+// system group.
 package gossip
 
 import (
@@ -19,31 +19,27 @@ import (
 // ErrStopped is returned after Stop or Leave.
 var ErrStopped = errors.New("gossip: stopped")
 
-// updateTimeout is how long Update waits until the change was sent.
-const updateTimeout = 5 * time.Second
-
-// Gossip takes part in the cluster's gossip for this node.
+// Gossip is this node's participant in the gossip protocol.
 type Gossip struct {
 	cfg           Config
-	conflictDelay time.Duration // how long a conflict must last
+	conflictDelay time.Duration // how long a conflict must persist before it is reported
 	table         *table
 	list          *memberlist.Memberlist
 	keys          *memberlist.Keyring // nil without encryption
 
-	ctx    context.Context // ends with Stop
+	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	// lock is a lock: whoever has put a token in may use the fields below. It is not a mutex, because Update and Leave wait for
-	// other nodes meanwhile, and simulated time stands still while a goroutine waits for a mutex.
+	// lock guards the fields below. It is a channel because Leave holds it while waiting for other nodes, and
+	// virtual time in tests does not advance while a goroutine waits for a mutex.
 	lock    chan struct{}
-	self    Member
 	left    bool
 	stopped bool
 }
 
-// Start opens gossip and looks for the other nodes in the background. Stop shuts cfg.Transport down;
-// Start does so if it fails.
+// Start starts gossip and joins the other nodes in the background. It takes ownership of cfg.Transport, which
+// is shut down by Stop or if Start fails.
 func Start(cfg Config) (*Gossip, error) {
 	g, err := start(cfg.withDefaults())
 	if err != nil && cfg.Transport != nil {
@@ -60,11 +56,11 @@ func start(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: this node is %w", err)
 	}
-	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable(), self: cfg.Self, lock: make(chan struct{}, 1)}
+	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable(), lock: make(chan struct{}, 1)}
 	if cfg.WAN {
 		g.conflictDelay = conflictWAN
 	}
-	g.table.setMeta(meta)
+	g.table.meta = meta
 	conf, err := cfg.memberlist(g.table, newLogger(cfg.Log))
 	if err != nil {
 		return nil, err
@@ -86,25 +82,8 @@ func (g *Gossip) Members() []Member { return g.table.members() }
 // Addr returns this node's gossip address as other nodes see it. It is empty after Leave.
 func (g *Gossip) Addr() string { return g.table.addrOf(g.cfg.Self) }
 
-// Update announces a changed version of this node, or changed addresses other than that for gossip. Id,
-// region and incarnation cannot change. It may take some seconds.
-func (g *Gossip) Update(self Member) error {
-	g.lock <- struct{}{}
-	defer func() { <-g.lock }()
-	if g.stopped || g.left {
-		return ErrStopped
-	}
-	if self.ID != g.self.ID || self.Region != g.self.Region || self.Incarnation != g.self.Incarnation {
-		return errors.New("gossip: a node cannot become another")
-	}
-	if err := g.announce(self, updateTimeout); err != nil {
-		return err
-	}
-	g.self = self
-	return nil
-}
-
-// SetKeys replaces the keys, as in [Config.Keys]. A node that has begun without keys cannot get any.
+// SetKeys replaces the keys: see [Config.Keys]. It cannot enable encryption on a node that started without
+// keys.
 func (g *Gossip) SetKeys(keys [][]byte) error {
 	if g.keys == nil || len(keys) == 0 {
 		return ErrKeyRequired
@@ -127,22 +106,9 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-// announce announces this node's data.
-func (g *Gossip) announce(self Member, timeout time.Duration) error {
-	meta, err := encodeMeta(self)
-	if err != nil {
-		return fmt.Errorf("gossip: this node is %w", err)
-	}
-	g.table.setMeta(meta)
-	if err := g.list.UpdateNode(timeout); err != nil {
-		// The change is queued, so the next exchange of whole states sends it.
-		g.cfg.Log.Debug("gossip: a change of this node was not sent in time", "err", err)
-	}
-	return nil
-}
-
-// Leave announces that this node stops, so that the others need not find out that it is down. They go on looking for it. Leave
-// waits up to timeout until that was sent. Stop has to be called afterwards.
+// Leave announces that this node is stopping, so that the others need not wait for failure detection. They keep
+// trying to rejoin it. Leave waits up to timeout for the announcement to be sent. Stop must be called
+// afterwards.
 func (g *Gossip) Leave(timeout time.Duration) error {
 	g.lock <- struct{}{}
 	defer func() { <-g.lock }()
@@ -156,8 +122,8 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	return nil
 }
 
-// Stop ends gossip, and waits for its goroutines. The other nodes notice by themselves that this one is
-// down, and go on looking for it.
+// Stop shuts gossip down and waits for its goroutines. Unless Leave was called, the other nodes find out
+// through failure detection. They keep trying to rejoin this node.
 func (g *Gossip) Stop() error {
 	g.cancel()
 	g.lock <- struct{}{}
@@ -168,7 +134,7 @@ func (g *Gossip) Stop() error {
 	return err
 }
 
-// notifyLoop calls OnChange. It has its own goroutine, because memberlist's callbacks hold locks.
+// notifyLoop calls OnChange. It runs on its own goroutine, because memberlist holds locks during its callbacks.
 func (g *Gossip) notifyLoop() {
 	for {
 		select {

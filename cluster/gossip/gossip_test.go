@@ -125,19 +125,6 @@ func TestNodesDiscoverEachOther(t *testing.T) {
 			t.Errorf("eu-1 knows %+v, want %+v", got, want)
 		}
 
-		changed := self("us-2", "us", 1)
-		changed.RESPAddr = "us-2:6380"
-		if err := nodes[3].Update(changed); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Second)
-		if got := nodes[0].Members()[3].RESPAddr; got != changed.RESPAddr {
-			t.Errorf("eu-1 did not hear of the new address: %s", got)
-		}
-		changed.ID = "us-3"
-		if err := nodes[3].Update(changed); err == nil {
-			t.Error("a node became another")
-		}
 		for _, n := range nodes {
 			n.Stop()
 			n.Stop()
@@ -187,8 +174,7 @@ func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
 	})
 }
 
-// TestNodeReturnsWithANewAddress: all nodes learn a new address within seconds, also those that miss
-// the messages about it.
+// All nodes learn a new address within seconds, even those that miss the gossip about it.
 func TestNodeReturnsWithANewAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
@@ -234,7 +220,7 @@ func TestAllNodesReturnWithNewAddresses(t *testing.T) {
 			node.Stop()
 		}
 		nodes = nil
-		for _, id := range []string{"eu-1", "eu-2", "us-2", "us-1"} { // stop the seed last
+		for _, id := range []string{"eu-1", "eu-2", "us-2", "us-1"} { // start the seed last
 			nodes = append(nodes, startSim(t, n, id, self(id, id[:2], 2), nil))
 			want = append(want, id+"/2")
 			time.Sleep(3 * time.Second)
@@ -297,8 +283,8 @@ func TestHalvesFindEachOtherWithoutSeeds(t *testing.T) {
 	})
 }
 
-// TestLeaverIsDownAtOnce: a node that says that it stops is seen as down within seconds, any other after a while. Both are looked
-// for.
+// A node that leaves is marked dead within seconds, and one that just stops after failure detection. Both stay
+// in the member list.
 func TestLeaverIsDownAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := startFour(t, simnet.New())

@@ -11,16 +11,15 @@ import (
 )
 
 const (
-	// maxMembers is how many nodes are accepted. A cluster has some dozens.
+	// maxMembers limits the nodes that are accepted. A typical cluster has a few dozen.
 	maxMembers = 1024
 	// maxConflicts is how many conflicts are remembered.
 	maxConflicts = 256
-	// conflictMemory is how long a conflict is remembered after it was last noticed, as a multiple of
-	// Gossip.conflictDelay. It has to be long: a conflict is noticed only when one of the two processes
-	// happens to exchange its state with this node.
+	// conflictMemory is how long a conflict is remembered after it was last observed, as a multiple of
+	// Gossip.conflictDelay. It must be long, because a conflict is observed only when one of the two processes
+	// happens to exchange state with this node.
 	conflictMemory = 10
-	// forgetAfter is how long a dead node is listed and looked for. After that, the node has to find
-	// the others.
+	// forgetAfter is how long a dead node is listed and contacted. After that, it must rejoin on its own.
 	forgetAfter = 72 * time.Hour
 )
 
@@ -33,16 +32,16 @@ type Conflict struct {
 // table records the members that memberlist reports. memberlist calls its methods while it holds locks:
 // they must not block, and must not call memberlist.
 type table struct {
-	signal chan struct{} // has a value when there is a change to report
+	meta   []byte        // this node's encoded metadata; set before memberlist starts
+	signal chan struct{} // signalled when there is a change to report
 
 	mu        sync.Mutex
-	meta      []byte                 // of this node
 	live      map[string]Member      // the members that memberlist considers alive, by their names in memberlist
 	known     map[string]knownMember // by id
 	conflicts map[Conflict]span
 }
 
-// knownMember is the data of a node's newest known incarnation.
+// knownMember is a node's newest known incarnation.
 type knownMember struct {
 	Member
 	seen time.Time // when the node was last alive; zero while it is
@@ -92,8 +91,8 @@ func (t *table) addrOf(m Member) string {
 	return t.live[m.name()].GossipAddr
 }
 
-// prune forgets nodes that have been dead for too long. It returns the conflicts that have lasted for at
-// least patience.
+// prune forgets nodes that have been dead for longer than forgetAfter. It returns the conflicts that have
+// persisted for at least conflictDelay.
 func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -199,18 +198,8 @@ func (t *table) NotifyConflict(existing, other *memberlist.Node) {
 	t.noteConflict(Conflict{m.ID, [2]string{existing.Address(), other.Address()}}, time.Now())
 }
 
-// NodeMeta returns this node's meta. encodeMeta has checked the limit, memberlist.MetaMaxSize.
-func (t *table) NodeMeta(int) []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.meta
-}
-
-func (t *table) setMeta(b []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.meta = b
-}
+// NodeMeta returns this node's metadata, whose size encodeMeta has already checked.
+func (t *table) NodeMeta(int) []byte { return t.meta }
 
 // The rest of memberlist.Delegate is not needed, because gossip carries only data about members.
 func (*table) NotifyMsg([]byte)                {}
