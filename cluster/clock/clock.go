@@ -1,5 +1,6 @@
-// Package clock finds out what time of day it is. It trusts no single wall clock: a time is right if more than half of
-// the clocks that the nodes report agree on it.
+// Package clock determines the cluster wall time. It trusts no single node's clock: a time is accepted only if
+// a majority of the reporting nodes agree on it. Group leaders record that time in their entries, and the admin
+// commands report clock skew. The package never sets a machine's clock, and TTLs never depend on it.
 package clock
 
 import (
@@ -11,16 +12,16 @@ import (
 )
 
 const (
-	// MaxSkew is by how much a clock may differ from the time of the majority, besides the error of the measurement.
+	// MaxSkew is how far a clock may deviate from the majority's time, in addition to the measurement error.
 	MaxSkew = 500 * time.Millisecond
-	// reportMaxAge is how long a node's answer counts.
+	// reportMaxAge is how long a node's report stays valid.
 	reportMaxAge = 30 * time.Second
 )
 
-// Report is what a node reports of its clock.
+// Report is a node's reading of its own clocks.
 type Report struct {
-	Wall   int64            `json:"wall"`             // its wall clock, Unix ms
-	Groups map[string]int64 `json:"groups,omitempty"` // the time of day in the groups that it leads, Unix ms
+	Wall   int64            `json:"wall"`             // the node's wall clock, in Unix ms
+	Groups map[string]int64 `json:"groups,omitempty"` // the cluster wall time of each group that the node leads, in Unix ms
 }
 
 // Clocks compares the wall clocks of all nodes.
@@ -29,20 +30,20 @@ type Clocks struct {
 	uptime func() time.Duration
 
 	mu       sync.Mutex
-	nodes    []string // of the cluster
+	nodes    []string // all nodes of the cluster
 	readings map[string]reading
 	latest   atomic.Pointer[Comparison]
 }
 
-// New returns the clocks as seen from a node. uptime is a clock of this node that nobody sets, and that goes on while the
-// machine sleeps.
+// New returns the Clocks of the given node. uptime must be a monotonic clock that keeps running while the
+// machine is suspended.
 func New(node string, uptime func() time.Duration) *Clocks {
 	c := &Clocks{node: node, uptime: uptime, nodes: []string{node}, readings: map[string]reading{}}
 	c.latest.Store(&Comparison{})
 	return c
 }
 
-// SetNodes says which nodes the cluster has.
+// SetNodes sets the nodes of the cluster.
 func (c *Clocks) SetNodes(nodes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,7 +51,8 @@ func (c *Clocks) SetNodes(nodes []string) {
 	c.refresh()
 }
 
-// Record stores the answer of a node, which may be this one. asked is this node's uptime when it sent the question.
+// Record stores the report of a node, which may be this one. asked is this node's uptime when it sent the
+// request.
 func (c *Clocks) Record(node string, a Report, asked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,22 +60,22 @@ func (c *Clocks) Record(node string, a Report, asked time.Duration) {
 	c.refresh()
 }
 
-// refresh compares the readings. The lock is held.
+// refresh drops stale readings and compares the rest. c.mu must be held.
 func (c *Clocks) refresh() {
 	now := c.uptime()
 	maps.DeleteFunc(c.readings, func(_ string, r reading) bool { return now-r.at > reportMaxAge })
 	c.latest.Store(compare(c.node, c.nodes, c.readings, c.latest.Load()))
 }
 
-// Comparison returns what the last comparison has found.
+// Comparison returns the result of the latest comparison.
 func (c *Clocks) Comparison() *Comparison { return c.latest.Load() }
 
-// Now returns the time of day by the majority, in Unix ms. ok is false if no time has a majority.
+// Now returns the majority's wall-clock time in Unix ms. ok is false if there is no majority.
 func (c *Clocks) Now() (ms int64, ok bool) {
 	f := c.latest.Load()
 	return (f.zero + c.uptime()).Milliseconds(), f.Agreed
 }
 
-// Time returns the time of day that a leader's entry carries, in Unix ms. last is what the group's own time is at this
-// moment if nobody corrects it.
+// Time returns the wall-clock time that a leader should record in an entry, in Unix ms. last is the group's
+// uncorrected cluster wall time at this moment.
 func (c *Clocks) Time(last int64) int64 { return c.latest.Load().time(c.uptime(), last) }

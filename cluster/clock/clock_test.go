@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// start is the right time when the uptime is 0, in Unix ms.
+// start is the true time at uptime 0, in Unix ms.
 const start = 1_700_000_000_000
 
-// harness has the clocks of some nodes, as seen from a-1.
+// harness simulates the clocks of several nodes, as seen from a-1.
 type harness struct {
 	*Clocks
 	up   time.Duration
-	fast map[string]time.Duration // by how much the clock of a node is ahead of the right time
+	fast map[string]time.Duration // each node's offset from the true time
 	away map[string]bool          // nodes that do not answer, or do not report their clocks
-	trip time.Duration            // how long a question and its answer take
+	trip time.Duration            // round-trip time of a report
 }
 
-// newHarness makes the nodes a-1, a-2, and so on.
+// newHarness creates the nodes a-1, a-2, and so on, with the given clock offsets.
 func newHarness(fast ...time.Duration) *harness {
 	w := &harness{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
 	w.Clocks = New("a-1", func() time.Duration { return w.up })
@@ -95,14 +95,13 @@ func TestTheMajorityIsRight(t *testing.T) {
 	}
 }
 
-// TestTimeOfAnEntry: if no time has a majority, the time of a group goes on, and only a clock that differs by little
-// corrects it.
+// Without a majority, a group's time continues, and only a clock within MaxSkew corrects it.
 func TestTimeOfAnEntry(t *testing.T) {
 	const hour = 3_600_000
 	for _, tt := range []struct {
 		what       string
 		fast       []time.Duration
-		last, want int64 // compared with the right time
+		last, want int64 // relative to the true time
 	}{
 		{"a majority sets it ahead", []time.Duration{time.Hour, 0, 0}, -24 * hour, 0},
 		{"a majority brings it back", []time.Duration{time.Hour, 0, 0}, hour, 0},
@@ -115,14 +114,14 @@ func TestTimeOfAnEntry(t *testing.T) {
 			t.Errorf("%s: it is off by %d ms, want %d", tt.what, got, tt.want)
 		}
 	}
-	// The time of a new group begins with the earliest clock: it can be set ahead later.
+	// A new group starts from the earliest clock, because its time can be stepped forward later.
 	w := newHarness(time.Hour, 0)
 	if got := w.Time(5000) - w.right(); got != 0 {
 		t.Errorf("the first time is off by %d ms", got)
 	}
 }
 
-// TestNodesThatSayNothing: nodes that are down, and those of an older release, do not report their clocks.
+// Dead nodes and nodes of an older release do not report their clocks.
 func TestNodesThatSayNothing(t *testing.T) {
 	w := newHarness(0, 0, time.Hour, 0)
 	w.away["a-2"], w.away["a-4"] = true, true
@@ -151,7 +150,7 @@ func TestNodesThatSayNothing(t *testing.T) {
 	}
 }
 
-// TestJumps: a clock that somebody sets moves nobody's time, not even before the next reading.
+// Stepping one node's clock does not affect the majority's time, even before the next reading.
 func TestJumps(t *testing.T) {
 	w := newHarness(0, 0, 0)
 	for _, name := range []string{"a-1", "a-2", "a-3"} {
@@ -171,14 +170,13 @@ func TestJumps(t *testing.T) {
 	}
 }
 
-// TestSlowAnswers: an answer that took long says little, so it does not replace one that came at once. It never makes a
-// right clock wrong.
+// A slow response is imprecise, so it neither replaces a fast one nor makes a correct clock look wrong.
 func TestSlowAnswers(t *testing.T) {
 	w := newHarness(0, 0, 0)
 	for range 100 {
 		w.up += 5 * time.Second
 		asked := w.up
-		a := Report{Wall: w.right()} // read at once, and the answer is late
+		a := Report{Wall: w.right()} // read immediately, delivered late
 		w.up += 2 * time.Second
 		w.Record("a-2", a, asked)
 		w.Record("a-3", a, asked)
@@ -194,7 +192,7 @@ func TestSlowAnswers(t *testing.T) {
 	}
 }
 
-// TestAClockAtTheLimit is reported once, not again and again.
+// A clock near MaxSkew does not flap between wrong and right.
 func TestAClockAtTheLimit(t *testing.T) {
 	w := newHarness(0, 0, MaxSkew+10*time.Millisecond)
 	for _, tt := range []struct {
@@ -210,7 +208,7 @@ func TestAClockAtTheLimit(t *testing.T) {
 	}
 }
 
-// TestGroups: a leader reports the time of its groups by its own clock, which may be wrong.
+// A leader reports its groups' times along with its own clock, which may be wrong.
 func TestGroups(t *testing.T) {
 	w := newHarness(0, 0, time.Hour)
 	w.Record("a-3", Report{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
@@ -221,7 +219,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// TestSlowAnswersDoNotOutvote: the answers of two nodes come late, so that their clocks seem to be behind. That of a third was read well.
+// Two nodes respond late, so their clocks seem to be behind. The third reading is precise.
 func TestSlowAnswersDoNotOutvote(t *testing.T) {
 	w := newHarness(0)
 	w.SetNodes([]string{"a-1", "a-2", "a-3"})

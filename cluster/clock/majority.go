@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// reading is what is known of a node's wall clock. zero is the time that this clock showed when the uptime of the asking
-// node was 0, counted from 1970. It stays the same until somebody sets the clock.
+// reading is an estimate of a node's wall clock. zero is the Unix time that the clock showed when the local
+// uptime was 0. It stays constant unless the clock is stepped.
 type reading struct {
 	zero   time.Duration
-	err    time.Duration            // how far zero may be wrong
-	at     time.Duration            // when the node last answered, in uptime
-	groups map[string]time.Duration // by how much the time of the groups that the node leads is ahead of its clock
+	err    time.Duration            // error bound of zero
+	at     time.Duration            // local uptime at the node's last report
+	groups map[string]time.Duration // offset of each led group's cluster wall time from the node's clock
 }
 
-// driftDivisor is how many seconds two clocks take at least to differ by one more second, if nobody sets them.
+// Two clocks are assumed to drift apart by at most one part in driftDivisor.
 const driftDivisor = 2000
 
-// newReading makes a reading of an answer. The node has read its clock at some moment between the question and the answer.
+// newReading converts a report into a reading. The node read its clock at some time between asked and answered.
 func newReading(a Report, asked, answered time.Duration) reading {
 	wall := time.Duration(a.Wall) * time.Millisecond
 	r := reading{zero: wall - (asked+answered)/2, err: (answered-asked)/2 + time.Millisecond, at: answered, groups: map[string]time.Duration{}}
@@ -29,8 +29,8 @@ func newReading(a Report, asked, answered time.Duration) reading {
 	return r
 }
 
-// next returns what is known after another reading r. If this answer took long, and does not contradict what was known,
-// the earlier answers say more.
+// next merges a new reading r into last. If r is less precise and consistent with last, the earlier estimate is
+// kept.
 func (last reading) next(r reading) reading {
 	err := last.err + (r.at-last.at)/driftDivisor
 	if last.err > 0 && err < r.err && (r.zero-last.zero).Abs() <= r.err+err {
@@ -39,15 +39,16 @@ func (last reading) next(r reading) reading {
 	return r
 }
 
-// Comparison say what time it is, and how far each clock is from that time.
+// Comparison holds the majority's time and each clock's deviation from it.
 type Comparison struct {
-	// Agreed is true if more than half of the clocks agree, and at least two. The clock of a cluster with one node is right.
+	// Agreed is true if more than half of the clocks, and at least two, agree. A single-node cluster always
+	// agrees.
 	Agreed bool
 	Clocks []Clock // one for each node of the cluster, sorted
-	Groups []Group // sorted by their names
+	Groups []Group // sorted by name
 
-	zero, own time.Duration // of the majority, and of this node's clock
-	earliest  time.Duration // of all clocks
+	zero, own time.Duration // reading.zero of the majority and of this node
+	earliest  time.Duration // the lowest reading.zero of any node
 }
 
 // Clock is the wall clock of a node, compared with the median of all.
@@ -55,19 +56,19 @@ type Clock struct {
 	Node  string
 	Known bool // false if the node does not answer, or runs a release that does not report its clock
 	Ahead time.Duration
-	Error time.Duration // how far Ahead may be wrong
-	Wrong bool          // it differs by more than Limit and the error
+	Error time.Duration // error bound of Ahead
+	Wrong bool          // the deviation exceeds MaxSkew plus Error
 }
 
-// Group is the time of day in a group, compared with the median of all clocks.
+// Group is a group's cluster wall time, compared with the median of all clocks.
 type Group struct {
 	Name, Leader string
 	Ahead        time.Duration
-	Wrong        bool // it differs by more than Limit and the error from the time of the majority; false if there is none
+	Wrong        bool // the deviation exceeds MaxSkew plus the error; false if there is no majority
 }
 
-// compare compares the clocks of all nodes. A clock that was wrong in the last findings stays so until the difference is
-// half of what makes it wrong, so that a clock at the limit is not reported again and again.
+// compare compares the clocks of all nodes. For hysteresis, a clock that was wrong in last stays wrong until
+// its skew falls to half of MaxSkew.
 func compare(self string, nodes []string, heard map[string]reading, last *Comparison) *Comparison {
 	var known []reading
 	for _, node := range nodes {
@@ -113,14 +114,14 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 
 func byZero(a, b reading) int { return cmp.Compare(a.zero, b.zero) }
 
-// median returns the median of the clocks, which are sorted.
+// median returns the median of readings sorted by zero.
 func median(known []reading) time.Duration {
 	low, high := known[(len(known)-1)/2].zero, known[len(known)/2].zero
 	return low + (high-low)/2
 }
 
-// narrowed returns readings that say more about those clocks whose answers took long: each shows as far as possible the same time as the
-// others. Otherwise two such clocks, each wrong by seconds, could outvote one that was read well.
+// narrowed moves each imprecise reading as close to the median of the precise ones as its error bound allows.
+// Otherwise two slow responses, each off by seconds, could outvote one precise reading.
 func narrowed(known []reading) []reading {
 	exact := slices.DeleteFunc(slices.Clone(known), func(r reading) bool { return r.err > MaxSkew })
 	if len(exact) == 0 {
@@ -140,17 +141,17 @@ func (f *Comparison) wrong(node string) bool {
 	return slices.ContainsFunc(f.Clocks, func(c Clock) bool { return c.Node == node && c.Wrong })
 }
 
-// minValidTime is before any time that a clock shows, and after the time of a new group, which begins in 1970.
+// minValidTime is earlier than any real clock, and later than the time of a new group, which starts in 1970.
 const minValidTime = 365 * 24 * time.Hour
 
-// time returns the time of day that an entry carries: see [Clocks.Time]. If no time has a majority, the group's time goes
-// on as before, and this node's clock may correct it only if it differs by no more than Limit.
+// time implements [Clocks.Time]. Without a majority, the group's time continues unchanged, and this node's
+// clock may correct it by at most MaxSkew.
 func (f *Comparison) time(uptime time.Duration, last int64) int64 {
 	own, here := f.own+uptime, time.Duration(last)*time.Millisecond
 	switch {
 	case f.Agreed:
 		return (f.zero + uptime).Milliseconds()
-	case here < minValidTime: // the group has no time yet. One that is too early can be set ahead later; the other way, keys would expire early
+	case here < minValidTime: // the group has no time yet; start early, because a late start would expire keys early
 		return (f.earliest + uptime).Milliseconds()
 	case (own - here).Abs() <= MaxSkew:
 		return own.Milliseconds()

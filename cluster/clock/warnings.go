@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Warnings describes wrong clocks, and groups whose time is wrong, by what they concern.
+// Warnings describes the skewed node clocks and group times for operators. The keys name what is skewed.
 func (f *Comparison) Warnings() map[string]string {
 	faults := map[string]string{}
 	for _, c := range f.Clocks {
@@ -30,7 +30,7 @@ func (f *Comparison) Warnings() map[string]string {
 	return faults
 }
 
-// describeSkew describes clocks of which none is known to be right.
+// describeSkew describes clocks relative to the earliest one, for when there is no majority.
 func describeSkew(list []Clock) string {
 	list = slices.DeleteFunc(slices.Clone(list), func(c Clock) bool { return !c.Known })
 	slices.SortFunc(list, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })

@@ -13,14 +13,13 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// ErrInvalidAddressBook is returned when a file is not an address book. Such a file can be deleted: it only helps to
-// find nodes, and without it a node uses the addresses of its configuration.
+// ErrInvalidAddressBook is returned for a malformed address book file. The file can safely be deleted: without
+// it, a node uses the addresses in its configuration.
 var ErrInvalidAddressBook = errors.New("gossip: not an address book")
 
-// AddressBook holds the last known addresses of all nodes. It merges those of the configuration, of gossip and
-// of its own file, so that nodes find each other after all of them have moved. Of two entries for a
-// node, the one with the higher incarnation is kept; if they are equal, the later one. All methods are
-// safe for concurrent use.
+// AddressBook holds the last known addresses of all nodes. It merges those from the configuration, gossip and
+// its own file, so that nodes find each other even after all of them have moved. For each node, the entry with
+// the highest incarnation wins, and among equals the latest. It is safe for concurrent use.
 type AddressBook struct {
 	path string
 	log  *slog.Logger
@@ -31,14 +30,14 @@ type AddressBook struct {
 
 const bookVersion = 1
 
-// bookFile is the book as JSON.
+// bookFile is the JSON format of the address book.
 type bookFile struct {
 	Version int      `json:"version"`
 	Members []Member `json:"members"`
 }
 
-// OpenAddressBook reads the book at path. The file need not exist yet. If path is empty, the book is kept in
-// memory only. The error for a malformed file wraps ErrInvalidAddressBook.
+// OpenAddressBook reads the address book at path, which need not exist yet. An empty path keeps it in memory
+// only. The error for a malformed file wraps [ErrInvalidAddressBook].
 func OpenAddressBook(path string, log *slog.Logger) (*AddressBook, error) {
 	b := &AddressBook{path: path, log: log, members: make(map[string]Member)}
 	if path == "" {
@@ -67,8 +66,8 @@ func OpenAddressBook(path string, log *slog.Logger) (*AddressBook, error) {
 	return b, nil
 }
 
-// Learn stores what is known of a node, and reports whether that changed the book. It then also writes
-// the file. If writing fails, it logs the error, and the next change writes the file again.
+// Learn records a node's addresses, and reports whether the book changed. A change is written to the file; a
+// failed write is logged and retried with the next change.
 func (b *AddressBook) Learn(m Member) (changed bool) {
 	m.Alive = false
 	if err := m.check(); err != nil {
@@ -96,7 +95,7 @@ func (b *AddressBook) Forget(id string) {
 	}
 }
 
-// Addr returns the address of a node for other nodes.
+// Addr returns a node's cluster address.
 func (b *AddressBook) Addr(id string) (addr string, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -104,8 +103,8 @@ func (b *AddressBook) Addr(id string) (addr string, ok bool) {
 	return addr, addr != ""
 }
 
-// All returns a copy of the book, sorted by id. No member is marked as Alive, because the book does not
-// know that.
+// All returns a copy of the entries, sorted by ID. Alive is always false, because the book does not track
+// liveness.
 func (b *AddressBook) All() []Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()

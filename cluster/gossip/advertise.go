@@ -7,11 +7,12 @@ import (
 	"net/netip"
 )
 
-// errNoAddr is returned if other nodes cannot reach this machine.
+// errNoAddr is returned if this machine has no routable address.
 var errNoAddr = errors.New("gossip: this machine has no address that other nodes could reach: set gossip.advertise")
 
-// ownAddr returns the address of this machine from which it sends to the other nodes. If none of them is known yet, it is that of
-// an interface. The library would only take private addresses, and also those of bridges to containers.
+// ownAddr returns the source address of this machine's route to the seeds or, if none resolves, the address of
+// an interface. The library's own choice considers only private addresses, including those of container
+// bridges.
 func (c *Config) ownAddr() (netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
@@ -30,7 +31,7 @@ func (c *Config) ownAddr() (netip.Addr, error) {
 	return chooseAddr(addrs)
 }
 
-// sourceFor returns the address from which this machine sends to another one. It sends nothing.
+// sourceFor returns the local address of the route to a destination, without sending anything.
 func sourceFor(to netip.AddrPort) (netip.Addr, bool) {
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestChoose: a machine may have only public addresses.
+// A machine may have only public addresses.
 func TestChoose(t *testing.T) {
 	for addrs, want := range map[string]string{
 		"127.0.0.1/8 ::1/128 203.0.113.5/24 2001:db8::5/64":       "203.0.113.5",
@@ -33,8 +33,8 @@ type named string
 func (named) Network() string  { return "ip+net" }
 func (n named) String() string { return string(n) }
 
-// TestOwnNameIsLoopback: a node that listens on all addresses, and whose /etc/hosts has its name at 127.0.1.1, advertises the
-// address from which it reaches the others.
+// A node that binds to all addresses, and whose /etc/hosts maps its name to 127.0.1.1, advertises the source
+// address of its route to the seeds.
 func TestOwnNameIsLoopback(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -42,7 +42,7 @@ func TestOwnNameIsLoopback(t *testing.T) {
 	}
 	own, err := chooseAddr(addrs)
 	if err != nil {
-		own = netip.Addr{} // only loopback here: then the node has to say what is missing
+		own = netip.Addr{} // this machine has only loopback, so Start must fail with advice
 	}
 	g, err := Start(Config{
 		Self: Member{ID: "a", Region: "us", Incarnation: 1, ClusterAddr: "a:1", RESPAddr: "a:2", GossipAddr: "a:3"}, ClusterName: "test",
@@ -50,7 +50,7 @@ func TestOwnNameIsLoopback(t *testing.T) {
 		Seeds: func() []string { return []string{"a.example.com:7946", "b.example.com:7946"} },
 		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
 			if host == "b.example.com" && own.IsValid() {
-				return []netip.Addr{own}, nil // this machine stands for another one
+				return []netip.Addr{own}, nil // use this machine as the other seed
 			}
 			return []netip.Addr{netip.MustParseAddr("127.0.1.1")}, nil
 		},

@@ -14,53 +14,51 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ErrKeyRequired is returned for gossip on another address than loopback without a key. Anybody who can
-// send packets there could otherwise give the cluster false addresses of its nodes.
+// ErrKeyRequired is returned when gossip is configured on a non-loopback address without a key. Anyone who can
+// reach that address could otherwise inject false node addresses.
 var ErrKeyRequired = errors.New("gossip: a key is required off loopback")
 
-// ErrKey is returned for a key with a wrong length.
+// ErrKey is returned for a key of invalid length.
 var ErrKey = errors.New("gossip: a key must have 16, 24 or 32 bytes")
 
-// Config is what Start needs.
+// Config configures [Start].
 type Config struct {
 	// Self is this node. Start sets GossipAddr and Alive.
 	Self Member
-	// ClusterName labels every packet, so that two clusters do not merge if their nodes reach each
-	// other by mistake. It does not protect against attacks. Up to 64 bytes, required.
+	// ClusterName labels every packet, so that two clusters do not merge if their nodes reach each other by
+	// mistake. It is not a security measure. Required, up to 64 bytes.
 	ClusterName string
 	// BindAddr is the address for UDP and TCP: an IP address or localhost, and a port. With port 0,
 	// Start picks one. It is not used with Transport.
 	BindAddr string
-	// AdvertiseAddr, "host:port", is where other nodes reach this one, if that is not BindAddr: behind
-	// address translation, or when BindAddr stands for all addresses. If it is empty or its name cannot
-	// be resolved, the first private address of this machine is used.
+	// AdvertiseAddr is the "host:port" at which other nodes reach this one, if it differs from BindAddr: behind
+	// NAT, or when BindAddr is a wildcard. If it is empty or cannot be resolved, one of this machine's own
+	// addresses is used.
 	AdvertiseAddr string
-	// Keys encrypt gossip with AES-GCM. The first key encrypts; all of them can decrypt. To replace a
-	// key, first add the new key at the end on all nodes, then move it to the front on all nodes, then
-	// remove the old key. Anybody with a key can send messages in the name of any node.
+	// Keys encrypt gossip with AES-GCM. The first key encrypts, and any of them decrypts. To rotate a key,
+	// append the new one on all nodes, then move it to the front on all nodes, then remove the old one. Anyone
+	// with a key can impersonate any node.
 	Keys [][]byte
 	// Transport replaces UDP and TCP in tests. It needs no key.
 	Transport memberlist.Transport
-	// WAN selects memberlist's settings for several regions: other nodes notice a dead node after half
-	// a minute or more, and changes take seconds to spread. Without WAN, a node seems dead after about
-	// 5 s, which is too soon for slow links. All nodes of a cluster should have the same value.
+	// WAN selects memberlist's multi-region profile: failure detection takes half a minute or more, and changes
+	// take seconds to spread. Without it, a node is declared dead after about 5 s, too soon for slow links. All
+	// nodes should use the same value.
 	WAN bool
-	// Seeds returns gossip addresses, "host:port", of nodes to connect to. It is called before each
-	// attempt, and should return every node that the cluster knows.
+	// Seeds returns the gossip addresses ("host:port") to join. It is called before each attempt, and should
+	// list every known node.
 	Seeds func() []string
 	// Lookup resolves the host names in Seeds and AdvertiseAddr. Default: the system's resolver.
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
-	// RejoinInterval is how often the package tries to reach nodes that seem dead. Default: 30 s.
-	// memberlist itself forgets them after a minute at most; without these attempts, the two sides of a
-	// longer partition would never find each other again.
+	// RejoinInterval is how often dead nodes are contacted again. Default 30 s. memberlist forgets them within
+	// a minute, so without this the sides of a longer partition would never reconnect.
 	RejoinInterval time.Duration
 	Log            *slog.Logger
-	// OnChange is called with all members after a change, by one goroutine at a time. Changes during a
-	// call are reported together by the next call. It may be nil.
+	// OnChange, if not nil, is called with all members after a change. Calls do not overlap; changes during a
+	// call are coalesced into the next one.
 	OnChange func([]Member)
-	// OnConflict is called for each conflict that lasts, once in every RejoinInterval, on all nodes
-	// that notice it. If both processes have the same incarnation, one of them may not notice. It may
-	// be nil.
+	// OnConflict, if not nil, is called once per RejoinInterval for each persistent conflict, on every node
+	// that detects it. If both processes have the same incarnation, one of them may not.
 	OnConflict func(Conflict)
 }
 
@@ -150,9 +148,8 @@ func (c *Config) resolve(ctx context.Context, addr string) ([]netip.AddrPort, er
 	return found, nil
 }
 
-// How often a change is sent, multiplied by the logarithm of the number of nodes, and how often a node
-// exchanges its whole state with another one. With the library's defaults, 4 and 30 or 60 s, one node
-// of 30 missed a changed address for up to a minute.
+// retransmit is memberlist's RetransmitMult, and pushPullInterval the interval of full state exchanges. With
+// the library's defaults (4, and 30 or 60 s), one node in 30 missed an address change for up to a minute.
 const (
 	retransmit       = 8
 	pushPullInterval = 5 * time.Second
@@ -167,9 +164,8 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	conf.Name = c.Self.name()
 	conf.Label = c.ClusterName
 	conf.DeadNodeReclaimTime = reclaim
-	// The library sends each change a few times to random nodes. In a small cluster it may miss a node
-	// each time; that node gets the change with the next exchange of whole states, which is cheap
-	// there.
+	// The library gossips each change to a few random nodes, and in a small cluster may miss one every time.
+	// That node learns of the change in the next full state exchange, which is cheap at this size.
 	conf.RetransmitMult, conf.PushPullInterval = retransmit, pushPullInterval
 	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = t, t, t, t

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// newLogger returns a logger for memberlist that writes to to.
+// newLogger adapts a slog.Logger for memberlist.
 func newLogger(to *slog.Logger) *log.Logger { return log.New(logWriter{to}, "", 0) }
 
 type logWriter struct{ log *slog.Logger }
@@ -19,9 +19,9 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// parseLogLine returns a line's level and text. memberlist's errors become warnings, because they are about
-// other nodes. It also warns about pings for another node at this address, which follow every restart, and again and again about
-// a node that is down: these become debug messages.
+// parseLogLine returns the level and text of a memberlist log line. Errors become warnings, because they
+// concern other nodes. Two noisy warnings become debug messages: pings for a previous incarnation, which follow
+// every restart, and failed pings of a dead node.
 func parseLogLine(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	line = strings.TrimSpace(line)

@@ -10,27 +10,24 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Member is what is known of a node. All of it is a hint: it was true when the
-// node last said it.
+// Member describes a node. Every field is a hint, which was true when the node last announced it.
 type Member struct {
-	ID     string `json:"id"` // the node's id, stable for ever
+	ID     string `json:"id"` // the node's ID, which never changes
 	Region string `json:"region"`
-	// Where the node can be reached, each "host:port" or empty if unknown.
+	// The node's addresses, each "host:port" or empty if unknown.
 	ClusterAddr string `json:"cluster_addr"`
 	RESPAddr    string `json:"resp_addr"`
 	GossipAddr  string `json:"gossip_addr"`
-	Version     string `json:"version"` // of its program
-	// Incarnation is larger at each start of the node, so that the newer of two
-	// statements wins. Zero is for what was never said by the node itself, such as
-	// an address from a configuration file.
+	Version     string `json:"version"` // the node's phonond version
+	// Incarnation increases with each start of the node, so that the newer of two announcements wins. It is 0
+	// for data that did not come from the node itself, such as a configured address.
 	Incarnation uint64 `json:"incarnation"`
-	// Alive says that the failure detector has not missed the node. It decides
-	// nothing about locks, sessions or votes.
+	// Alive is true unless the failure detector has declared the node dead. It never affects locks, sessions or
+	// votes.
 	Alive bool `json:"-"`
 }
 
-// The lengths that a member's fields may have, in bytes. Together with the rest
-// of the meta they stay below memberlist's 512.
+// The maximum lengths of a member's fields, in bytes. They keep the metadata below memberlist's limit of 512.
 const (
 	maxName    = 64 // id, region, version
 	maxAddress = 96
@@ -38,7 +35,7 @@ const (
 
 var errMember = errors.New("not a valid member")
 
-// check judges a member as untrusted input.
+// check validates a member, which is untrusted input.
 func (m *Member) check() error {
 	if m.ID == "" || m.Region == "" {
 		return fmt.Errorf("%w: it has no id or no region", errMember)
@@ -71,20 +68,19 @@ func printable(s string) bool {
 	return true
 }
 
-// A node's meta, which every gossip message about it carries:
+// The format of a node's metadata, which every gossip message about the node carries:
 //
 //	u8   format version, 1
 //	u8   0
 //	u64  incarnation, big endian
-//	5 times a length byte and that many bytes: id, region, cluster address,
-//	     RESP address, program version
+//	5 strings, each with a length byte: ID, region, cluster address,
+//	     RESP address, phonond version
 const (
 	metaVersion = 1
 	metaHead    = 10
 )
 
-// encodeMeta fails if m is not valid or too large for memberlist, which would
-// panic.
+// encodeMeta encodes a node's metadata. It fails if m is invalid or too large, on which memberlist would panic.
 func encodeMeta(m Member) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
@@ -101,7 +97,7 @@ func encodeMeta(m Member) ([]byte, error) {
 	return b, nil
 }
 
-// decodeMeta reads another node's meta.
+// decodeMeta decodes and validates another node's metadata.
 func decodeMeta(b []byte) (m Member, err error) {
 	if len(b) < metaHead || len(b) > memberlist.MetaMaxSize {
 		return m, fmt.Errorf("%w: a meta of %d bytes", errMember, len(b))

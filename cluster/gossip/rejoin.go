@@ -10,12 +10,12 @@ const (
 	// firstRetry is the first pause between attempts while no other node is alive. It doubles up to
 	// RejoinInterval.
 	firstRetry = time.Second
-	// maxParallelJoins is how many nodes are tried at once. An attempt that fails takes as long as memberlist's
-	// TCP time-out, 10 s or 30 s.
+	// maxParallelJoins limits concurrent join attempts. A failed attempt lasts for memberlist's TCP timeout, 10
+	// s or 30 s.
 	maxParallelJoins = 8
 )
 
-// rejoinLoop looks for missing nodes, and reports conflicts, until Stop.
+// rejoinLoop contacts missing nodes and reports conflicts, until Stop.
 func (g *Gossip) rejoinLoop() {
 	pause := firstRetry
 	for {

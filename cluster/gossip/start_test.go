@@ -40,13 +40,12 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 	}
 }
 
-// TestAdvertisedName: other nodes get an address that they can reach. A node starts even if the name
-// cannot be resolved.
+// The advertised address must be reachable from other nodes. A node starts even if its name cannot be resolved.
 func TestAdvertisedName(t *testing.T) {
 	for name, test := range map[string]struct {
 		found []netip.Addr
 		err   error
-		want  string // "" stands for any address that was not found
+		want  string // "" means any address other than those found
 	}{
 		"known":                    {[]netip.Addr{netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
 		"loopback in /etc/hosts":   {[]netip.Addr{netip.MustParseAddr("127.0.1.1"), netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
@@ -88,7 +87,7 @@ func TestKeyringOnLoopback(t *testing.T) {
 		return g, told
 	}
 	a, toldA := startReal("a", nil, old, key)
-	b, toldB := startReal("b", []string{"localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]}, key, old) // like a node during a change of keys
+	b, toldB := startReal("b", []string{"localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]}, key, old) // as during a key rotation
 	for _, told := range []chan []gossip.Member{toldA, toldB} {
 		deadline := time.After(time.Minute)
 		for found := []string(nil); !slices.Equal(found, []string{"a/1", "b/1"}); {
@@ -101,8 +100,7 @@ func TestKeyringOnLoopback(t *testing.T) {
 		}
 	}
 
-	// A node with a wrong key and a node without a key get answers that they cannot decrypt, and their
-	// messages are ignored.
+	// A node with the wrong key and a node without a key can neither join nor learn of any members.
 	stranger, _ := startReal("c", []string{a.Addr(), b.Addr()}, wrong)
 	plain, _ := startReal("d", []string{a.Addr(), b.Addr()})
 	deadline := time.After(time.Second) // enough for ten attempts

@@ -10,12 +10,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport is memberlist's transport over UDP and TCP. In addition, Shutdown closes the connections
-// that it has dialled: otherwise, stopping a node could take half a minute if another host does not
-// answer.
+// transport is memberlist's UDP and TCP transport, except that Shutdown also closes outgoing connections.
+// Otherwise an unresponsive host could delay shutdown by half a minute.
 type transport struct {
 	*memberlist.NetTransport
-	ctx    context.Context // ends with Shutdown
+	ctx    context.Context // cancelled by Shutdown
 	cancel context.CancelFunc
 
 	mu    sync.Mutex

@@ -19,7 +19,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// spaceHarness is a rig in which the test sets the level of each replica's disk.
+// spaceHarness is a harness in which the test sets each replica's disk space level.
 type spaceHarness struct {
 	*harness
 	mu     sync.Mutex
@@ -52,7 +52,7 @@ func (s *spaceHarness) set(level storage.Level, names ...string) {
 	}
 }
 
-// all sets the level of every disk, and waits until the leader knows it.
+// all sets the level of every disk, and waits until the leader has polled them.
 func (s *spaceHarness) all(level storage.Level) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
@@ -60,7 +60,7 @@ func (s *spaceHarness) all(level storage.Level) {
 	time.Sleep(2 * spacePollInterval)
 }
 
-// wantNoSpace checks that a command is refused for want of space.
+// wantNoSpace checks that err is a NoSpaceError of the given level.
 func wantNoSpace(t *testing.T, err error, level storage.Level) {
 	t.Helper()
 	why, ok := errors.AsType[*NoSpaceError](err)
@@ -75,8 +75,7 @@ const (
 	pyExtend  = "a4e8783852e6b949f9ef3a97212805108459a890"
 )
 
-// TestLowDisksTakeWhatNeedsNoSpace: locks can be renewed and released, and keys deleted and
-// expired. Commands that need space are refused.
+// Locks can be renewed and released, and keys deleted and expired. Commands that need space are rejected.
 func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -112,8 +111,7 @@ func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestFullDisksAnswerReads: reads work, and nothing is written. Keys that are due stay until there
-// is room.
+// Reads work and nothing is written. Expired keys stay until space is freed.
 func TestFullDisksAnswerReads(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -149,8 +147,7 @@ func TestFullDisksAnswerReads(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestGroupElectsOnFullDisks: a leader stops while all disks are full. The group elects exactly one
-// new leader, which answers reads.
+// The leader crashes while all disks are full. The group elects exactly one new leader, which serves reads.
 func TestGroupElectsOnFullDisks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -176,8 +173,8 @@ func TestGroupElectsOnFullDisks(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestFullFollowerCatchesUp: the others continue without a follower whose disk is full. It catches
-// up when it has room, and is not regarded as damaged.
+// The group continues without a follower whose disk is full. The follower does not fail, and catches up once
+// space is freed.
 func TestFullFollowerCatchesUp(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -210,8 +207,8 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestNewLeaderDoesNotGoByWhatItHeardBefore: a replica was leader when disks were low. When it is
-// leader again, the disks have room, and it must not use the old answers.
+// A replica led while the disks were low on space, and leads again after space was freed. It must not use its
+// old reports.
 func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -237,8 +234,8 @@ func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestMajorityOfDisksDecides: of three voters, one with a low disk does not matter. If two have low
-// disks, the group refuses writes, even if the leader's own disk has room.
+// One low disk among three voters does not matter. With two, the group rejects writes even if the leader's own
+// disk has space.
 func TestMajorityOfDisksDecides(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -302,8 +299,7 @@ func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
 	}, "v")
 }
 
-// TestLeaderWithoutRoomForOneRequest: a request that is too long for the free space is refused,
-// shorter ones are not.
+// A request that exceeds the free space is rejected, but smaller ones are accepted.
 func TestLeaderWithoutRoomForOneRequest(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Space = func() storage.Space { return storage.Space{Free: 2 << 20, Room: 1 << 20} } }
@@ -323,8 +319,7 @@ func (fullSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configura
 	return nil, &os.PathError{Op: "write", Path: "state.bin", Err: syscall.ENOSPC}
 }
 
-// TestSnapshotThatTheSystemRefusesIsNotFatal: a snapshot that fails for want of space does not stop
-// the node; a write to the log that fails does.
+// Unlike a log write, a snapshot that fails with ENOSPC does not stop the node.
 func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Storage.Snapshots = fullSnapshots{c.Storage.Snapshots} }
@@ -341,7 +336,7 @@ func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
 	}, "v")
 }
 
-// TestLogIsCutWhenTheDiskGetsLow: old entries are deleted to make room for new ones.
+// Old entries are deleted to free space for new ones.
 func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -365,7 +360,7 @@ func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
 	}, "v")
 }
 
-// TestNoSpaceNamesNodes: users know nodes, and no replicas.
+// Operators know node IDs, not replica names.
 func TestNoSpaceNamesNodes(t *testing.T) {
 	var e NoSpaceError
 	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})

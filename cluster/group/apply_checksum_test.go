@@ -10,9 +10,8 @@ import (
 	"phonond/redisproto/command"
 )
 
-// FuzzDecodeChecked: any bytes from the log store are either refused, or a valid entry that survives
-// encoding. If one byte, or up to four in a row, change in an entry with a checksum, that is always
-// noticed.
+// Any bytes from the log store are either rejected or decode to an entry that survives a round trip. The
+// checksum detects every change to one byte or to four consecutive bytes.
 func FuzzDecodeChecked(f *testing.F) {
 	e := &fsm.Entry{Epoch: 1, Term: 7, Stamp: 1000, Requests: []fsm.Request{
 		{Kind: fsm.RegisterProposer, ProposerID: 1, Node: "n"},

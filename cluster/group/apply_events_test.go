@@ -10,8 +10,8 @@ import (
 	"phonond/fsm"
 )
 
-// TestEventsComeFromTheLeaderAlone: only the replica that proposed an entry reports its events, and
-// only once: before and after a change of leader, and not again after a restart.
+// Only the replica that proposed an entry reports its events, and only once, across leader changes and
+// restarts.
 func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
@@ -55,8 +55,8 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestADeposedLeaderTellsNoOldNews: a leader learns after a partition that its entry was committed.
-// By then another leader reports events, so the old one must not.
+// After a partition, the old leader learns that its entry was committed. The new leader is already reporting
+// events, so the old one must not.
 func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
@@ -73,7 +73,7 @@ func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
 		r.openAll()
 		old := r.leader()
 		old.must("SET", "a", "1")
-		// The others get the entry, but their answers do not reach the leader.
+		// The followers get the entry, but their responses do not reach the leader.
 		for _, s := range r.servers {
 			if string(s.ID) != old.name {
 				r.net.CutOneWay(string(s.ID), old.name)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestPanicOfAWatcher: a function that watches one replica panics. The entry has the same effect there as on the others,
-// and the process ends.
+// A Watch callback panics on one replica. The entry must have the same effect there as on the others, and Fatal
+// must be called.
 func TestPanicOfAWatcher(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -22,7 +22,7 @@ func TestPanicOfAWatcher(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// TestWatcherHearsOfASnapshot: the changes that come with a snapshot are not listed.
+// The changes in a snapshot are not reported individually.
 func TestWatcherHearsOfASnapshot(t *testing.T) {
 	runDuringInstall(t, func(r *harness, _, installs *replica, _ *slowSnapshots) {
 		var replaced atomic.Bool

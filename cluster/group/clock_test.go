@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestClockNeverRunsAhead runs random histories of leaders, with crashes, restarts, partitions and
-// transfers. Every entry says when its leader stamped it, by a wall clock that all replicas share
-// in this test. Let a lock be granted at time g with stamp c(g), and let a later entry have stamp
-// c(x) at time x. Then c(x)-c(g) <= x-g must hold: else the lock would expire too early.
+// The test runs random histories with crashes, restarts, partitions and leadership transfers. All replicas
+// share one wall clock, which every entry records. If a lock is granted at real time g with timestamp c(g), and
+// a later entry has timestamp c(x) at real time x, then c(x)-c(g) <= x-g must hold, or the lock would expire
+// early.
 func TestClockNeverRunsAhead(t *testing.T) {
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(8) {
@@ -85,7 +85,7 @@ func (r *harness) changeLeaders(rnd *rand.Rand) {
 	r.awaitConvergence()
 }
 
-// checkClock checks the stamps in the committed log.
+// checkClock checks the timestamps in the committed log.
 func (r *harness) checkClock() {
 	r.t.Helper()
 	// Both times are rounded down to milliseconds.
@@ -94,7 +94,7 @@ func (r *harness) checkClock() {
 	last, _ := r.disks[n.name].LastIndex()
 	first, _ := r.disks[n.name].FirstIndex()
 	clock, grants := int64(0), 0
-	least := int64(1 << 62) // the least difference of cluster clock and real time, over all grants so far
+	least := int64(1 << 62) // the minimum of cluster clock minus real time over all grants so far
 	for i := first; i <= min(last, n.raft.CommitIndex()); i++ {
 		var l raft.Log
 		if err := r.disks[n.name].GetLog(i, &l); err != nil {
@@ -125,9 +125,8 @@ func (r *harness) checkClock() {
 	}
 }
 
-// TestTimeIsNotMadeUpAtTheCostOfALock: two of three replicas were down, so the clock of the leader,
-// one of these two, is far behind the third replica's estimate. A lock granted by the leader's
-// clock must not expire early when the third replica answers again.
+// Two of three replicas were down, and one of them becomes leader with a clock far behind the third replica's
+// estimate. A lock granted by that clock must not expire early when the third replica reconnects.
 func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 	for _, late := range []time.Duration{0, 50 * time.Millisecond, 5 * time.Second} {
 		t.Run(late.String(), func(t *testing.T) {
@@ -142,7 +141,7 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 				for _, other := range []string{"n1", "n2"} {
 					r.net.Delay("n3", other, late)
 				}
-				r.net.CutOneWay("n3", "n1") // n3 is not leader, and does not learn of grants
+				r.net.CutOneWay("n3", "n1") // n3 neither becomes leader nor learns of the grant
 				r.net.CutOneWay("n3", "n2")
 				r.open("n1")
 				r.open("n2")
@@ -162,9 +161,8 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 	}
 }
 
-// TestTimeOfDayWithALostClock: the clock of two replicas is a minute behind that of the third, which has
-// not heard of their leader. The next leader must not take over that replica's clock: the time of day,
-// which the first leader has set right, would be a minute ahead.
+// Two replicas have a cluster clock a minute behind that of the third, which never heard from their leader. The
+// next leader must not adopt the third replica's clock, or the cluster wall time would jump a minute ahead.
 func TestTimeOfDayWithALostClock(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
@@ -187,9 +185,9 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 				t.Errorf("the time of day under %s is ahead by %v", n.name, ahead)
 			}
 		}
-		time.Sleep(2 * clockLogInterval) // the clock is logged, without a request
+		time.Sleep(2 * clockLogInterval) // long enough for a tick to log the clock
 		right(first)
-		// The next leader asks n3 for its clock before n3 gets the entries that it lacks.
+		// The next leader polls n3's clock before n3 has caught up.
 		r.net.HealAll()
 		for _, other := range []string{"n1", "n2"} {
 			r.net.Delay("n3", other, 100*time.Millisecond)
@@ -204,8 +202,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestTimeOfAnotherReplicaCounts: a leader that has just started continues from the clock of a
-// replica that was up all the time.
+// A leader that has just restarted continues from the clock of a replica that stayed up.
 func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
@@ -235,8 +232,7 @@ func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestAnEarlierDeadlineIsKept: the leader sleeps until the earliest deadline, even if that one is
-// set while it sleeps.
+// The leader wakes up for the earliest deadline, even if it was set while the leader slept.
 func TestAnEarlierDeadlineIsKept(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
@@ -258,8 +254,7 @@ func TestAnEarlierDeadlineIsKept(t *testing.T) {
 	}, "v")
 }
 
-// TestDistantDeadlineCostsLittle: with a deadline in three hundred years, the only entries are
-// those that log the clock.
+// With a deadline 300 years away, the only entries are the ticks that log the clock.
 func TestDistantDeadlineCostsLittle(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")

@@ -11,8 +11,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// timeScripts runs scripts that ask twice for the time, and add it to the sorted set KEYS[1] as limiters of
-// rates do.
+// timeScripts is a test script engine whose scripts call TIME twice and add the result to the sorted set
+// KEYS[1], as rate limiters do.
 type timeScripts struct{ lineScripts }
 
 func (timeScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, keys, _ [][]byte) (resp.Value, bool) {
@@ -35,8 +35,8 @@ func microsOf(reply resp.Value) int64 {
 	return s*1e6 + us
 }
 
-// runTimed is [runGroup] with groups whose scripts are [timeScripts]. Each number that the test passes to later has to be
-// above those before it.
+// runTimed is [runGroup] with [timeScripts]. The times that the test passes to later must be strictly
+// increasing.
 func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	t.Helper()
 	runGroup(t, func(r *harness) {

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// disk is a replica's storage in memory. It remembers every write, so that a test can restore the
-// state between any two of them, as after a crash. It also has the faults that a test sets.
+// disk is an in-memory storage with injectable faults. It journals every write, so that a test can restore the
+// state between any two, as after a crash.
 type disk struct {
 	*raft.InmemStore
 	snapshots *raft.InmemSnapshotStore
@@ -20,7 +20,7 @@ type disk struct {
 	mu       sync.Mutex
 	journal  []func(*raft.InmemStore) error
 	errReply error         // the error of all writes
-	hang     chan struct{} // writes wait until it is closed
+	hang     chan struct{} // writes block until it is closed
 	slow     time.Duration // how long a write takes
 	read     func(uint64, *raft.Log) error
 	rejected int // how many writes were tried while fault was set
@@ -64,7 +64,7 @@ func (d *disk) failWrites() {
 	d.release()
 }
 
-// setLatency makes every write take some time.
+// setLatency makes every write take the given time.
 func (d *disk) setLatency(each time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -92,7 +92,7 @@ func (d *disk) repair() {
 	d.release()
 }
 
-// release ends a stall. The lock is held.
+// release ends a stall. d.mu must be held.
 func (d *disk) release() {
 	if d.hang != nil {
 		close(d.hang)

@@ -13,9 +13,8 @@ import (
 
 const heartbeatPort = 7380
 
-// serveHeartbeats answers other replicas that ask for the pulse of n, and returns the function with
-// which n asks them. Questions and answers go over the simulated network, which cuts and delays
-// them like all messages.
+// serveHeartbeats serves heartbeats for n, and returns the Peers through which n sends its own. They travel
+// over the simulated network, subject to its partitions and delays.
 func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 	r.t.Helper()
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.name, heartbeatPort))
@@ -51,7 +50,7 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			return HeartbeatResponse{}, err
 		}
 		defer c.Close()
-		// This is longer than any delay in the tests, because late answers must do no harm.
+		// The deadline exceeds every delay in the tests, to check that late responses are harmless.
 		c.SetDeadline(time.Now().Add(20 * time.Second))
 		request := byte(0)
 		if lease {

@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// harness is one group whose replicas run in memory and in virtual time.
+// harness runs the replicas of one group in memory and in virtual time.
 type harness struct {
 	t          *testing.T
 	net        *simnet.Network
@@ -28,7 +28,7 @@ type harness struct {
 	disks      map[string]*disk
 	running    map[string]*replica
 	proposers  uint64
-	heartbeats bool // replicas can ask each other for their pulses
+	heartbeats bool // enables Config.Peers
 	// config, if not nil, may change a replica's configuration before it is opened.
 	config func(*Config)
 }
@@ -45,8 +45,8 @@ type replica struct {
 	fatal []error
 }
 
-// runGroup runs a test on a group of the given replicas. A name that starts with "l" is a learner's,
-// all others are voters'.
+// runGroup runs a test on a group of the named replicas. Names that start with "l" are learners, and all others
+// voters.
 func runGroup(t *testing.T, test func(r *harness), names ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,7 @@ func runGroup(t *testing.T, test func(r *harness), names ...string) {
 			r.servers = append(r.servers, s)
 			r.disks[name] = newDisk()
 		}
-		defer time.Sleep(5 * time.Minute) // virtual time, in which the last timers of the libraries fire
+		defer time.Sleep(5 * time.Minute) // virtual time, which lets the libraries' last timers fire
 		defer r.closeAll()
 		test(r)
 	})
@@ -126,7 +126,7 @@ func (r *harness) tryOpen(name string) (*replica, error) {
 	return n, nil
 }
 
-// crash ends a replica. Its disk keeps what was written.
+// crash stops a replica. Its disk keeps what was written.
 func (r *harness) crash(name string) {
 	r.t.Helper()
 	r.net.Crash(name)
@@ -148,7 +148,7 @@ func (r *harness) wait(what string, ok func() bool) {
 	r.t.Fatalf("waited a minute in vain: %s", what)
 }
 
-// leader waits until a replica serves as leader that is not among the given ones, and returns it.
+// leader waits for a serving leader other than the named replicas, and returns it.
 func (r *harness) leader(not ...string) *replica {
 	r.t.Helper()
 	var found *replica
@@ -215,7 +215,7 @@ type nameAddr string
 func (nameAddr) Network() string  { return "test" }
 func (a nameAddr) String() string { return string(a) }
 
-// proposerState numbers the requests of one origin.
+// proposerState numbers the requests of one proposer.
 type proposerState struct {
 	proposerID uint64
 	seq        uint64
@@ -245,13 +245,13 @@ func oneCall(args ...string) []command.Call { return []command.Call{call(args...
 
 // submit proposes a request and returns a channel for its outcome.
 func (n *replica) submit(req fsm.Request) <-chan result {
-	done := make(chan result, 2) // room for a second outcome, which would be a bug
+	done := make(chan result, 2) // capacity for a second outcome, which would be a bug
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
 	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 	return done
 }
 
-// request returns the next request of the replica's client.
+// request returns the next request of the replica's proposer.
 func (n *replica) request(calls ...command.Call) fsm.Request {
 	n.proposerState.seq++
 	return fsm.Request{Kind: fsm.Run, ProposerID: n.proposerState.proposerID, Seq: n.proposerState.seq, Acked: n.proposerState.seq, Calls: calls}
@@ -283,7 +283,7 @@ func (n *replica) must(args ...string) resp.Value {
 	return v
 }
 
-// get reads a key after a barrier.
+// get performs a linearizable read of a key.
 func (n *replica) get(key string) (resp.Value, error) {
 	done := make(chan error, 1)
 	n.readIndex(false, func(err error) { done <- err })

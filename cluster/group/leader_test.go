@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestReadsAreLinearizable writes growing numbers to the leader, while links are cut and delayed,
-// also in one direction only. It reads at every replica that regards itself as leader: no read may
-// return an older value than the last one acknowledged before the read began.
+// The test writes increasing numbers under delays and partitions, including one-way partitions, and reads from
+// every replica that believes it is the leader. No read may return less than the last value acknowledged before
+// it began.
 func TestReadsAreLinearizable(t *testing.T) {
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(4) {
@@ -54,8 +54,8 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 			}
 		})
 	}
-	// There is one write at a time, each with a new origin. So the last acknowledged value is the
-	// highest, and a write with an unknown outcome is never repeated.
+	// Writes are sequential, each with a new proposer ID. So the last acknowledged value is the highest, and a
+	// write with an unknown outcome is never retried.
 	next := int64(0)
 	every(17*time.Millisecond, func() {
 		for _, n := range r.running {
@@ -90,7 +90,7 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 			r.net.Isolate(a)
 		case 1:
 			r.net.CutOneWay(a, b)
-		case 2: // delay only the answers
+		case 2: // delay one direction only
 			r.net.Delay(a, b, time.Duration(rnd.IntN(1500))*time.Millisecond)
 		case 3:
 			if lead := r.running[a]; lead.IsLeader() {
@@ -120,7 +120,7 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 	r.awaitConvergence()
 }
 
-// once executes one command with a new origin.
+// once executes one command under a new proposer ID.
 func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
 	id := uint64(1e6 + proposerID)
 	open := n.submit(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: id, Node: n.name})
@@ -133,9 +133,8 @@ func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
 	return out.replies[0], nil
 }
 
-// TestEntryOfAnOlderTermIsVoid: a leader encodes an entry, loses the leadership, wins it again, and
-// only then the entry gets into the log. Its stamp and its reads belong to the old term, so it must
-// not be applied.
+// A leader encodes an entry, but loses and regains the leadership before the entry reaches the log. Its
+// timestamp and reads belong to the old term, so it must not be applied.
 func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -189,15 +188,14 @@ func TestTransfer(t *testing.T) {
 	}, "n1", "n2", "n3", "l1")
 }
 
-// TestRequestsWaitWhileATransferFails: no request is refused, and all are executed after the
-// transfer.
+// Requests are not rejected during a transfer, but executed after it fails.
 func TestRequestsWaitWhileATransferFails(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
 		r.net.Isolate(target.name)
-		n.must("SET", "k", "2") // the heir lacks this entry
+		n.must("SET", "k", "2") // the target misses this entry
 		began := time.Now()
 		transferred := make(chan error, 1)
 		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()
@@ -223,7 +221,7 @@ func TestRequestsWaitWhileATransferFails(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestFailedTransferOpensTheGroupAgain: the group accepts requests again, even if the heir is down.
+// The group accepts requests again after a transfer to a dead node.
 func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -237,8 +235,8 @@ func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestHeirIsGivenAllFirst: the heir gets all entries before it becomes a candidate. Otherwise it
-// would not be elected, and the group would have no leader meanwhile.
+// The target receives all entries before it campaigns. Otherwise it would lose, and leave the group without a
+// leader in the meantime.
 func TestHeirIsGivenAllFirst(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -260,15 +258,14 @@ func TestHeirIsGivenAllFirst(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestTransferAfterTransfersThatFailed: transfers fail because a follower does not answer, and
-// because the leadership is lost and won again. After such transfers of raft itself a leader would
-// refuse all entries (hashicorp/raft#696).
+// Transfers fail because the target is unresponsive, and the leadership is then lost and regained. With the
+// library's own transfer, the leader would reject all entries afterwards (hashicorp/raft#696).
 func TestTransferAfterTransfersThatFailed(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
-		r.net.Delay(target.name, n.name, 8*time.Second) // delays the heir's answers
+		r.net.Delay(target.name, n.name, 8*time.Second) // delays the target's responses
 		n.must("SET", "k", "2")
 		for range 3 {
 			if err := n.TransferLeadership(context.Background(), target.name); err == nil {
@@ -290,8 +287,8 @@ func TestTransferAfterTransfersThatFailed(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestCloseWithRequestsInFlight closes a leader under load at any moment, with and without its
-// followers. Every Done is called once, and no goroutine is left at the end of the bubble.
+// The test closes a loaded leader at various moments, with and without a quorum. Every Done must be called
+// once, and no goroutine may leak.
 func TestCloseWithRequestsInFlight(t *testing.T) {
 	for i := range 12 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -341,6 +338,5 @@ func TestCloseWithRequestsInFlight(t *testing.T) {
 	}
 }
 
-// incr returns a request of an origin that the group does not know. An entry with it is applied,
-// and refuses the request.
+// incr is a request from an unregistered proposer. Its entry is applied, but the request is rejected.
 var incr = (&fsm.Request{Kind: fsm.Run, ProposerID: 99, Seq: 1, Calls: oneCall("INCR", "k")}).Append(nil)

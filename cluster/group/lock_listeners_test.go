@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// TestListenersHearWhatTheyAskFor: listeners are woken at once for events that match their pattern,
-// and not for others.
+// Listeners are woken immediately by events that match their pattern, and not by others.
 func TestListenersHearWhatTheyAskFor(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		done := make(chan string, 4)

@@ -6,8 +6,8 @@ import (
 	"phonond/cluster/placement"
 )
 
-// TestMembersAreSettled: a leader shows new members at once, but must not pass them off as final before a majority has
-// stored them. If it fails before that, the next leader may need the replica that was to be removed.
+// A leader shows a new configuration immediately, but must not report it as settled before it is committed. If
+// the leader fails first, its successor may need the replica that was being removed.
 func TestMembersAreSettled(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()

@@ -32,21 +32,21 @@ func (n *replica) longestEntry() (most int) {
 
 var large = strings.Repeat("0123456789abcdef", 20*chunkBytes/16)
 
-// TestOthersDoNotWaitForALargeRequest: their requests are in the entries that have its pieces.
+// Small requests share the entries that carry a large request's chunks.
 func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
-		for _, s := range r.servers { // without a delay, the scheduler decides whether a request is in time for the next piece
+		for _, s := range r.servers { // without latency, the scheduler would decide which chunk a request joins
 			r.net.Latency(n.name, string(s.ID), time.Millisecond)
 		}
 		n.must("SET", "k", "v")
-		large := large + large // 40 pieces: a request waits for at most two round trips, with two pieces in each
+		large := large + large // 40 chunks: a request waits at most two round trips of two chunks each
 		req := n.request(call("SET", "large", large))
 		done, between := n.submit(req), 0
 		for ; len(done) == 0; between++ {
 			small := n.request(call("INCR", "n"))
-			small.Acked = req.Seq // the client has no reply to the large one yet
+			small.Acked = req.Seq // the large request has no reply yet
 			if out := <-n.submit(small); out.err != nil {
 				t.Fatal(out.err)
 			}
@@ -65,7 +65,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// TestOldNodesGetNoPieces: their release does not know them.
+// Older releases cannot decode chunks.
 func TestOldNodesGetNoPieces(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
@@ -78,7 +78,7 @@ func TestOldNodesGetNoPieces(t *testing.T) {
 	}, "a")
 }
 
-// TestLeaderLostWhileItWritesPieces: the request is not applied, and the next leader can execute it.
+// The request is not applied, and can be retried on the next leader.
 func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -110,8 +110,7 @@ func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// TestFarMajorityGetsLargerPieces: an entry takes a round trip. With small pieces, a large request would take longer than its client
-// waits.
+// Each entry takes a round trip, so with small chunks a large request would outlast its client's timeout.
 func TestFarMajorityGetsLargerPieces(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
@@ -122,7 +121,7 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 		r.openAll()
 		n := r.leader()
 		n.must("SET", "k", "v")
-		time.Sleep(3 * time.Second) // in which the leader measures the round trips
+		time.Sleep(3 * time.Second) // lets the leader measure the round trips
 		before := n.Status().Requests
 		n.must("SET", "large", strings.Repeat(large, 12))
 		if pieces := n.Status().Requests - before; pieces > 65 {
@@ -136,7 +135,7 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 	}
 }
 
-// TestLargeChangesOfAScript are written in pieces, too, also those of a script that runs for long.
+// Large effects are chunked too, including those of a slow script.
 func TestLargeChangesOfAScript(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// sized returns a call whose request has n bytes. told counts how often Done was called.
+// sized returns a proposal of n bytes whose Done appends its error to outcomes.
 func sized(n int, outcomes *[]error) *proposal {
 	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *outcomes = append(*outcomes, err) }}
 }
@@ -20,7 +20,7 @@ func TestQueueRefusesAboveItsLimit(t *testing.T) {
 		size int
 		want error
 	}{
-		{5000, nil}, // accepted alone, however large: otherwise it never could be
+		{5000, nil}, // an empty queue accepts a request of any size
 		{1, ErrBusy},
 	} {
 		if err := q.addProposal(sized(step.size, &outcomes)); !errors.Is(err, step.want) {
@@ -89,7 +89,7 @@ func TestEntriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestBusyGroupRefusesWithoutApplying stalls the disk, so that requests gather.
+// The test stalls the disk, so that the queue fills up.
 func TestBusyGroupRefusesWithoutApplying(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.QueueBytes = 10_000 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestCommitTakesAsLongAsOneDisk: the leader and a follower write an entry at the same time.
+// The leader and a follower write an entry concurrently.
 func TestCommitTakesAsLongAsOneDisk(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -29,8 +29,8 @@ func TestCommitTakesAsLongAsOneDisk(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// stallLeaderWrite proposes an increment of k while the leader's disk hangs, and returns when the followers
-// have the entry.
+// stallLeaderWrite proposes INCR k while the leader's disk hangs, and returns once the followers have the
+// entry.
 func (n *replica) stallLeaderWrite(followers ...*replica) (before uint64, outcome <-chan result) {
 	n.harness.t.Helper()
 	before = n.raft.LastIndex()
@@ -42,8 +42,7 @@ func (n *replica) stallLeaderWrite(followers ...*replica) (before uint64, outcom
 	return before, outcome
 }
 
-// TestFollowersGetEntriesWhileTheLeaderWritesThem: and no replica applies an entry before the
-// leader has written it.
+// Followers receive an entry during the leader's write, but no replica applies it before that write completes.
 func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -70,9 +69,8 @@ func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestLeaderForgetsWhatItDidNotWrite: a leader crashes with an entry that only one follower has on
-// its disk. The other two replicas continue without the entry, so that follower must not have
-// applied it.
+// The leader crashes with an entry that is on only one follower's disk. The other two replicas continue without
+// the entry, so that follower must not have applied it.
 func TestLeaderForgetsWhatItDidNotWrite(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()

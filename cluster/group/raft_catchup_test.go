@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestFollowerFarBehindCatchesUp: the link has 1 MiB a second. A message with all entries that the
-// follower lacks would miss its deadline, and so would one with only the largest value.
+// The link carries 1 MiB/s. With a fixed deadline, neither all missing entries nor the largest value alone
+// would arrive in time.
 func TestFollowerFarBehindCatchesUp(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()

@@ -14,16 +14,16 @@ import (
 	"phonond/redisproto/command"
 )
 
-// onFiles returns a configuration that stores a replica's data in dir. Its segments are short,
-// because raft-wal still returns deleted entries from the segment to which it writes.
+// onFiles returns a config hook that stores a replica's data in dir. It uses small segments, because raft-wal
+// still returns deleted entries from its open segment.
 func onFiles(t *testing.T, kind, dir string) func(*Config) {
 	return func(c *Config) {
 		c.Storage = openFiles(t, kind, dir)
 	}
 }
 
-// TestGroupOnFiles runs a group on each kind of log store. A replica that was down gets a snapshot,
-// which would leave a gap in its log. Not every log store accepts that.
+// A replica that was down receives a snapshot. That would leave a gap in its log, which not every log store
+// accepts.
 func TestGroupOnFiles(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()
@@ -48,7 +48,7 @@ func TestGroupOnFiles(t *testing.T) {
 			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
 				t.Fatalf("the leader still has entry %d, which the replica lacks", first)
 			}
-			for range 3 { // get a snapshot, then start from it
+			for range 3 { // install a snapshot, then restart from it
 				back := r.open(away.name)
 				r.awaitConvergence()
 				n.must("INCR", "before")
@@ -62,7 +62,7 @@ func TestGroupOnFiles(t *testing.T) {
 				r.crash(away.name)
 			}
 			r.open(away.name)
-			for name := range r.disks { // every replica is leader once, with its own log
+			for name := range r.disks { // restart each replica from its own log
 				r.crash(name)
 				r.leader().must("INCR", "before")
 				r.open(name)
@@ -75,9 +75,9 @@ func TestGroupOnFiles(t *testing.T) {
 	})
 }
 
-// TestSnapshotAheadOfTheLog: a crash comes after a snapshot of the leader was written, and before
-// the log was emptied. The next entry would leave a gap in that log, so the start completes the
-// installation. If the snapshot cannot be restored, the log stays as it is.
+// The node crashes after storing a snapshot from the leader, but before clearing its log. The next entry would
+// leave a gap, so startup completes the installation. If the snapshot cannot be restored, the log is left
+// unchanged.
 func TestSnapshotAheadOfTheLog(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		for _, sound := range []bool{true, false} {

@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// send sends entries of a term to v, as v's leader. The entry before them has the same term.
+// send sends the entries after prev up to last to v, acting as v's leader. Entry prev is of the same term.
 func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: prev, PrevLogTerm: term, LeaderCommitIndex: commit}
@@ -39,8 +39,8 @@ func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) ra
 	return out
 }
 
-// TestAppliedEntriesAreNotLookedUp: a repeated message, whose entries are not in the log any more,
-// changes nothing. Neither does a snapshot that is older than the state.
+// A repeated request whose entries have been compacted changes nothing, and neither does a snapshot older than
+// the state.
 func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0 }
@@ -86,13 +86,12 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 	}, "v", "a", "b")
 }
 
-// TestRefusedEntriesAreTakenWhenThereIsRoom: a follower refuses entries for want of space, which
-// the leader does not know. The leader keeps only a short log, and needs this follower for a
-// majority.
+// A follower rejects entries because its disk is full, which the leader does not know. The leader keeps only a
+// short log, and needs this follower for its quorum.
 func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
-		r.heartbeats = false // so that the leader does not learn of other disks
+		r.heartbeats = false // keeps the leader from learning about the other disks
 		space := r.config
 		r.config = func(c *Config) {
 			space(c)
@@ -137,8 +136,8 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestSnapshotReplacesALogThatDiffers: entries that contradict a snapshot are deleted up to its
-// index, and replaced after it. A log that agrees with the snapshot stays.
+// Entries that conflict with a snapshot are deleted up to its index and overwritten after it. A log that agrees
+// with the snapshot is kept.
 func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		const term, committed, last = 1 << 20, 20, 30
@@ -193,8 +192,8 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 	})
 }
 
-// TestVoteForANewVoter: a replica votes for a candidate with a newer log, although the entry that made the candidate a
-// voter has not arrived. The leader that wrote this entry may be lost for good.
+// A replica votes for a more up-to-date candidate even before it has the entry that promoted the candidate. The
+// leader that wrote that entry may be gone for good.
 func TestVoteForANewVoter(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
@@ -217,7 +216,7 @@ func TestVoteForANewVoter(t *testing.T) {
 	}, "v", "a", "b")
 }
 
-// TestHeartbeatsDoNotWaitForTheDisk: a leader keeps the lead while its followers store entries, however long that takes.
+// A leader stays in power while its followers store entries, however long that takes.
 func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()

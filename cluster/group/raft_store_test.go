@@ -14,7 +14,7 @@ import (
 	"phonond/fsm"
 )
 
-// peer is a voter played by the test.
+// peer is a voter that the test drives directly.
 type peer struct {
 	name  string
 	trans *raft.NetworkTransport
@@ -36,7 +36,7 @@ func (p *peer) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(p.name), Addr: []byte(p.name)}
 }
 
-// ask asks v for its vote.
+// ask requests v's vote.
 func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 	t.Helper()
 	var out raft.RequestVoteResponse
@@ -60,10 +60,9 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 	}
 }
 
-// TestCrashWithinAVote: raft stores the term and the candidate of a vote separately. After a crash
-// between these writes it would not compare the next candidate's log (hashicorp/raft#661).
-// Whichever writes of a vote are on the disk, v votes only once in a term, and never for a
-// candidate whose log is behind.
+// Raft stores a vote's term and candidate separately, and after a crash between the two would not check the
+// next candidate's log (hashicorp/raft#661). Whichever writes reached the disk, v must vote at most once per
+// term, and never for a candidate whose log is behind.
 func TestCrashWithinAVote(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
@@ -95,8 +94,7 @@ func TestCrashWithinAVote(t *testing.T) {
 			if c.ask(t, 8, 1, 1) {
 				t.Errorf("after %d of the %d writes of a vote, another of the same term went to a log that is behind", n-before, full.writes()-before)
 			}
-			// If all writes are on the disk, candidate a has the vote, whether or not it got the
-			// answer.
+			// Once all writes are on disk, a has the vote, whether or not it received the response.
 			if granted := c.ask(t, 8, 10, 6); granted && n == full.writes() {
 				t.Error("a second vote in the same term")
 			}
@@ -108,8 +106,7 @@ func TestCrashWithinAVote(t *testing.T) {
 	}, "v", "a", "c")
 }
 
-// TestCrashAtTheFirstStart: a crash interrupts the writing of the first configuration. The next
-// start completes it, whatever is on the disk.
+// A crash interrupts bootstrapping. The next start completes it, whichever writes reached the disk.
 func TestCrashAtTheFirstStart(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.open("v")
@@ -186,7 +183,7 @@ func TestHungWriteEndsTheReplica(t *testing.T) {
 		if v := r.leader(n.name).must("GET", "k"); v.Str != "2" { // the others have the entry
 			t.Errorf("the next leader has %+v", v)
 		}
-		r.disks[n.name].repair() // the disk answers, but too late
+		r.disks[n.name].repair() // the write completes, but too late
 		if out := <-outcome; out.err == nil {
 			t.Error("a write was acknowledged after it had hung")
 		}
@@ -194,8 +191,8 @@ func TestHungWriteEndsTheReplica(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// TestDamagedEntryEndsTheReplica: a replica that skipped the entry would differ from the others.
-// After a start no entry is cached, so all are read once a leader is elected.
+// A replica that skipped the entry would diverge. Nothing is cached after a restart, so every entry is read
+// from disk once a leader is elected.
 func TestDamagedEntryEndsTheReplica(t *testing.T) {
 	sealedBy := func(l *raft.Log, change func(*fsm.Entry)) {
 		e, err := decodeChecked(l.Data)
@@ -254,7 +251,7 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 	}
 }
 
-// TestUnreadableLogAtTheStart: at its start raft searches the log for configurations.
+// Raft scans the log for configurations at startup.
 func TestUnreadableLogAtTheStart(t *testing.T) {
 	for name, read := range map[string]func(uint64, *raft.Log) error{
 		"error": func(uint64, *raft.Log) error { return errDisk },

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestVotersKeepTheirPromise: no other leader is elected before the promises to the last one have ended, also if the voters
-// have been started again since. The promises are longer here than in a cluster, so that the election waits for them.
+// No new leader is elected before the lease grants to the old one expire, even if the voters restart. The
+// grants are longer than in production, so that they outlast the election timeout.
 func TestVotersKeepTheirPromise(t *testing.T) {
 	const lease = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
@@ -16,7 +16,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 				r.config = func(c *Config) { c.LeaseGrant = lease }
 				r.openAll()
 				lead := r.leader()
-				time.Sleep(lease) // the leader asks for promises again and again
+				time.Sleep(lease) // the leader renews its lease several times
 				died := time.Now()
 				r.crash(lead.name)
 				if restart {
@@ -35,7 +35,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 	}
 }
 
-// TestLeaseEndsWithTheFollowers: the lease lasts no longer than promised, and begins again.
+// The lease expires with its grants during a partition, and is reacquired afterwards.
 func TestLeaseEndsWithTheFollowers(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true

@@ -8,8 +8,8 @@ import (
 	"phonond/cluster/group/raftshim"
 )
 
-// TestEndOfAReplicaWithoutALeader: a replica that has not applied its log knows when its last entry was made. Raft reads large
-// entries without their data.
+// A replica that has not applied its log still reports the time of its last entry, even one that raft reads as
+// a stub.
 func TestEndOfAReplicaWithoutALeader(t *testing.T) {
 	for _, size := range []int{100, 2 * raftshim.StubThreshold} {
 		runGroup(t, func(r *harness) {

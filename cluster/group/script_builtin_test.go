@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// TestScriptLikeALockScriptIsNotEvaluated: such a script is written to the log as the known lock
-// script, or answered without an entry. It is evaluated only if it fails, because only then the
-// error names the script's own lines.
+// Such a script is logged as the well-known lock script, or served without an entry. It is evaluated only if it
+// fails, so that the error names its own lines.
 func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -40,8 +39,8 @@ func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
 	})
 }
 
-// TestLockScriptsAtOnce: of many scripts that release the same lock at once, only one succeeds,
-// although each would have succeeded when it was tried.
+// Of many concurrent scripts that release the same lock, only one succeeds, although each would have succeeded
+// on the state that it was tried on.
 func TestLockScriptsAtOnce(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -13,15 +13,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// echoScripts is a script language for tests: the arguments of a script are the command that it
-// calls.
+// echoScripts is a test script engine that runs a script's arguments as one command.
 type echoScripts struct{ lineScripts }
 
 func (echoScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.Value, _, _ string, _, argv [][]byte) (resp.Value, bool) {
 	return call(argv), ctx.Err() == nil
 }
 
-// writes has, for every command that writes and that scripts may call, calls that change something.
+// writes holds a state-changing call of every write command that scripts may use.
 const writes = `
 SET s 1
 SET s 2 EX 100 GET
@@ -153,8 +152,8 @@ FLUSHDB
 FLUSHALL
 `
 
-// TestScriptsTellTheEventsOfTheirCalls: for each call of a script, the command in the log causes
-// the same key events as the call itself. So every command that writes has to be in writes.
+// The effect that is logged for a script's call must cause the same keyspace events as the call itself. The
+// test fails if a write command is missing from writes.
 func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex

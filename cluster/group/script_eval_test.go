@@ -17,8 +17,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lineScripts is a script language for tests. Each line is a command or "sleep DURATION". KEYS[1] stands
-// for the key, $ for the reply to the line before. The script returns its last reply.
+// lineScripts is a test script engine. Each line is a command or "sleep DURATION". KEYS[1] stands for the key,
+// and $ for the previous reply. A script returns its last reply.
 type lineScripts struct{}
 
 func (lineScripts) Compile(_, text string) resp.Value {
@@ -34,7 +34,7 @@ func (lineScripts) Flags(text string) ScriptFlags {
 	}
 }
 
-// release does the same as redis-py's script for releasing a lock.
+// release is equivalent to redis-py's lock release script.
 const release = "release it if it is mine"
 
 func (lineScripts) LockScript(_, text string) string {
@@ -89,7 +89,7 @@ func (l lineScripts) Run(ctx context.Context, user string, call func([][]byte) r
 	return reply, ctx.Err() == nil
 }
 
-// runScripted is [runGroup] with groups that run scripts.
+// runScripted is [runGroup] with three voters that can run scripts.
 func runScripted(t *testing.T, test func(r *harness)) {
 	t.Helper()
 	runGroup(t, func(r *harness) {
@@ -107,8 +107,8 @@ func (n *replica) evaluate(req fsm.Request) <-chan result {
 	return done
 }
 
-// evaluateAsOtherProposer is evaluate for an origin of its own. Later requests of the replica's origin then do not
-// acknowledge this one before its end.
+// evaluateAsOtherProposer is like evaluate but uses a separate proposer ID, so that the replica's later
+// requests do not acknowledge this one while it runs.
 func (n *replica) evaluateAsOtherProposer(calls ...command.Call) <-chan result {
 	n.harness.t.Helper()
 	const proposerID = 1 << 40
@@ -177,7 +177,7 @@ func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
 		if took := time.Since(began); took > 200*time.Millisecond {
 			t.Errorf("twenty commands took %v beside a slow script", took)
 		}
-		n.must("SET", "k", "2") // the script has read another value
+		n.must("SET", "k", "2") // conflicts with the script's read
 		if out := <-slow; out.err != nil || out.replies[0].Int != 3 {
 			t.Fatalf("%+v", out)
 		}
@@ -190,8 +190,8 @@ func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
 	})
 }
 
-// A request that arrives while the proposer waits for a script gets a later stamp than the script.
-// With the script's stamp a lock would expire earlier than its holder expects.
+// A request that arrives while the proposer waits for a script must get a later timestamp than the script.
+// Otherwise a lock would expire earlier than its holder expects.
 func TestNothingIsStampedBeforeItCame(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -218,8 +218,7 @@ func TestNothingIsStampedBeforeItCame(t *testing.T) {
 	})
 }
 
-// TestScriptIsNotStoppedInItsMiddle: on a disk without room, a script's first write is refused, but
-// not a later one.
+// On a disk that is low on space, a script's first write is rejected, but its later writes are not.
 func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -244,8 +243,8 @@ func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// TestScriptsWaitInPeace: no majority accepts an entry, a key is due to expire, and scripts wait
-// for the entry in flight. Meanwhile the leader must not loop without a pause.
+// An entry cannot reach a quorum, a key is due to expire, and a script waits for the entry in flight. The
+// proposer must not spin meanwhile.
 func TestScriptsWaitInPeace(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -264,7 +263,7 @@ func TestScriptsWaitInPeace(t *testing.T) {
 			d.repair()
 		}
 		<-write
-		<-script // with any outcome
+		<-script // any outcome is fine
 	})
 }
 
@@ -470,8 +469,8 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 	})
 }
 
-// A slow script runs while the leadership is lost and won again. The state that it has read may
-// never have been committed.
+// The leadership is lost and regained while a slow script runs. The state that the script read may never have
+// been committed.
 func TestScriptOfALostLeadIsVoid(t *testing.T) {
 	for _, text := range []string{"GET KEYS[1]\nsleep 20s", "GET KEYS[1]\nsleep 20s\nSET KEYS[1] late"} {
 		runScripted(t, func(r *harness) {
@@ -505,7 +504,7 @@ func TestScriptOfALostLeadIsVoid(t *testing.T) {
 	}
 }
 
-// TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem: a node that finds an unknown command in the log stops.
+// A node of an older release would stop on an unknown command in the log.
 func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var all atomic.Bool
@@ -519,7 +518,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 		}
 		n := r.open("v")
 		r.leader()
-		n.must("SET", "other", "v") // a script needs an origin that the group knows
+		n.must("SET", "other", "v") // registers the proposer, which a script needs
 		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Str != resp.ErrVersionGated.Str {
 			t.Errorf("before, PFADD answers %+v", out)
 		}
@@ -558,7 +557,7 @@ func TestScriptsWithoutMemory(t *testing.T) {
 	}, "v")
 }
 
-// TestScriptBeyondALimitChangesNothing: the changes of a script may have 64 MiB, and its reply 16.
+// A script's effects are limited to 64 MiB, and its reply to 16 MiB.
 func TestScriptBeyondALimitChangesNothing(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -588,15 +587,14 @@ func TestScriptBeyondALimitChangesNothing(t *testing.T) {
 	})
 }
 
-// TestOneScriptMayDeleteManyKeys: the manual promises that for 400,000 keys.
+// The manual guarantees that one script can delete 400,000 keys.
 func TestOneScriptMayDeleteManyKeys(t *testing.T) {
 	if size := 400_000 * sizeOf(call("DEL", "session:1234567").Args); size > maxEffects {
 		t.Errorf("the changes take %d bytes, and may take %d", size, maxEffects)
 	}
 }
 
-// TestDeletionsOfAScriptShareCalls: they become few calls in the log, but those of another script, or of one that is undone, do not
-// become part of them.
+// Consecutive DELs of one script are merged in the log, but never with those of another script.
 func TestDeletionsOfAScriptShareCalls(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -629,7 +627,7 @@ func TestDeletionsOfAScriptShareCalls(t *testing.T) {
 	})
 }
 
-// TestScriptsShareTheRoomForReplies: the router sends the calls again whose replies are empty.
+// Calls beyond the reply budget get empty replies, which the router resends.
 func TestScriptsShareTheRoomForReplies(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -650,8 +648,7 @@ func TestScriptsShareTheRoomForReplies(t *testing.T) {
 	})
 }
 
-// A script reads the effects of another one that are not in the log yet. They may never be
-// committed.
+// A script reads another script's effects before they are in the log. Those may never be committed.
 func TestAnswerFromOthersEffectsGoesThroughTheLog(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

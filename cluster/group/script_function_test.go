@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// library has functions whose names are texts in the language of [lineScripts]. A node knows them after it has refreshed.
+// library provides functions whose names are their [lineScripts] source. A node has them only after a refresh.
 type library struct {
 	lineScripts
 	fresh *atomic.Int64 // how often nodes have refreshed
@@ -41,9 +41,9 @@ func TestFunctions(t *testing.T) {
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
 		r.openAll()
 		n := r.leader()
-		n.must("SET", "k", "0") // which also makes the replica's origin known
+		n.must("SET", "k", "0") // also registers the proposer
 		for _, tt := range []struct{ call, want string }{
-			{"FCALL SET_KEYS[1]_a 1 k", "OK"}, // the node has to ask for the function first
+			{"FCALL SET_KEYS[1]_a 1 k", "OK"}, // the node must refresh its libraries first
 			{"FCALL GET_KEYS[1] 1 k", "a"},
 			{"FCALL_RO GET_KEYS[1] 1 k", "a"},
 			{"FCALL_RO SET_KEYS[1]_b 1 k", errScriptWrites.Str},
@@ -63,7 +63,7 @@ func TestFunctions(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// TestFunctionNamedLikeAScript: a function may have the SHA1 of a known lock script as its name.
+// A function may be named after the SHA1 of a well-known lock script.
 func TestFunctionNamedLikeAScript(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

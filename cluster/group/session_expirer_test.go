@@ -31,8 +31,7 @@ func (n *replica) keepAlive(id string) (resp.Value, error) {
 	return n.Read(oneCall("SESSION.ALIVE", id))[0], nil
 }
 
-// TestSessionsLiveInTheLeadersMemory: keep-alives of many clients cost no entries. Their sessions
-// end when the keep-alives stop, and not before.
+// Keep-alives cost no log entries. Sessions expire one TTL after their keep-alives stop, and not earlier.
 func TestSessionsLiveInTheLeadersMemory(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -76,7 +75,7 @@ func (n *replica) sessions() int {
 	return n.machine.SessionCount()
 }
 
-// lockMany gives a session the locks PREFIX-0 and so on.
+// lockMany makes a session acquire the locks prefix-0, prefix-1, and so on.
 func (n *replica) lockMany(id, prefix string, locks int) {
 	for k := 0; k < locks; {
 		var keys []string
@@ -87,8 +86,8 @@ func (n *replica) lockMany(id, prefix string, locks int) {
 	}
 }
 
-// TestSessionsWithManyLocksEnd: sessions that expire together end by several entries. Below feature
-// level 5 an entry cannot release a part of a session.
+// Sessions that expire together release their locks over several entries. Below feature level 5, an entry must
+// release all of a session's locks.
 func TestSessionsWithManyLocksEnd(t *testing.T) {
 	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
 		runGroup(t, func(r *harness) {
@@ -107,8 +106,8 @@ func TestSessionsWithManyLocksEnd(t *testing.T) {
 	}
 }
 
-// TestLocksOfASessionAreHandedOn: the entry that ends a session grants its locks to the next
-// waiters. A waiter whose own session has ended gets a reply, wherever it is in the queue.
+// The entry that closes a session grants its locks to the next waiters. A waiter whose own session has closed
+// gets a reply regardless of its queue position.
 func TestLocksOfASessionAreHandedOn(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		dying, going := n.openSession("dying", "5000"), n.openSession("going", "86400000")
@@ -134,7 +133,7 @@ func TestLocksOfASessionAreHandedOn(t *testing.T) {
 			t.Errorf("handed on after %v", since)
 		}
 		synctest.Wait()
-		if now, _ := n.Digest(); now > index+3 { // for the session's end, the waiter with an ended session, and the next waiter
+		if now, _ := n.Digest(); now > index+3 { // one each for the expiry, the expired session's waiter, and the next waiter
 			t.Errorf("%d entries", now-index)
 		}
 		for _, w := range all {
@@ -155,7 +154,7 @@ func TestLocksOfASessionAreHandedOn(t *testing.T) {
 	})
 }
 
-// TestOneEntryEndsASessionAndHandsItsLockOn: no other client can get the lock in between.
+// No other client may get the lock between the close and the grant.
 func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 	for _, end := range []string{"silence", "SESSION.END"} {
 		t.Run(end, func(t *testing.T) {
@@ -180,8 +179,7 @@ func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 	}
 }
 
-// TestSessionsThroughAChangeOfLeaders: a session that was alive under the old leader has its full
-// time to live from the start of the new one.
+// A session that was alive under the old leader gets its full TTL from the election of the new one.
 func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -213,8 +211,7 @@ func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 	})
 }
 
-// TestDeposedLeaderEndsNobody: a leader in a partition receives no keep-alives, and must not end
-// any session.
+// A partitioned leader receives no keep-alives, but must not expire any session.
 func TestDeposedLeaderEndsNobody(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
@@ -240,8 +237,8 @@ func TestDeposedLeaderEndsNobody(t *testing.T) {
 	})
 }
 
-// TestKeeperThatDidNotRun: the time for which the process was suspended does not count for
-// sessions, since their clients may have sent keep-alives meanwhile.
+// Time during which the process was suspended does not count toward a TTL, since clients may have sent
+// keep-alives in that time.
 func TestKeeperThatDidNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.Config{Group: "eu", Table: fsm.DataCommands()})

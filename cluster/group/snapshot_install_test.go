@@ -18,11 +18,11 @@ import (
 	"phonond/cluster/storage"
 )
 
-// slowSnapshots needs some time for each part of a snapshot that it writes.
+// slowSnapshots delays each write to a snapshot.
 type slowSnapshots struct {
 	raft.SnapshotStore
 	part  time.Duration
-	begun atomic.Int32 // how many snapshots were begun
+	begun atomic.Int32 // number of snapshots created
 }
 
 func (s *slowSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
@@ -41,8 +41,8 @@ func (s slowSink) Write(b []byte) (int, error) {
 	return s.SnapshotSink.Write(b)
 }
 
-// runDuringInstall runs a test on three voters while one of them installs a snapshot, which takes at
-// least half a minute. The leader takes a snapshot every few seconds.
+// runDuringInstall runs a test on three voters while one of them spends at least half a minute installing a
+// snapshot. The leader takes a snapshot every few seconds.
 func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *replica, s *slowSnapshots)) {
 	dir := t.TempDir()
 	runGroup(t, func(r *harness) {
@@ -66,7 +66,7 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 		for i := range 100 {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
-		time.Sleep(raftshim.RetentionTime) // the leader keeps no log for this follower any more
+		time.Sleep(raftshim.RetentionTime) // the leader stops retaining the log for this follower
 		must(t, n.Snapshot())
 		s := &slowSnapshots{part: time.Second}
 		slow[away] = s
@@ -76,8 +76,8 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 	}, "n1", "n2", "n3")
 }
 
-// TestOneSnapshotIsEnoughUnderLoad: while a follower installs a snapshot, the leader writes more
-// entries than raft keeps, and takes newer snapshots. The follower must not need another one.
+// While a follower installs a snapshot, the leader writes more entries than raft keeps, and takes newer
+// snapshots. The follower must not need a second one.
 func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
 	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		before := n.Status().Snapshots
@@ -100,8 +100,7 @@ func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
 	})
 }
 
-// TestLeaderStaysWhileTheOnlyFollowerInstalls: a follower counts for the majority while it installs
-// a snapshot.
+// A follower counts toward the quorum while it installs a snapshot.
 func TestLeaderStaysWhileTheOnlyFollowerInstalls(t *testing.T) {
 	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		term := n.raft.CurrentTerm()
@@ -118,8 +117,7 @@ func TestLeaderStaysWhileTheOnlyFollowerInstalls(t *testing.T) {
 	})
 }
 
-// TestReplicasTakeTurnsWithSnapshots: replicas take snapshots at different times, although they
-// apply the same entries at the same time.
+// Replicas take snapshots at different times, although they apply the same entries simultaneously.
 func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
 	for name, limit := range map[string]func(*Limits){
 		"entries": func(l *Limits) { l.SnapshotEntries = 600 },
@@ -157,8 +155,7 @@ func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
 	}
 }
 
-// TestStopDoesNotWaitForASnapshot: a snapshot that is being written is given up, and the one before
-// it stays.
+// Closing the replica aborts the snapshot that is being written.
 func TestStopDoesNotWaitForASnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := &slowSnapshots{SnapshotStore: raft.NewInmemSnapshotStore(), part: time.Second}
@@ -182,7 +179,7 @@ func TestStopDoesNotWaitForASnapshot(t *testing.T) {
 	}, "v")
 }
 
-// slowReads needs some time for each part of a snapshot that it reads.
+// slowReads delays each read from a snapshot.
 type slowReads struct{ raft.SnapshotStore }
 
 func (s slowReads) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
@@ -197,8 +194,7 @@ func (s slowReader) Read(b []byte) (int, error) {
 	return s.ReadCloser.Read(b)
 }
 
-// TestStartThatIsGivenUpDoesNotReadTheSnapshot: when Config.OpenContext is cancelled, Open does not
-// read the rest of the snapshot.
+// When Config.OpenContext is cancelled, Open does not read the rest of the snapshot.
 func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")

@@ -11,8 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestReplicaThatWasAwayGetsASnapshot: the leader does not have the entries any more that the
-// replica lacks.
+// The leader has compacted the entries that the replica is missing.
 func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
@@ -38,15 +37,15 @@ func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 		if v := back.Read([]command.Call{call("GET", "before"), call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(DefaultLimits().TrailingEntries)+1 {
 			t.Errorf("the replica has %+v", v)
 		}
-		// It can also start from the snapshot that it received.
+		// The replica can also restart from the snapshot that it received.
 		r.crash(away)
 		r.open(away)
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
 }
 
-// TestChangesInASnapshotAreNotKnown: a snapshot contains changes that were not reported one by one.
-// The copier of changes learns that it may have missed some, and sees the state that contains them.
+// The changes in a snapshot are not reported individually. The change log's consumer learns that it may have
+// missed some, and sees the state that includes them.
 func TestChangesInASnapshotAreNotKnown(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var changes *fsm.Changes
@@ -128,8 +127,7 @@ func TestSnapshotTriggers(t *testing.T) {
 	}
 }
 
-// TestDivergedReplicaStops adds a command whose effect depends on the node. The replica whose state
-// differs from the others' must not answer from it.
+// The test adds a nondeterministic command. The replica whose state diverges must stop applying entries.
 func TestDivergedReplicaStops(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		odd := ""
@@ -148,7 +146,7 @@ func TestDivergedReplicaStops(t *testing.T) {
 		victim := r.follower()
 		odd = victim.name
 		n.must("WHOAMI")
-		n.must("WHOAMI") // the entry has the digest after the entry before it
+		n.must("WHOAMI") // this entry carries the leader's digest after the previous one
 		wantFailure(t, victim, fsm.ErrDiverged, "the leader has digest")
 		applied, _ := victim.Digest()
 		for range 5 {

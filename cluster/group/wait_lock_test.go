@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// lockWait lets an owner wait for the lock k. The answer is the time for which it is granted, ms.
+// lockWait makes owner wait for the lock k. The reply is the granted TTL in ms.
 func (n *replica) lockWait(seq uint64, owner, ttl string, more ...string) *blockedCall {
 	return n.waitFor(seq, slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl, "WAIT", "0"}, more)...)
 }
@@ -64,8 +64,8 @@ func TestLocksAreHandedOnInOrder(t *testing.T) {
 	})
 }
 
-// TestWaitIsAskedForAgainOverAnotherNode: an owner that sends its call again over another node
-// keeps its place in the queue, and both calls get the same grant.
+// An owner that resends its call through another node keeps its queue position, and both calls get the same
+// grant.
 func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
 	for _, before := range []string{"the grant", "the end of the first wait"} {
 		t.Run(before, func(t *testing.T) {
@@ -102,8 +102,8 @@ func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
 	}
 }
 
-// TestAClientDoesNotStandBehindItself: a client's second call gets the lock, however short its
-// time-out is, while the entry that grants the lock to its first call is still in flight.
+// A client's second call gets the lock, however short its timeout, while the entry that grants the lock to its
+// first call is still in flight.
 func TestAClientDoesNotStandBehindItself(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, again := n.lockWait(1, "owner", "60000"), n.lockWait(2, "owner", "60000")
@@ -116,8 +116,8 @@ func TestAClientDoesNotStandBehindItself(t *testing.T) {
 	})
 }
 
-// TestALockIsHeldWhenItIsRefused: a client whose time-out ends while an entry grants the lock to another client must not hear of
-// that before others can see it.
+// A client times out while an entry grants the lock to another. It must not learn that the lock is taken before
+// the grant is visible to reads.
 func TestALockIsHeldWhenItIsRefused(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
@@ -136,8 +136,7 @@ func TestALockIsHeldWhenItIsRefused(t *testing.T) {
 	})
 }
 
-// TestWhoAsksAgainSoonKeepsHisPlace: a client may wait in several short calls, and its node may
-// stop in between.
+// A client may wait through a series of short calls, and its node may stop in between.
 func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 	for _, c := range []struct {
 		away time.Duration
@@ -164,8 +163,7 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 	}
 }
 
-// TestTheEntryThatExpiresALockHandsItOn: the entry that expires a lock, or one holder's permits,
-// also grants them to the next waiter.
+// The entry that expires a lock, or a holder's permits, also grants them to the next waiter.
 func TestTheEntryThatExpiresALockHandsItOn(t *testing.T) {
 	for _, kind := range []string{"lock", "permits"} {
 		t.Run(kind, func(t *testing.T) {
@@ -190,7 +188,7 @@ func TestTheEntryThatExpiresALockHandsItOn(t *testing.T) {
 	}
 }
 
-// However a lock becomes free, the next waiter gets it at once.
+// However a lock is released, the next waiter gets it immediately.
 func TestAFreeLockGoesToTheNext(t *testing.T) {
 	for _, how := range []string{
 		"DEL k", "LOCK.FORCE k TOKEN", "FLUSHALL", "FLUSHDB", "PEXPIRE k 20", "RENAME k other", "SWAPDB 0 1", "SET k plain PX 20", "LOCK.RENEW k TOKEN 20",
@@ -230,7 +228,7 @@ func TestAFreeLockGoesToTheNext(t *testing.T) {
 	}
 }
 
-// No new call overtakes a waiter: a reader does not overtake a writer, and SET NX overtakes nobody.
+// New calls never overtake waiters: neither a reader a waiting writer, nor SET NX any waiter.
 func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first := n.take("r1", "60000", "SHARED")

@@ -31,10 +31,10 @@ func TestSwappedDatabasesAreOfferedToThoseWhoWait(t *testing.T) {
 	}
 }
 
-// waitProposer is the origin of the blocking calls in these tests.
+// waitProposer is the proposer ID of the blocking calls in these tests.
 const waitProposer = 1 << 41
 
-// blockedCall is a blocking call of a test, with its answers.
+// blockedCall is a blocking call and the channel of its replies.
 type blockedCall struct {
 	*Wait
 	got chan result
@@ -48,7 +48,7 @@ func (n *replica) registerWaitProposer() {
 	}
 }
 
-// waitFor sends a blocking call with the number seq to this replica.
+// waitFor submits a blocking call with sequence number seq to this replica.
 func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 	w := newWait(seq, args...)
 	n.submitWait(w.Wait)
@@ -63,7 +63,7 @@ func newWait(seq uint64, args ...string) *blockedCall {
 	return w
 }
 
-// poll returns the call's answer after everything has come to rest, "" for none.
+// poll returns the call's reply once all goroutines are idle, or "" if there is none.
 func (w *blockedCall) poll() string {
 	synctest.Wait()
 	select {
@@ -73,7 +73,7 @@ func (w *blockedCall) poll() string {
 			return out.err.Error()
 		case v.IsError():
 			return v.Str
-		case v.Kind == resp.Array && v.Elems[1].Kind == resp.Integer: // a lock: the time for which it is granted, ms
+		case v.Kind == resp.Array && v.Elems[1].Kind == resp.Integer: // a lock grant: return its TTL in ms
 			return strconv.FormatInt(v.Elems[1].Int, 10)
 		case v.Kind == resp.Array:
 			return v.Elems[1].Str
@@ -85,7 +85,7 @@ func (w *blockedCall) poll() string {
 	}
 }
 
-// eventually is answer after some time.
+// eventually polls after three seconds.
 func (w *blockedCall) eventually() string {
 	time.Sleep(3 * time.Second)
 	return w.poll()
@@ -98,7 +98,7 @@ func (w *blockedCall) want(t *testing.T, want string) {
 	}
 }
 
-// runWaitTest is [runGroup] with a leader that knows waitProposer.
+// runWaitTest is [runScripted] with waitProposer registered.
 func runWaitTest(t *testing.T, test func(r *harness, n *replica)) {
 	t.Helper()
 	runScripted(t, func(r *harness) {
@@ -148,8 +148,8 @@ func TestThousandWaitersCostNoEntries(t *testing.T) {
 	})
 }
 
-// RENAME brings a whole list. As its arguments do not say how long the list is, all waiters are
-// offered it.
+// RENAME creates a whole list, whose length its arguments do not reveal. It must still serve one waiter per
+// element.
 func TestAllThatComesAtOnceIsOffered(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		var args []string
@@ -229,7 +229,7 @@ func TestRestoredListIsOffered(t *testing.T) {
 	})
 }
 
-// A call may find its element already there, or in an entry that is in flight.
+// A call may find its element already in the list, or in an entry in flight.
 func TestWhatIsThereWhenAWaitComes(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "there")
@@ -251,7 +251,7 @@ func TestWaitersAreServedByAge(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		young := newWait(1, "BLPOP", "a", "b", "0")
 		old := newWait(2, "BLPOP", "b", "0")
-		old.Since = old.Since.Add(-time.Hour) // the call has waited at an earlier leader
+		old.Since = old.Since.Add(-time.Hour) // the call already waited on a previous leader
 		oldest := newWait(3, "BLPOP", "b", "0")
 		oldest.Since = old.Since.Add(-time.Hour)
 		for _, w := range []*blockedCall{young, old, oldest} {
@@ -312,9 +312,9 @@ func TestCancelledWaitTakesNothing(t *testing.T) {
 		w.want(t, ErrCancelled.Error())
 		n.must("RPUSH", "k", "a")
 		v.want(t, "a")
-		w.want(t, "") // no second answer
+		w.want(t, "") // no second reply
 
-		// If a call is cancelled while it is in flight, the outcome of the entry is the answer.
+		// A call that is cancelled while in flight gets the outcome of its entry.
 		served, empty := n.waitFor(3, "BLPOP", "k", "0"), n.waitFor(4, "BLPOP", "j", "0")
 		pushed, deleted := n.submit(n.request(call("RPUSH", "k", "b"))), n.submit(n.request(call("DEL", "j")))
 		r.wait("the entry to be on its way", func() bool {
@@ -335,8 +335,8 @@ func TestCancelledWaitTakesNothing(t *testing.T) {
 	})
 }
 
-// A blocking call gets an element that exists, however short the time-out of the call is, and even if
-// the time-out ends while the element is being offered.
+// A blocking call gets an available element however short its timeout, even if it times out while its entry is
+// being proposed.
 func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "a", "b", "c")
@@ -355,8 +355,8 @@ func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
 	})
 }
 
-// TestWaitThatComesAgainIsAnsweredWhereItComesFrom: a pop call that is sent again gets the element that the
-// first one got. If its time is over before it reaches a leader, it still gets an element that exists.
+// A resent pop gets the element that its first attempt popped. A pop that times out before it reaches a leader
+// still gets an available element.
 func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
@@ -388,8 +388,8 @@ func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
 	})
 }
 
-// Two entries in flight contain the same call. The first one fails it, the second one serves it. If
-// the client's node sends the call again in between, the answer must be what the second entry took.
+// Two entries in flight contain the same call. The first fails it and the second serves it. If the call is
+// resent in between, its reply must be the element that the second entry popped.
 func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
 	for _, over := range []bool{false, true} {
@@ -459,8 +459,7 @@ func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
 	})
 }
 
-// A leader crashes while it serves a waiter. In the end the element was delivered exactly once, or
-// is still there.
+// The leader crashes while it serves a waiter. The element must be delivered exactly once.
 func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 	for after := range 8 {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
@@ -479,7 +478,7 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 				got := first.poll()
 				again := newWait(1, "BLPOP", "k", "0")
 				next.submitWait(again.Wait)
-				again.want(t, "x") // the same element, whether or not the first answer has arrived
+				again.want(t, "x") // the same element, whether or not the first reply arrived
 				if got != "" && got != "x" && got != ErrNotLeader.Error() && got != ErrStopped.Error() {
 					t.Errorf("the first answer was %q", got)
 				}
@@ -506,7 +505,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 		level.Store(uint32(storage.SpaceFull))
 		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
 		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
-		n.queue.addReadyKeys(dbKey{0, "k"}) // as if the key had something
+		n.queue.addReadyKeys(dbKey{0, "k"}) // pretend that the key is ready
 		w.want(t, "")
 		index, _ := n.Digest()
 		level.Store(uint32(storage.SpaceOK))
@@ -557,7 +556,7 @@ func BenchmarkAttendWhileOthersWait(b *testing.B) {
 	}
 }
 
-// A list that comes from another database goes to a waiter before the next command can see it.
+// A list moved in from another database serves its waiter before the next command can see it.
 func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
 	for _, bring := range [][]string{{"SWAPDB", "0", "1"}, {"MOVE", "k", "1"}, {"COPY", "k", "k", "DB", "1"}} {
 		t.Run(bring[0], func(t *testing.T) {
@@ -578,13 +577,13 @@ func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
 	}
 }
 
-// incomingKeys says that all keys move to the group of these tests.
+// incomingKeys reports every key as migrating to the test's group.
 type incomingKeys struct{}
 
 func (incomingKeys) Of([]byte) (from, to string, slot int) { return "us", "eu", 1 }
 
-// TestKeysThatMoveHaveNoQueue: the holder of a lock asks again while the lock is on its way to this group, and does not wait
-// for long. The answer has to be that the key is elsewhere, although others had asked before.
+// A lock's holder retries with a short timeout while the lock is migrating to this group. It must be
+// redirected, although other clients are queued ahead of it.
 func TestKeysThatMoveHaveNoQueue(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {

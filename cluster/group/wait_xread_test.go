@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// entries returns the answer of a call that waits for entries of a stream: the ids of the entries, an
-// error, or "" for none.
+// entries returns the reply to a blocked stream read: the key and entry IDs, an error, or "" if there is none
+// yet.
 func (w *blockedCall) entries() (text string) {
 	synctest.Wait()
 	select {
@@ -41,8 +41,7 @@ func (w *blockedCall) wantEntries(t *testing.T, want string) {
 	}
 }
 
-// TestOneEntryServesAllReaders checks that calls of XREAD cost no log entry, whether they wait or are
-// answered, and that one XADD answers all of them.
+// XREAD costs no log entries, whether it blocks or is served, and one XADD serves all readers.
 func TestOneEntryServesAllReaders(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		n.must("XADD", "s", "1-1", "a", "b")
@@ -66,7 +65,7 @@ func TestOneEntryServesAllReaders(t *testing.T) {
 	})
 }
 
-// TestReadersGoOnWaiting checks what does not answer a call of XREAD, and how it ends.
+// XREAD stays blocked until an entry with a higher ID arrives or its wait ends.
 func TestReadersGoOnWaiting(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		w := n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
@@ -89,7 +88,7 @@ func TestReadersGoOnWaiting(t *testing.T) {
 		again.wantEntries(t, ErrUncertain.Error())
 		n.must("XADD", "s", "6", "a", "b")
 		repeated.wantEntries(t, "s 6-0 ")
-		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", ErrCancelled.Error()}} { // however short its time-out is
+		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", ErrCancelled.Error()}} { // a call is tried once, however short its timeout
 			ended := newWait(3, "XREAD", "BLOCK", "1", "STREAMS", "s", tt.id)
 			ended.Ended = true
 			n.submitWait(ended.Wait)
@@ -103,8 +102,8 @@ func TestReadersGoOnWaiting(t *testing.T) {
 	})
 }
 
-// TestGroupsAreServedInTurn checks that each new entry goes to the consumer of a group that has waited
-// longest, and that another group gets it as well, although many calls of the first group are older.
+// Each new stream entry goes to the longest-waiting consumer of each consumer group, even if many consumers of
+// another group are older.
 func TestGroupsAreServedInTurn(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		for _, group := range []string{"", "late"} {
@@ -143,7 +142,7 @@ func TestGroupsAreServedInTurn(t *testing.T) {
 	})
 }
 
-// TestReadersAskTheNextLeader sends a reading call again, to the next leader.
+// A blocked XREAD is resent to the next leader.
 func TestReadersAskTheNextLeader(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "0").wantEntries(t, "")

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// topology has the checked input of a plan, and counts the replicas that were placed so far.
+// topology holds the validated input of a plan, and counts the replicas placed so far.
 type topology struct {
 	goal     Goal
 	nodes    []Node              // sorted by id
@@ -71,8 +71,8 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 	return t, nil
 }
 
-// canLoseRegion returns an error if the nodes cannot meet GoalRegion. All groups need the same: five
-// voters, at most two in a region.
+// canLoseRegion returns an error if the nodes cannot meet GoalRegion, which needs five voters with at most two
+// per region.
 func (t *topology) canLoseRegion() error {
 	var have []string
 	for _, r := range slices.Concat(t.regions, t.witness) {
@@ -110,8 +110,8 @@ func (t *topology) away(home string) []string {
 	return append(near, t.witness...)
 }
 
-// voterCount returns the number of voters for n nodes: the highest odd number up to [MaxVoters]. Two nodes are
-// an exception, and get two voters: see [Plan].
+// voterCount returns the number of voters for n nodes: the largest odd number up to [MaxVoters], except that
+// two nodes get two voters (see [Plan]).
 func voterCount(n int) int {
 	switch {
 	case n >= MaxVoters:
@@ -125,13 +125,13 @@ func voterCount(n int) int {
 // system places the system group.
 func (t *topology) system() Group {
 	want := voterCount(len(t.nodes))
-	for n := want; n >= 3; n -= 2 { // prefer three voters to five with a majority in one region
+	for n := want; n >= 3; n -= 2 { // three spread voters are better than five with a quorum in one region
 		if t.spread(n/2) >= n {
 			want = n
 			break
 		}
 	}
-	// If one region must have a majority, it is the home region.
+	// If one region must hold a quorum, make it the home region.
 	d := t.newAssignment(System, t.regions[0])
 	for limit := want / 2; len(d.voters) < want; limit++ {
 		d.fromHome(limit, want)
@@ -146,7 +146,7 @@ func (t *topology) system() Group {
 	return g
 }
 
-// region places a group with the name of a region.
+// region places the group named after a region.
 func (t *topology) region(name string) Group {
 	d := t.newAssignment(name, name)
 	if t.goal == GoalRegion {
@@ -170,10 +170,10 @@ type assignment struct {
 	away    []string
 	voters  []string
 	taken   map[string]int // by region: replicas chosen there
-	current Group          // the group as it is, empty for a new one
+	current Group          // the group's current placement; empty for a new group
 }
 
-// newAssignment begins with the placement of a group. home is the home region of a new group.
+// newAssignment starts placing a group. home is used only if the group does not exist yet.
 func (t *topology) newAssignment(name, home string) *assignment {
 	d := &assignment{topology: t, home: home, taken: map[string]int{}}
 	for _, g := range t.current {
@@ -185,7 +185,7 @@ func (t *topology) newAssignment(name, home string) *assignment {
 	return d
 }
 
-// currentRole says what a node has of the group: 2 for a voter, 1 for a learner, 0 for nothing.
+// currentRole ranks a node's current role in the group: 2 for a voter, 1 for a learner, 0 for none.
 func (d *assignment) currentRole(id string) int {
 	switch {
 	case slices.Contains(d.current.Voters, id):
@@ -196,8 +196,8 @@ func (d *assignment) currentRole(id string) int {
 	return 0
 }
 
-// take chooses the node of a region that has a voter of the group already, or a learner; of equal nodes
-// the one with the fewest replicas so far, and then the one whose id sorts first. It returns false if all nodes of the region were chosen already.
+// take picks a node in region that is not in chosen. It prefers current voters, then current learners, then the
+// node with the fewest replicas so far, then the lowest ID. It returns false if no node is left.
 func (d *assignment) take(region string, chosen []string) (string, bool) {
 	best := ""
 	for _, id := range d.at[region] {
@@ -216,8 +216,7 @@ func (d *assignment) take(region string, chosen []string) (string, bool) {
 	return best, true
 }
 
-// fromHome adds voters of the home region until limit of its nodes are chosen, or the group has want
-// voters.
+// fromHome adds voters from the home region until it has limit of them or the group has want voters.
 func (d *assignment) fromHome(limit, want int) {
 	for d.taken[d.home] < limit && len(d.voters) < want {
 		id, ok := d.take(d.home, d.voters)
@@ -228,7 +227,7 @@ func (d *assignment) fromHome(limit, want int) {
 	}
 }
 
-// fromAway adds voters of the other regions in turn, at most limit from each, until the group has want
+// fromAway adds voters from the other regions round-robin, at most limit from each, until the group has want
 // voters.
 func (d *assignment) fromAway(limit, want int) {
 	for round := 1; round <= limit; round++ {
@@ -278,10 +277,10 @@ func (d *assignment) learners() []string {
 	return learners
 }
 
-// group returns the group with its preferred leaders: voters of the nearest region first, and within a
-// region the node that is preferred by the fewest other groups.
+// group returns the finished group. Preferred leaders are ordered by distance from home, then by how few other
+// groups prefer the node.
 func (d *assignment) group(name string) Group {
-	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // home is -1
+	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // -1 for the home region
 	leaders := slices.DeleteFunc(slices.Clone(d.voters), func(id string) bool {
 		return slices.Contains(d.witness, d.regionOf[id])
 	})

@@ -10,11 +10,11 @@ import (
 type Member struct {
 	Name  string
 	Voter bool
-	// Up says that the replica has answered in time and has the leader's last committed entry.
+	// Up is true if the replica responded in time and has the leader's last committed entry.
 	Up bool
 }
 
-// Action is a change of a group's members.
+// Action is a kind of membership change.
 type Action string
 
 const (
@@ -24,23 +24,22 @@ const (
 	Remove  Action = "remove"
 )
 
-// Step is the next change of a group's members. Without an action, nothing is left to do, or Waits says
-// why nothing can be done at present.
+// Step is a group's next membership change. If Action is empty, either nothing is left to do or Blocker
+// explains what the change is waiting for.
 type Step struct {
 	Action  Action
 	Name    string
 	Blocker string
-	// TransferLeadership says that the leader has to hand over the leadership, because it is to be replaced.
+	// TransferLeadership is true if the leader's replica is to be replaced, so that it must step down first.
 	TransferLeadership bool
 }
 
-// NextStep returns the step that brings a group nearer to the wanted members. It takes only steps after
-// which a majority of the voters is up, so that the next entry can be committed: Raft counts by the new
-// members at once. So a lost voter is removed before its successor gets a vote, and a voter that is up
-// is replaced the other way round.
+// NextStep returns the next change that brings members closer to the wanted voters and learners. Raft switches
+// to a new configuration immediately, so NextStep returns only changes after which a quorum is up. A dead voter
+// is thus removed before its replacement is promoted, and a live voter afterwards.
 //
-// leader is the name of the leader's replica. It never removes or demotes itself: it has to hand over
-// the leadership first.
+// leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
+// leadership first.
 func NextStep(leader string, members []Member, voters, learners []string) Step {
 	voting, up := 0, 0
 	for _, m := range members {
@@ -66,17 +65,17 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	}
 	wanted := slices.Concat(voters, learners)
 
-	// A lost voter that is to be a learner loses its vote at once, like one that is removed. The system
-	// group has such a voter if a node is switched off while it leaves. If a group of three kept that vote,
-	// only two of its voters would be up, too few to give a vote to the successor.
+	// Demote a dead voter that is to become a learner immediately, like one that is to be removed. The system
+	// group has such a voter if a node is powered off while it leaves. If a group of three kept that vote, only
+	// two voters would be up, too few to promote the replacement.
 	for _, m := range members {
 		if m.Voter && !m.Up && m.Name != leader && !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && up >= quorum(voting-1) {
 			return Step{Action: Demote, Name: m.Name}
 		}
 	}
-	// Of the replicas that are not wanted, first remove the lost ones, the learners, and those whose node is
-	// to have a new replica: the node opens the new one only when it has deleted the old one. The other
-	// unwanted replicas are voters that are up. They stay until all wanted replicas are in their places.
+	// Remove unwanted replicas if they are dead, are learners, or are on a node that needs a new replica (a
+	// node must delete the old one before it opens the new). Unwanted live voters stay until all wanted
+	// replicas are in place.
 	for _, m := range members {
 		again := slices.ContainsFunc(wanted, func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.Name) })
 		if slices.Contains(wanted, m.Name) || m.Up && m.Voter && !again {
@@ -136,5 +135,5 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	return Step{Blocker: strings.Join(waits, "; "), TransferLeadership: transfer}
 }
 
-// quorum returns how many of n voters are a majority.
+// quorum returns the size of a quorum of n voters.
 func quorum(n int) int { return n/2 + 1 }

@@ -73,8 +73,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// TestStepsKeepAMajority replaces random members while others go down and come up. After each step a majority of
-// the voters has to be up if it was before, and once all are up the group gets its wanted members.
+// The test replaces random members while others fail and recover. No step may cost the group its quorum, and
+// once all members are up the group must reach the wanted configuration.
 func TestStepsKeepAMajority(t *testing.T) {
 	for seed := range uint64(2000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -129,7 +129,7 @@ func TestStepsKeepAMajority(t *testing.T) {
 	}
 }
 
-// open reports whether a node has opened a replica: a node has only one, and deletes the old one first.
+// open reports whether a node has opened the named replica. A node must delete its old replica first.
 func open(members []Member, name string) bool {
 	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.Name == ReplicaNode(name) })
 }

@@ -1,6 +1,8 @@
-// Package placement decides which node holds which replica, and which region owns which slots. The
-// result depends only on the nodes, the regions and the survival goal: the package does no I/O and has
-// no state. It does not matter which nodes are up.
+// Package placement decides where replicas and keys belong: which node holds which replica ([Plan]), which
+// region owns which slots ([Slots]), how replicas are named ([ReplicaName]), and which membership change safely
+// brings a group closer to its plan ([NextStep]). Packages metadata and rebalance act on the results. All
+// functions are pure: the package does no I/O and keeps no state, and a plan never depends on which nodes are
+// up.
 package placement
 
 import (
@@ -15,18 +17,17 @@ const System = "system"
 
 // Limits of a plan.
 const (
-	// MaxVoters is the highest number of voters in a group. Five voters survive two failures. With more
-	// of them, every write would wait for more disks.
+	// MaxVoters is the maximum number of voters in a group. Five survive two failures; more would make every
+	// write wait for more disks.
 	MaxVoters = 5
-	// MaxRegions is the highest number of regions. Each region is a Raft group with heartbeats between
-	// its nodes, which is cheap for up to about fifty groups.
+	// MaxRegions is the maximum number of regions. Each has a Raft group with its own heartbeats, which is
+	// cheap up to about fifty groups.
 	MaxRegions = 64
-	// MaxNodes is the highest number of nodes. Each has a replica of the system group, and that group's
-	// leader sends to all of them.
+	// MaxNodes is the maximum number of nodes. The system group's leader replicates to every one of them.
 	MaxNodes = 512
 )
 
-// Errors of [Plan]. Their text says what is missing.
+// Errors returned by [Plan], wrapped with the details.
 var (
 	// ErrInput is returned if the nodes or regions are inconsistent: there is no node, a name occurs
 	// twice, or a node is in a region that is not listed.
@@ -35,7 +36,7 @@ var (
 	ErrImpossible = errors.New("placement: the survival goal cannot be met")
 )
 
-// Goal says what may fail without any group losing its quorum.
+// Goal is the survival goal: the failure that no group may lose its quorum to.
 type Goal string
 
 const (
@@ -58,21 +59,20 @@ func ParseGoal(s string) (Goal, error) {
 type Node struct {
 	ID     string
 	Region string
-	// Witness is set on every node of a witness region. Such a region votes, so that the cluster
-	// survives the loss of one of two other regions. It has no group of its own, and its nodes never
-	// lead. Its replicas are complete, because Raft here has no smaller kind.
+	// Witness is set on every node of a witness region. Such a region provides tie-breaking votes, so that the
+	// cluster survives the loss of one of two other regions. It has no group of its own, and its nodes never
+	// lead. Its replicas hold the full state, because the Raft library has no log-only replicas.
 	Witness bool
-	// Mirror is set on every node of a region with a mirror. The region's nodes copy from their
-	// replicas to its Redis. If one of them is down, another needs a replica to continue.
+	// Mirror is set on every node of a region with a mirror. Those nodes copy data from their replicas to the
+	// region's Redis, so a second node needs a replica to take over when one is down.
 	Mirror bool
 }
 
-// Group says where the replicas of one Raft group are.
+// Group is the placement of one Raft group.
 type Group struct {
 	Name string // System, or the region's name
 	Home string // the region whose nodes should lead; the first region for System
-	// Voters are in the order in which they were chosen: those of the home region first, then the
-	// nearest.
+	// Voters are in the order chosen: the home region first, then by distance.
 	Voters []string
 	// Learners are replicas without a vote. Sorted by id.
 	Learners []string
@@ -81,7 +81,7 @@ type Group struct {
 	Leaders []string
 }
 
-// Placement says where the replicas of all groups are.
+// Placement is the placement of all groups.
 type Placement struct {
 	Goal Goal
 	// Groups has the system group, then one group for each region, in the given order of the regions.
@@ -103,8 +103,8 @@ func (p Placement) Group(name string) (Group, bool) {
 // Distance returns how far two regions are apart, in any unit. It must depend only on its arguments.
 type Distance func(from, to string) int
 
-// ByOrder returns the distance of places in a list. So the list should have neighbouring regions side
-// by side, such as us-west, us-east, eu-west.
+// ByOrder measures the distance between regions by their positions in a list. Neighbouring regions should
+// therefore be adjacent, as in us-west, us-east, eu-west.
 func ByOrder(regions []string) Distance {
 	at := make(map[string]int, len(regions))
 	for i, r := range regions {
@@ -116,52 +116,49 @@ func ByOrder(regions []string) Distance {
 	}
 }
 
-// Plan places the groups of a cluster. regions are the regions with a group. The first is the home of
-// the system group, and the order says which regions are near each other: see [ByOrder]. The order of
-// nodes does not matter. Every node gets the same result from the same arguments.
+// Plan places the groups of a new cluster. regions lists the regions that get a group. The first is the home of
+// the system group, and their order defines distance: see [ByOrder]. The result is deterministic and does not
+// depend on the order of nodes.
 //
-// # How many voters
+// # Number of voters
 //
-// The number of voters is odd if there are enough nodes. A fourth voter would raise the quorum from two
-// to three: the group would survive no more failures than with three voters, and every write would wait
-// for one more disk. So four nodes in the home region become three voters and a learner. Five nodes
-// become five voters, which survive two failures.
+// The number of voters is odd if there are enough nodes. A fourth voter would raise the quorum from two to
+// three without tolerating more failures. So four nodes in the home region become three voters and a learner,
+// and five nodes become five voters, which survive two failures.
 //
-// The exception is a cluster of two nodes, which gets two voters. One voter and a learner would go on
-// when the learner is down, but acknowledged locks would be lost with the voter's disk. Two voters stop
-// when one of them is down, and lose nothing. A lock service must rather stop than lose locks.
+// The exception is a two-node cluster, which gets two voters. One voter and a learner would survive the loss of
+// the learner, but lose acknowledged locks with the voter's disk. Two voters stop when either is down, and lose
+// nothing. A lock service should stop rather than lose locks.
 //
-// # Where they are, under GoalNode
+// # Voters under GoalNode
 //
-// The voters of a region's group are in its home region, at most five. If that region has fewer than
-// three nodes, nodes of other regions fill up to three: one from each region, the nearest first, and a
-// second one of a region only after all others have given one. So a write waits at most for the nearest
-// of them, and the loss of another region takes one voter if possible.
+// A region's group has its voters, at most five, in its home region. If that region has fewer than three nodes,
+// other regions fill up to three, round-robin and nearest first. So a write waits at most for the nearest
+// region, and losing another region costs only one voter where possible.
 //
-// # Where they are, under GoalRegion
+// # Voters under GoalRegion
 //
-// There are five voters: two in the home region, and at most two in any region. So three remain after
-// the loss of a region, and three are a quorum. With only three voters, one in each region, no node
-// could be restarted while a region is down. All other regions get one voter before any of them gets
-// two.
+// There are five voters: two in the home region, and at most two in any region. A quorum of three thus survives
+// the loss of a region. With only three voters, one per region, no node could be restarted while a region is
+// down. Every other region gets one voter before any gets a second.
 //
-// # The rest
+// # Learners and the system group
 //
-// The home region has up to five replicas, voters and learners together. Every other region without a
-// voter has a learner, so that it keeps a copy of the data. Witness regions get none. A region with a
-// mirror has two replicas of each group if it has two nodes.
+// The home region has up to five replicas, counting voters and learners. Every other region without a voter
+// gets a learner, so that it has a copy of the data; witness regions get none. A region with a mirror gets two
+// replicas of each group if it has two nodes.
 //
-// The system group has up to five voters. Two or three of them are in the first region. No region has a
-// majority if the nodes allow that. All other nodes are learners of this group.
+// The system group has up to five voters, two or three of them in the first region. If the nodes allow, no
+// region holds a quorum. All other nodes are its learners.
 //
-// If only some nodes of a region are needed, those with the fewest replicas so far are chosen.
+// Within a region, the nodes with the fewest replicas so far are chosen.
 func Plan(nodes []Node, regions []string, goal Goal) (Placement, error) {
 	return PlanFrom(nil, nodes, regions, goal)
 }
 
-// PlanFrom is [Plan] for an existing cluster with the given groups, which keep their homes. A group may have the
-// name of a region that is not listed any more. Each region gets as many replicas as with Plan, but where there is
-// a choice, a node keeps the replica that it has. So one more node moves at most one voter of a group.
+// PlanFrom is like [Plan] for an existing cluster, whose groups keep their home regions. A group may be named
+// after a region that has since been removed. Each region gets as many replicas as with Plan, but nodes keep
+// their current replicas where possible, so adding a node moves at most one voter per group.
 func PlanFrom(current []Group, nodes []Node, regions []string, goal Goal) (Placement, error) {
 	m, err := newTopology(nodes, regions, goal)
 	if err != nil {
@@ -186,8 +183,8 @@ func PlanFrom(current []Group, nodes []Node, regions []string, goal Goal) (Place
 	return Placement{Goal: goal, Groups: groups, nodes: m.nodes, regions: slices.Clone(regions)}, nil
 }
 
-// Existing returns the placement of an existing cluster with the given groups, to find out what that
-// cluster survives. The other arguments are those of [Plan].
+// Existing wraps the current groups of a cluster in a Placement, to analyze which failures it survives. The
+// other arguments are as for [Plan].
 func Existing(nodes []Node, regions []string, goal Goal, groups []Group) Placement {
 	return Placement{Goal: goal, Groups: groups, nodes: byID(nodes), regions: regions}
 }

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// parseTopology makes nodes from a description such as "a2 b1+ w1!", which has two nodes a1 and a2 in
-// region a. A + gives the region a mirror, and a ! makes it a witness region. It returns the other
-// regions in the given order.
+// parseTopology parses a description such as "a2 b1+ w1!", in which "a2" means the nodes a1 and a2 in region a.
+// A "+" gives the region a mirror, and a "!" makes it a witness region. regions lists the non-witness regions
+// in order.
 func parseTopology(t *testing.T, s string) (nodes []Node, regions []string) {
 	t.Helper()
 	for f := range strings.FieldsSeq(s) {
@@ -202,7 +202,7 @@ func randomTopology(r *rand.Rand) (nodes []Node, regions []string) {
 	return nodes, regions
 }
 
-// TestPlanKeepsItsPromises checks the rules of Plan on many random clusters.
+// The test checks the documented rules of Plan on many random clusters.
 func TestPlanKeepsItsPromises(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	planned := map[Goal]int{}
@@ -303,8 +303,8 @@ func TestPlanDoesNotDependOnTheOrderOfNodes(t *testing.T) {
 	}
 }
 
-// TestSeatsAreSpread: if the regions are equal, all nodes have about as many replicas, and no node is
-// the preferred leader of two groups.
+// With equal regions, all nodes hold about the same number of replicas, and no node is the preferred leader of
+// two groups.
 func TestSeatsAreSpread(t *testing.T) {
 	nodes, regions := parseTopology(t, "a2 b2 c2 d2")
 	p, err := Plan(nodes, regions, GoalNode)
@@ -359,7 +359,7 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestMirrorAfterTheCluster: a mirror that is configured later does not change the placement.
+// A mirror that is configured later does not change the placement, so it causes a warning.
 func TestMirrorAfterTheCluster(t *testing.T) {
 	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)

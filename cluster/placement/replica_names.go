@@ -7,13 +7,12 @@ import (
 	"strings"
 )
 
-// mark separates the node from the number. It occurs in no node id.
+// mark separates the node ID from the number in a replica's name. Node IDs cannot contain it.
 const mark = "#"
 
-// Name returns the name of a node's replica of a group. The number is 0 for the replicas with which the
-// cluster began. Every later replica gets a number that no other replica ever has. So a node whose disk
-// was replaced does not get messages for the replica that it has lost: an empty replica would vote as
-// if the lost one had never voted.
+// ReplicaName returns the name of a node's replica, which is its Raft ID and address. number is 0 for the
+// cluster's initial replicas, and unique for every later one. So a node whose disk was replaced never receives
+// RPCs meant for its lost replica, which an empty replica would answer as if it had never voted.
 func ReplicaName(node string, number uint64) string {
 	if number == 0 {
 		return node

@@ -9,25 +9,25 @@ type Range struct {
 	Region      string
 }
 
-// Rule decides where keys live whose tag begins with Prefix: in the group of Region, whatever their
-// slot. If Region is empty, the keys are spread over all regions by slot.
+// Rule places the keys whose tag starts with Prefix in Region's group, regardless of their slot. If Region is
+// empty, they are spread over all regions by slot.
 type Rule struct {
 	Prefix string
 	Region string
 }
 
-// Everywhere is what a rule has instead of a region if its keys are read in every region. It does not say where they live, so the
-// state of the cluster has such rules apart from the others.
+// Everywhere takes the place of a rule's region to make its keys readable locally in every region. Such a rule
+// does not place keys, so the cluster state stores it separately from placement rules.
 const Everywhere = "everywhere"
 
-// MaxRules is the highest number of placement rules. Every command compares its keys with all of them.
+// MaxRules is the maximum number of placement rules. Every command matches its keys against all of them.
 const MaxRules = 256
 
-// Default decides where keys live that no rule matches.
+// Default is the placement of keys that match no rule.
 type Default string
 
 const (
-	// DefaultPrimary keeps all of them in the first region that is not a witness.
+	// DefaultPrimary places them in the first region that is not a witness.
 	DefaultPrimary Default = "primary"
 	// DefaultSpread spreads them over all regions by slot.
 	DefaultSpread Default = "spread"

@@ -39,15 +39,15 @@ func (p Placement) nodesIn(region string) []string {
 	return ids
 }
 
-// Warnings returns sentences for operators about failures that this cluster does not survive, although
-// its users may expect it to. There is none if any one node may fail, there are several regions, every
-// region has nodes, and each region with a mirror has two replicas of each group. With GoalNode, the
-// loss of a region is no reason for a warning: see [Placement.StopsWithoutRegion].
+// Warnings describes, for operators, the failures that this cluster does not survive although users may expect
+// it to. There are none if any one node may fail, there are several regions, every region has nodes, and every
+// region with a mirror has two replicas of each group. Under GoalNode, not surviving the loss of a region is
+// expected: see [Placement.StopsWithoutRegion].
 func (p Placement) Warnings() []string {
 	var warnings []string
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 
-	stops := map[string][]string{} // by names of groups: the nodes whose loss stops just these
+	stops := map[string][]string{} // by list of groups: the nodes whose failure stops exactly those groups
 	var order []string
 	for _, n := range p.nodes {
 		if groups := strings.Join(p.StopsWithout(n.ID), ", "); groups != "" {
@@ -91,8 +91,8 @@ func (p Placement) Warnings() []string {
 	return warnings
 }
 
-// mirroredBy returns the groups that survive the loss of a node, but have no other replica in its
-// region to copy to the mirror from.
+// mirroredBy returns the groups that survive the loss of n, but whose mirror in n's region would stall for lack
+// of another replica there.
 func (p Placement) mirroredBy(n Node) (groups []string) {
 	if !n.Mirror {
 		return nil

@@ -14,12 +14,11 @@ import (
 // boltFile is the file with the log and the votes.
 const boltFile = "raft.db"
 
-// fileLock is how long opening a file waits while another process has it locked.
+// fileLock is how long opening a file waits for another process to release its lock.
 const fileLock = time.Second
 
-// OpenBolt opens or creates the storage in dir: a bbolt file with the log and the votes, and a
-// directory of snapshots. An error names the file and what to do. It is [ErrOtherStore] for a
-// directory that [OpenWAL] made.
+// OpenBolt opens or creates the storage in dir: a bbolt file for the log and votes, and a snapshot directory.
+// Errors name the file and the remedy. It returns [ErrOtherStore] for a directory created by [OpenWAL].
 func OpenBolt(dir string, log *slog.Logger) (*Storage, error) {
 	return openStorage(KindBolt, dir, log, func() (logStore, error) {
 		file := filepath.Join(dir, boltFile)
@@ -30,7 +29,7 @@ func OpenBolt(dir string, log *slog.Logger) (*Storage, error) {
 			return raftboltdb.New(raftboltdb.Options{
 				Path: file,
 				BoltOptions: &bbolt.Options{
-					// The map stays fast when much of the file is free. It is rebuilt at the start
+					// The map freelist stays fast when much of the file is free. It is rebuilt at startup
 					// instead of being written with every entry.
 					FreelistType: bbolt.FreelistMapType, NoFreelistSync: true,
 					Timeout: fileLock,

@@ -13,14 +13,13 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// A bbolt file begins with two meta pages, which are written in turn, in the machine's byte order.
-// These constants describe the fields that say how long the file should be. (go.etcd.io/bbolt,
-// internal/common/meta.go)
+// A bbolt file starts with two meta pages, which are written alternately in native byte order. These constants
+// locate the fields that determine the file's expected size (go.etcd.io/bbolt, internal/common/meta.go).
 const (
 	boltMeta     = 16         // offset of the meta data in its page
 	boltMetaSize = 64         // length of the meta data
 	boltMagic    = 0xED0CDAED // the first four bytes of the meta data
-	boltPageSize = 8          // offset of the page size, which is that of the machine that made the file
+	boltPageSize = 8          // offset of the page size of the machine that created the file
 	boltPages    = 40         // offset of the number of pages
 	boltTxID     = 48         // offset of the number of transactions
 	boltSum      = 56         // offset of the checksum, FNV-1a of the bytes before it
@@ -32,9 +31,9 @@ const (
 	boltHead = 4
 )
 
-// prepareBolt prepares a bbolt file for being opened. It returns an error if the file is shorter
-// than its meta data say. bbolt does not check that; it would panic later on a goroutine of its
-// own, or read beyond the end and be killed. A missing or empty file is left to bbolt.
+// prepareBolt checks a bbolt file before it is opened, and rewrites its first pages (see [rewriteAndSync]). It
+// returns an error if the file is shorter than its metadata says. bbolt does not check that, and would later
+// panic on a background goroutine or fault reading past the end. A missing or empty file is left to bbolt.
 func prepareBolt(path string) error {
 	return atomicfile.RetryOpen(func() error { return prepareOnce(path) })
 }
@@ -95,13 +94,12 @@ type blockFile interface {
 	Sync() error
 }
 
-// rewriteAndSync writes the first n bytes of a file again, unchanged, and syncs them.
+// rewriteAndSync rewrites the first n bytes of a file unchanged, and syncs them.
 //
-// After a failed sync Linux regards the written pages as clean. It returns them when the file is
-// read, and never writes them to the disk, so the next sync succeeds without them. A node that
-// stopped because of a failed sync finds its last write when it starts again. Without this function
-// it would confirm entries and votes that the next power failure removes. Both log stores sync the
-// data of a write before its last part, so only that last part can be missing.
+// After a failed fsync, Linux marks the dirty pages clean. Reads still return them, but they never reach the
+// disk, and the next fsync succeeds without them. A node that stopped on a failed fsync thus sees its last
+// write after a restart, and would acknowledge entries and votes that the next power failure erases. Both log
+// stores sync a write's data before its final part, so only that part can be missing.
 func rewriteAndSync(f blockFile, n int64) error {
 	b := make([]byte, n)
 	read, err := f.ReadAt(b, 0)

@@ -29,7 +29,7 @@ func openBolt(t *testing.T, dir string) *Storage {
 	return s
 }
 
-// entries returns n entries of a size, beginning with an index.
+// entries returns n entries of the given size, starting at index from.
 func entries(from uint64, n int, term uint64, size int) (all []*raft.Log) {
 	for i := range uint64(n) {
 		data := bytes.Repeat([]byte{byte(from+i) | 1}, size)
@@ -53,8 +53,8 @@ func logOf(t *testing.T, s *Storage) (all []raft.Log) {
 	return all
 }
 
-// TestBoltOfAnotherMachine: a file has the page size of the machine that made it. It opens on this
-// machine too, and a shortened one is noticed.
+// A bbolt file has the page size of the machine that created it. It must open on any machine, and truncation
+// must be detected.
 func TestBoltOfAnotherMachine(t *testing.T) {
 	for _, page := range []int{1 << 10, 4 << 10, 16 << 10, 64 << 10} {
 		dir := t.TempDir()
@@ -94,8 +94,8 @@ type cachedFile struct {
 func (f cachedFile) WriteAt(b []byte, at int64) (int, error) { return copy(f.disk[at:], b), nil }
 func (f cachedFile) Sync() error                             { return nil }
 
-// TestBoltAfterAFailedSync: the sync of a meta page fails, and the node stops. At its next start it
-// reads what it wrote then; that must be on the disk before the node relies on it.
+// The fsync of a meta page fails and the node stops. After a restart it reads that page from the page cache,
+// and must make it durable before relying on it.
 func TestBoltAfterAFailedSync(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, boltFile)

@@ -10,36 +10,37 @@ import (
 	"time"
 )
 
-// WriteLatency measures how long the writes to a disk take, of which there is one at a time.
+// WriteLatency tracks the moving average latency of a disk's writes, which must not overlap.
 type WriteLatency struct {
 	mu      sync.Mutex
-	began   time.Time // of the write under way, zero if there is none
+	began   time.Time // start of the write in progress; zero if there is none
 	ended   time.Time // the end of the last write
 	average time.Duration
 }
 
-// averageWeight is for how many writes a slow one is felt in the average. One that a busy machine has held up must not make a disk look slow.
+// Each write contributes 1/averageWeight to the moving average, so that one write delayed by a busy machine
+// does not make the disk look slow.
 const averageWeight = 4
 
-// latencyMaxAge is the time after which an average says nothing about the disk any more.
+// latencyMaxAge is how long a measurement stays valid without further writes.
 const latencyMaxAge = 10 * time.Minute
 
-// Begin is called before a write.
+// Begin marks the start of a write.
 func (w *WriteLatency) Begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.began = time.Now()
 }
 
-// baselineThroughput is how many bytes a second a disk writes that is not slow, even on a busy machine.
+// baselineThroughput is the throughput of a healthy disk even on a busy machine, in bytes per second.
 const baselineThroughput = 16 << 20
 
-// End is called after a write of so many bytes. The time that these take on any disk does not count.
+// End marks the end of a write. The time that its bytes take at baselineThroughput is not counted.
 func (w *WriteLatency) End(bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	took := max(now.Sub(w.began)-time.Duration(bytes)*time.Second/baselineThroughput, 1) // 0 stands for no writes
+	took := max(now.Sub(w.began)-time.Duration(bytes)*time.Second/baselineThroughput, 1) // 0 is reserved for "no writes"
 	if w.average == 0 || now.Sub(w.ended) > latencyMaxAge {
 		w.average = took
 	}
@@ -47,8 +48,8 @@ func (w *WriteLatency) End(bytes int) {
 	w.began, w.ended = time.Time{}, now
 }
 
-// Recent returns about how long a write takes, 0 if that is not known. A write under way counts if it takes longer than those
-// before.
+// Recent returns the average write latency, or 0 if it is unknown. If the write in progress has already taken
+// longer, Recent returns its duration.
 func (w *WriteLatency) Recent() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -62,27 +63,28 @@ func (w *WriteLatency) Recent() time.Duration {
 	return recent
 }
 
-// WaitTracker adds up for how long clients have waited for one disk alone. It slowly forgets: many short waits in a minute count as
-// much as one long wait, but a single short one does not.
+// WaitTracker accumulates the time that commits wait for the leader's disk alone, after a quorum of followers
+// already has the entry. The sum decays slowly: many short waits in a minute count as much as one long wait,
+// but a single short one does not.
 type WaitTracker struct {
 	mu    sync.Mutex
-	began time.Time // of the wait under way, zero if there is none
+	began time.Time // start of the wait in progress; zero if there is none
 	sum   time.Duration
-	at    time.Time // when something was last forgotten
+	at    time.Time // when decay was last applied to sum
 	total time.Duration
 }
 
-// decayDivisor is the part of the time that is taken off the sum: a second is forgotten after a minute.
+// The sum decays by 1/decayDivisor of the elapsed time: one second per minute.
 const decayDivisor = 60
 
-// Begin is called when a wait begins.
+// Begin marks the start of a wait.
 func (w *WaitTracker) Begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.began = time.Now()
 }
 
-// End is called when the wait has ended.
+// End marks the end of a wait.
 func (w *WaitTracker) End() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,7 +93,7 @@ func (w *WaitTracker) End() {
 	w.began, w.at = time.Time{}, time.Now()
 }
 
-// Recent returns the sum of the waits that are not forgotten, with the one under way.
+// Recent returns the decayed sum of the waits, including the one in progress.
 func (w *WaitTracker) Recent() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,16 +118,16 @@ func (w *WaitTracker) Total() time.Duration {
 	return w.total
 }
 
-// A disk is slow if a write takes as long as Slow. A voter is clearly faster if its writes take no longer than one part of so
-// many.
+// A disk is slow if its writes take SlowWrite or longer. Another disk is clearly faster if its writes take at
+// most 1/speedupFactor as long.
 const (
 	SlowWrite     = 50 * time.Millisecond
 	speedupFactor = 3
 )
 
-// FasterVoters returns the voters that would lead a group clearly faster than a leader whose writes take mine. others has how long a
-// write takes on the disk of each other voter, 0 if that is not known. A new leader has to wait for other voters, too. So if
-// the fast ones are no majority, nobody would be faster.
+// FasterVoters returns the voters that would be clearly faster leaders than the current one, whose write
+// latency is mine. others holds the write latency of each other voter, or 0 if it is unknown. A new leader also
+// waits for a quorum, so the result is nil unless the fast voters form one.
 func FasterVoters(mine time.Duration, others map[string]time.Duration) map[string]bool {
 	fast := map[string]bool{}
 	for node, write := range others {

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// VerySlowWrite is how long writes take on a disk that no group should depend on. Clients wait less for a leader in another region.
+// VerySlowWrite is the write latency at which no group should depend on a disk: a leader in another region
+// would serve clients faster.
 const VerySlowWrite = 5 * SlowWrite
 
 const (
-	// window is the time of which the writes are judged together, so that a single slow one changes nothing.
+	// window is the period over which write latency is averaged, so that a single slow write has no effect.
 	window = 5 * time.Second
-	// windowsToSlow is how many looks in a row a disk has to be too slow to count as that, and windowsToRecover how many it has to be
-	// quick to count as well again.
+	// A disk is marked slow after windowsToSlow consecutive slow windows, and cleared after windowsToRecover
+	// consecutive fast ones.
 	windowsToSlow, windowsToRecover = 3, 12
 )
 
-// SlowDiskDetector judges whether a node's disk is too slow for groups to depend on it. It hears of the log writes of all groups. So it
-// works on followers, too.
+// SlowDiskDetector decides whether a node's disk is too slow for groups to depend on. It observes the log
+// writes of all groups, so it also works on followers.
 type SlowDiskDetector struct {
 	mu     sync.Mutex
-	began  time.Time // of the present look
+	began  time.Time // start of the current window
 	last   time.Time // the end of the last write
 	took   time.Duration
 	writes int
 	slow   bool
-	streak int // how many looks in a row have contradicted slow
+	streak int // number of consecutive windows that contradicted slow
 }
 
-// Observe is called after each write.
+// Observe records the duration of a write.
 func (d *SlowDiskDetector) Observe(seconds float64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

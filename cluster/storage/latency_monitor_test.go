@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// TestDisk writes to disks, and looks how they are judged after each phase.
+// Each case is a series of write phases, with the expected verdict after each.
 func TestDisk(t *testing.T) {
 	type phase struct {
 		lasts, took, pause time.Duration // each write takes as long as took, and is followed by the pause
-		slow               bool          // at the end
+		slow               bool          // expected verdict at the end of the phase
 	}
 	for name, phases := range map[string][]phase{
 		"a good disk":                   {{time.Minute, 5 * ms, 100 * ms, false}},

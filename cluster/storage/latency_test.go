@@ -33,7 +33,7 @@ func TestFaster(t *testing.T) {
 	}
 }
 
-// TestWaitsAddUp: many short waits are as bad as a long one, unless there is much time between them.
+// Many short waits count like one long wait, unless they are far apart.
 func TestWaitsAddUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w WaitTracker

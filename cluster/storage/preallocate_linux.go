@@ -8,9 +8,8 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// fillHoles allocates disk space for the full length of a file. bbolt makes its files longer than
-// it needs, and the new part has no disk space until it is written. On a full disk the node could
-// not even store a vote.
+// fillHoles allocates disk blocks for the full length of a sparse file. bbolt grows its files ahead of use
+// without allocating the new part, so on a full disk the node could not even store a vote.
 func fillHoles(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -29,7 +28,7 @@ func fillHoles(path string) error {
 	defer f.Close()
 	err = syscall.Fallocate(int(f.Fd()), 0, 0, info.Size())
 	if errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.ENOSYS) {
-		return nil // the file system cannot allocate space in advance
+		return nil // the file system does not support preallocation
 	}
 	return err
 }

@@ -2,5 +2,5 @@
 
 package storage
 
-// fillHoles does nothing: allocating disk space in advance is implemented for Linux only.
+// fillHoles does nothing: preallocation is implemented only on Linux.
 func fillHoles(string) error { return nil }

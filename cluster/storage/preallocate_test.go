@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestVotesHaveTheirSpace: after Preallocate a file has disk space for its full length, so that a
-// full disk does not keep a vote from being stored.
+// After Preallocate, the vote file has no holes, so that a vote can be stored on a full disk.
 func TestVotesHaveTheirSpace(t *testing.T) {
 	for _, kind := range []string{KindBolt, KindWAL} {
 		dir := t.TempDir()

@@ -13,28 +13,27 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger writes raft's log lines to a slog.Logger, at a lower level. What raft logs as
-// information is for debugging raft, and most of its errors only say that another node is down.
-// Package group reports the errors that end the node.
+// raftLogger forwards raft's log lines to a slog.Logger, one level lower. Raft's info lines are only useful for
+// debugging raft, and most of its errors just mean that a peer is down. Package group reports the fatal errors.
 type raftLogger struct {
-	hclog.Logger // the methods of this large interface that are not below; they log nothing
+	hclog.Logger // a null logger that supplies the remaining methods
 	log          *slog.Logger
 	name         string
-	ctx          context.Context // after its end all lines are for debugging: connections break because the group stops
+	ctx          context.Context // once it is done, all lines are logged at debug level, since shutdown breaks connections
 	errors       *errorLimiter
 }
 
-// errorLogInterval is how often an error that stays is logged. Raft tries to reach a node that is down several
-// times a second, for each group, and reports each attempt.
+// errorLogInterval is how often a persistent error is logged. Raft reports every attempt to reach a dead peer,
+// several times per second and group.
 const errorLogInterval = time.Minute
 
-// errorLimiter knows when errors were logged, by their texts and the replicas that they are about.
+// errorLimiter rate-limits errors by message and peer.
 type errorLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-// allow reports whether to log an error now.
+// allow reports whether the error should be logged, and if so records the time.
 func (r *errorLimiter) allow(msg string, args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "target" {

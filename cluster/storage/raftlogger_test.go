@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestErrorsThatStayAreLoggedOnceAMinute: raft reports each attempt to reach a node that is down.
+// Raft reports every attempt to reach a dead peer.
 func TestErrorsThatStayAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var text strings.Builder

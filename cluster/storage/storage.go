@@ -1,6 +1,7 @@
-// Package storage keeps the log, the votes and the snapshots of one replica on disk. There are two
-// kinds of log store, raft-boltdb and raft-wal. Before a library opens its files, this package
-// repairs what the library cannot repair, and refuses damaged files.
+// Package storage manages a node's disk. It opens each replica's Raft log, votes and snapshots, in either
+// raft-boltdb or raft-wal, after repairing what those libraries cannot and rejecting corrupt files. It also
+// locks the data directory, monitors free space and measures write latency. Packages cluster, group and
+// raftshim call it. It never interprets the entries that it stores.
 package storage
 
 import (
@@ -19,8 +20,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// Storage is where a replica keeps its log, its votes and its snapshots. It belongs to one group on
-// one node and is never shared.
+// Storage holds one replica's log, votes and snapshots. It is never shared.
 type Storage struct {
 	Path      string // the directory, for log lines and errors
 	Logs      raft.LogStore
@@ -37,15 +37,13 @@ func (s *Storage) Close() error {
 	return s.Closer.Close()
 }
 
-// The names that the raft library uses: for the directory of snapshots, and as a suffix for a
-// snapshot that is being written.
+// The raft library's names for the snapshot directory and for the suffix of a snapshot being written.
 const (
 	SnapshotDir = "snapshots"
 	TempSuffix  = ".tmp"
 )
 
-// keptSnapshots is how many snapshots are kept on disk: one more than needed, in case the newest
-// cannot be read.
+// keptSnapshots is how many snapshots are kept on disk: one more than needed, in case the newest is unreadable.
 const keptSnapshots = 2
 
 // The kinds of log store, as the setting log_store names them.
@@ -61,13 +59,12 @@ func voteFile(kind, dir string) string {
 	return filepath.Join(dir, boltFile)
 }
 
-// ErrOtherStore is returned when a directory has the other kind of log store than the one to be
-// opened. With a second, empty log the node would forget its votes and the entries that it has
-// acknowledged.
+// ErrOtherStore is returned when a directory holds a different kind of log store than the one requested.
+// Starting a second, empty log would lose the node's votes and acknowledged entries.
 var ErrOtherStore = errors.New("a log of another kind")
 
-// HasLog reports whether dir has a log of either kind, however short or damaged. A node whose log is
-// missing has forgotten its votes.
+// HasLog reports whether dir holds a log of either kind, even a truncated or corrupt one. A node without its
+// log has lost its votes.
 func HasLog(dir string) bool { return KindOf(dir) != "" }
 
 // KindOf returns the kind of the log in dir, "" if there is none.
@@ -103,8 +100,7 @@ func CheckKind(kind, dir string) error {
 	return nil
 }
 
-// openStorage opens the storage in dir. Both kinds have the same snapshots; open opens the log
-// store.
+// openStorage opens the storage in dir, using open for the log store. Snapshots are the same for both kinds.
 func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, error)) (_ *Storage, err error) {
 	if err := CheckKind(kind, dir); err != nil {
 		return nil, err
@@ -125,8 +121,8 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	if err != nil {
 		return nil, err
 	}
-	// Sync the directories too. Otherwise a power failure could remove new files, and a snapshot
-	// that was renamed just before the node stopped.
+	// Sync the directories too. Otherwise a power failure could lose new files, or a snapshot that was renamed
+	// just before the node stopped.
 	for _, d := range []string{filepath.Join(dir, SnapshotDir), dir, filepath.Dir(dir)} {
 		if err := atomicfile.SyncDir(d); err != nil {
 			return nil, errors.Join(err, store.Close())
@@ -135,11 +131,11 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	return &Storage{Path: dir, Logs: store, Stable: store, Snapshots: snapshots, Closer: store}, nil
 }
 
-// DamageAdvice tells an operator what to do about damaged files. A node with only a part of its data
-// removed, or with an old copy of it, would forget its votes.
+// DamageAdvice tells an operator what to do about corrupt files. The whole data directory must be replaced:
+// with partial or stale data, the node would forget its votes.
 const DamageAdvice = "the groups go on with their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status is well; see \"When a node ends itself\" in docs/troubleshoot.md"
 
-// Preallocate allocates disk space for the full length of the file with the votes in dir.
+// Preallocate allocates disk space for the full length of the vote file in dir.
 func Preallocate(dir string) error {
 	return errors.Join(fillHoles(voteFile(KindBolt, dir)), fillHoles(voteFile(KindWAL, dir)))
 }
@@ -149,7 +145,7 @@ func Damaged(file string, err error) error {
 	return fmt.Errorf("%s is damaged (%w): %s", file, err, DamageAdvice)
 }
 
-// boltError explains an error that bbolt returned for a file.
+// boltError translates an error from bbolt into one for operators.
 func boltError(file string, err error) error {
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
@@ -192,7 +188,7 @@ func removeTempSnapshots(dir string) error {
 	return nil
 }
 
-// Memory returns a storage in memory, for clusters that are only for trying things out.
+// Memory returns an in-memory storage, for development clusters.
 func Memory() *Storage {
 	store := raft.NewInmemStore()
 	return &Storage{Path: "memory", Logs: store, Stable: store, Snapshots: raft.NewInmemSnapshotStore()}

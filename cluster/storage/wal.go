@@ -23,22 +23,21 @@ const (
 	walMetaFile = metadb.FileName
 )
 
-// segmentBytes is the length of a new segment, which is allocated at once. A node has an unfinished
-// segment for each of its groups, and old entries are deleted in whole segments, so segments should
-// be small. On the other hand each new segment costs about six syncs. An entry of many small
-// requests (maxEntryBytes in package group) fits many times. A segment is longer if a single larger
-// entry, or one batch on a follower, needs that.
+// segmentBytes is the size of a new segment, which is preallocated. Small segments save space, because a node
+// has one open segment per group and the log is compacted by whole segments. But each new segment costs about
+// six fsyncs. This size holds many full entries (maxEntryBytes in package group). A segment grows if a single
+// entry or a follower's batch requires it.
 const segmentBytes = 8 << 20
 
-// OpenWAL opens or creates the storage in dir: a directory of log segments, with a bbolt file that
-// lists them and holds the votes, and a directory of snapshots. An error names the file and what to
-// do. It is [ErrOtherStore] for a directory that [OpenBolt] made.
+// OpenWAL opens or creates the storage in dir: a directory of log segments, a bbolt file that lists them and
+// holds the votes, and a snapshot directory. Errors name the file and the remedy. It returns [ErrOtherStore]
+// for a directory created by [OpenBolt].
 func OpenWAL(dir string, log *slog.Logger) (*Storage, error) {
 	return OpenWALWith(dir, WALConfig{Log: log})
 }
 
-// OpenWALWith is [OpenWAL] with a configuration, for example for other files or a shorter segment. It
-// sets c.Dir itself.
+// OpenWALWith is like [OpenWAL] but takes a configuration, for example with a simulated file system. It sets
+// c.Dir itself.
 func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 	return openStorage(KindWAL, dir, c.Log, func() (logStore, error) {
 		c.Dir = filepath.Join(dir, walDir)
@@ -52,12 +51,12 @@ func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 	})
 }
 
-// prepareMeta prepares the file that lists the segments for being opened. The library would wait
-// for ever if another process has locked it, crash if it is too short, and initialize an empty one.
+// prepareMeta checks the segment list before it is opened. The library would block forever if another process
+// has locked it, crash if it is truncated, and reinitialize it if it is empty.
 func prepareMeta(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() == 0 {
-		return Damaged(file, errors.New("it is empty")) // the file is renamed to this name when it is complete, so an empty one is damaged
+		return Damaged(file, errors.New("it is empty")) // the file gets this name only once it is complete
 	}
 	return prepareBolt(file)
 }
@@ -67,20 +66,20 @@ type WALConfig struct {
 	Dir string // an existing directory
 	Log *slog.Logger
 
-	// Files and Meta store the segments and their list. Default: the file system, and a bbolt file
-	// in Dir. Files.Create has to allocate the full size that is requested.
+	// Files stores the segments, and Meta their list. They default to the file system and a bbolt file in Dir.
+	// Files.Create must allocate the full requested size.
 	Files types.VFS
 	Meta  types.MetaStore
 	// SegmentBytes is the length of a segment. Default 8 MiB.
 	SegmentBytes int
 }
 
-// WAL is a log store of raft-wal. Before the library opens its files, they are checked and
-// repaired, because it cannot recover from every crash by itself: see walrepair.go.
+// WAL is a raft-wal log store. Its files are checked and repaired before they are opened, because the library
+// cannot recover from every crash: see [walRepair].
 //
-// The log accepts only consecutive indexes. The library announces that by its method IsMonotonic,
-// which package group hides from raft: raft would empty the log after a snapshot, but keep the old
-// last index in memory. Package group empties the log itself.
+// The log accepts only consecutive indexes. The library announces that through IsMonotonic, which package
+// raftshim hides from raft: raft would clear the log after a snapshot but keep the old last index in memory.
+// Package raftshim clears the log itself.
 type WAL struct {
 	*wal.WAL
 	repair *walRepair
@@ -112,8 +111,8 @@ func NewWAL(c WALConfig) (_ *WAL, err error) {
 	return &WAL{w, k}, nil
 }
 
-// StoreLogs adds entries. The library begins the next segment on another goroutine, and only logs
-// why that failed; StoreLogs returns the reason.
+// StoreLogs appends entries. The library rotates segments in the background and only logs a failure to do so;
+// StoreLogs returns that error.
 func (s *WAL) StoreLogs(ls []*raft.Log) error {
 	err := s.WAL.StoreLogs(ls)
 	if cause := s.repair.first(); errors.Is(err, wal.ErrSealed) && cause != nil {
@@ -125,8 +124,7 @@ func (s *WAL) StoreLogs(ls []*raft.Log) error {
 // StoreLog adds an entry.
 func (s *WAL) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// failure keeps the first error of background operations, whose results are not returned to a
-// caller.
+// failure records the first error of a background operation, which has no caller to return it to.
 type failure struct {
 	mu  sync.Mutex
 	err error

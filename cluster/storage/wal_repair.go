@@ -20,20 +20,18 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// walRepair stands between raft-wal and the disk. Before the library opens a log, walRepair
-//   - completes a change to the next segment that a crash interrupted. After such a crash the
-//     newest segment is sealed, but the list of segments does not say so, and the library would
-//     refuse every append.
-//   - removes the remains of an incomplete batch. The library would write new entries over the
-//     beginning of the remains; after another crash it could read the rest as valid entries, or as
-//     the end of a segment.
-//   - writes again what may never have reached the disk (see [rewriteAndSync]).
-//   - refuses a damaged log. The library would regard a missing or shortened segment as empty,
-//     and would ignore everything after a damaged place.
+// walRepair sits between raft-wal and the disk. Before the library opens a log, walRepair
+//   - completes a segment rotation that a crash interrupted. The newest segment is then sealed although
+//     the segment list says otherwise, and the library would reject every append.
+//   - erases a torn batch. The library would overwrite only its start, and after another crash could
+//     read the rest as valid entries or as the end of a segment.
+//   - rewrites data that may never have reached the disk (see [rewriteAndSync]).
+//   - rejects a corrupt log. The library would treat a missing or truncated segment as empty, and ignore
+//     everything after a corrupt frame.
 //
-// A segment is a header followed by frames. A frame has a header of eight bytes and a payload,
-// padded to a multiple of eight. It holds an entry, the index of a sealed segment, or, at the end
-// of each batch, the batch's checksum. (raft-wal, segment/format.go)
+// A segment is a header followed by frames. A frame has an eight-byte header and a payload padded to a multiple
+// of eight. It holds an entry, the index of a sealed segment, or the checksum that ends a batch (raft-wal,
+// segment/format.go).
 type walRepair struct {
 	types.VFS
 	types.MetaStore
@@ -41,8 +39,8 @@ type walRepair struct {
 	segmentBytes uint32
 }
 
-// keySegment is the key that holds the name of the newest segment that was created. If the list of
-// segments has a newer one, a crash came before its creation, and it has no entries.
+// keySegment is the stable store key for the name of the last segment created. If the segment list has a newer
+// one, a crash preceded its creation and it has no entries.
 var keySegment = []byte("PhononSegment")
 
 // crcTable is for the checksums of batches.
@@ -58,7 +56,7 @@ const (
 	indexElement = 4
 )
 
-// Create creates a segment. When it returns, the segment's name is on the disk.
+// Create creates a segment and makes its directory entry durable.
 func (r *walRepair) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.Create(dir, name, size) })
 	if err != nil {
@@ -88,8 +86,8 @@ func (r *walRepair) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.OpenWriter(dir, name) })
 }
 
-// ensureDirSynced completes the creation or removal of a file. The library syncs the directory last, and
-// does not try again if there is no file descriptor for that; then synced does it.
+// ensureDirSynced retries the directory sync that ends the library's creation or removal of a file, if it
+// failed for lack of file descriptors.
 func ensureDirSynced(dir string, err error) error {
 	if atomicfile.IsOutOfDescriptors(err) {
 		return atomicfile.SyncDir(dir)
@@ -105,7 +103,7 @@ func (r *walRepair) CommitState(s types.PersistentState) error {
 	return nil
 }
 
-// Load returns the list of segments, after it has checked and repaired them.
+// Load checks and repairs the segments, and returns their list.
 func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 	s, err := atomicfile.Open(func() (types.PersistentState, error) { return r.MetaStore.Load(dir) })
 	if err != nil {
@@ -139,8 +137,8 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 	return s, r.CommitState(s)
 }
 
-// ListDir lists a directory without files that look like segments, such as copies of them. The library would take the log for
-// damaged.
+// ListDir lists a directory, omitting .wal files that are not segments, such as an operator's copies. The
+// library would report them as corruption.
 func (r *walRepair) ListDir(dir string) ([]string, error) {
 	names, err := r.VFS.ListDir(dir)
 	return slices.DeleteFunc(names, func(name string) bool {
@@ -150,8 +148,8 @@ func (r *walRepair) ListDir(dir string) ([]string, error) {
 	}), err
 }
 
-// noSegments returns an error if there are files of segments although none is listed: the library
-// would remove them.
+// noSegments is called when the segment list is empty. It returns an error if segment files exist, because the
+// library would delete them.
 func (r *walRepair) noSegments(dir string) error {
 	names, err := r.ListDir(dir)
 	if err != nil {
@@ -165,7 +163,7 @@ func (r *walRepair) noSegments(dir string) error {
 	return nil
 }
 
-// checkSealed returns an error if a sealed segment is shorter than it was.
+// checkSealed returns an error if a sealed segment is truncated.
 func (r *walRepair) checkSealed(dir string, s types.SegmentInfo) error {
 	f, err := r.OpenReader(dir, segment.FileName(s))
 	if err != nil {
@@ -183,8 +181,8 @@ func (r *walRepair) checkSealed(dir string, s types.SegmentInfo) error {
 	return nil
 }
 
-// repairNewest removes the remains of an interrupted write from the newest segment, and makes sure
-// that the rest is on the disk. It returns an error if the segment is damaged in another way.
+// repairNewest erases a torn write from the newest segment and makes the rest durable. It returns an error for
+// any other kind of damage.
 func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEnd, err error) {
 	name := segment.FileName(s)
 	existing, err := r.GetStable(keySegment)
@@ -216,9 +214,8 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 		return end, fmt.Errorf("%w: it is damaged at byte %d, and has entries after that", wal.ErrCorrupt, end.offset)
 	}
 	clear(b[end.offset:])
-	// Only the last batch and the zeros may not be on the disk. All earlier batches were synced
-	// before the next one was written; but the zeros may be from an earlier repair whose sync
-	// failed.
+	// Only the last batch and the zeros can be missing from the disk. Every earlier batch was synced before the
+	// next was written, but the zeros may come from an earlier repair whose sync failed.
 	if _, err := f.WriteAt(b[end.last:], int64(end.last)); err != nil {
 		return end, err
 	}
@@ -269,15 +266,13 @@ func frameAt(b []byte, at int) (kind, n uint32, next int) {
 	return kind, n, next
 }
 
-// hasBatch reports whether there is a complete batch after end, where the valid part of a segment
-// ends. If so, the segment is damaged: an interrupted write leaves an incomplete batch, and nothing
-// after it.
+// hasBatch reports whether a complete batch follows end, the end of a segment's valid part. That means
+// corruption: a crash leaves only a torn batch, with nothing after it.
 //
-// There are two cases. If only the kind of the batch's last frame is damaged, the batch at end is
-// complete otherwise. If the damage is elsewhere in that batch, the next batch is complete; it
-// begins after the last frame of the damaged one. That frame is hard to find, because a length may
-// be damaged and entries may look like frames. So every position that looks like a last frame is
-// tried.
+// There are two cases. If only the type of the batch's commit frame is corrupt, the batch at end is otherwise
+// complete. If the corruption is elsewhere in that batch, the next batch is complete and starts after the
+// commit frame. That frame is hard to locate, because a length may be corrupt and entries may look like frames,
+// so every plausible position is tried.
 func hasBatch(b []byte, end int) bool {
 	if isBatch(b, end, max(end, segmentHead)) {
 		return true
@@ -290,8 +285,8 @@ func hasBatch(b []byte, end int) bool {
 	return false
 }
 
-// isBatch reports whether the frames that begin at offset at lead to one that has the checksum of
-// the bytes since offset from. It ignores the kind of that last frame, which may be damaged.
+// isBatch reports whether the frames starting at offset at lead to one that holds the checksum of the bytes
+// since offset from. It ignores that frame's type, which may be corrupt.
 func isBatch(b []byte, from, at int) bool {
 	sum, summed := uint32(0), from
 	for at+frameHeader <= len(b) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestCopiesOfSegmentsAreNoDamage puts files into the log's directory whose names are like those of segments.
+// The log directory holds files whose names resemble those of segments.
 func TestCopiesOfSegmentsAreNoDamage(t *testing.T) {
 	dir := t.TempDir()
 	open := func() *Storage {

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestCutApplied: entries that the replica has applied are cut from a message of the leader. Raft would
-// look them up in its log, from which they may be deleted.
+// Applied entries are trimmed from the leader's requests. Raft would look them up in its log, which may have
+// been compacted.
 func TestCutApplied(t *testing.T) {
 	for _, tc := range []struct {
 		prev, last, commit, applied  uint64

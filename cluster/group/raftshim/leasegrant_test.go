@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// resettingStream is a replica whose first connections are reset when they are used: its machine has started again, and does not know
-// them any more.
+// resettingStream is a stream layer whose first connections are reset on use, as after the peer's machine has
+// rebooted.
 type resettingStream struct {
 	net.Listener
 	resets int
@@ -56,7 +56,7 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 	}
 }
 
-// TestPromiseDuringAVote: while raft decides about a vote, it still has the old term. A promise given then would be broken.
+// Raft still reports the old term while it handles a vote request, so a grant issued then would be violated.
 func TestPromiseDuringAVote(t *testing.T) {
 	now := time.Duration(0)
 	p := leaseGrants{uptime: func() time.Duration { return now }}

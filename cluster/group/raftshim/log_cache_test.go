@@ -9,8 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestCacheReadsAsTheLogDoes uses a log as raft does, and compares what it reads with and without
-// the cache and the outlines.
+// The test uses a log as raft does, and compares reads with and without the cache and stub layers.
 func TestCacheReadsAsTheLogDoes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	store := raft.NewInmemStore()
@@ -30,7 +29,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 				next++
 			}
 			must(t, cache.StoreLogs(ls))
-		case 0: // another leader has other entries
+		case 0: // a new leader overwrites the suffix
 			if first, _ := store.FirstIndex(); first > 0 {
 				from := max(first, next-min(next-1, uint64(1+rnd.IntN(700))))
 				must(t, cache.DeleteRange(from, next-1))
@@ -40,7 +39,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 			if first, _ := store.FirstIndex(); first > 0 && next-first > 2 {
 				must(t, cache.DeleteRange(first, first+uint64(rnd.Int64N(int64(next-first-1)))))
 			}
-		case 2: // a snapshot of the leader covers all entries, and later ones
+		case 2: // a snapshot from the leader supersedes the whole log
 			if first, _ := store.FirstIndex(); first > 0 {
 				must(t, cache.DeleteRange(first, next-1))
 				next += uint64(rnd.IntN(1000))

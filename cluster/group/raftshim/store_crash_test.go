@@ -25,8 +25,8 @@ type step struct {
 	then func(c *contents)
 }
 
-// randomSteps returns random operations of raft: it appends, sometimes an entry longer than a segment,
-// votes, and deletes entries at either end of the log.
+// randomSteps returns n random storage operations of the kinds that raft performs: appends (some larger than a
+// segment), votes, truncations and compactions.
 func randomSteps(rnd *rand.Rand, n int) (all []step) {
 	var first, next, term uint64 = 1, 1, 1
 	add := func(ls []*raft.Log) {
@@ -74,7 +74,7 @@ func randomSteps(rnd *rand.Rand, n int) (all []step) {
 					return w.Set([]byte(keyVoteCand), []byte(who))
 				},
 				func(c *contents) { c.Vote = fmt.Sprintf("%d %s", t, who) }})
-		case 1: // another leader has other entries
+		case 1: // a new leader overwrites the suffix
 			if from := max(first+1, next-min(next-1, uint64(1+rnd.IntN(9)))); from < next {
 				remove(from, next-1)
 				next = from
@@ -87,7 +87,7 @@ func randomSteps(rnd *rand.Rand, n int) (all []step) {
 				remove(first, to)
 				first = to + 1
 			}
-		case 3: // a snapshot of the leader covers all entries, and later ones
+		case 3: // a snapshot from the leader supersedes the whole log
 			remove(first, next-1)
 			next += uint64(rnd.IntN(10))
 			first = next
@@ -101,8 +101,8 @@ func randomSteps(rnd *rand.Rand, n int) (all []step) {
 	return all
 }
 
-// runSteps executes the steps. It calls before when the contents after a step may be on the disk, and
-// after when they must be.
+// runSteps executes the steps. It calls before when a step's contents may be on disk, and after when they must
+// be.
 func runSteps(t *testing.T, w *guardedStore, all []step, before func(step, ...contents), after func(contents)) {
 	t.Helper()
 	now := contents{Entries: map[uint64]string{}}
@@ -119,8 +119,8 @@ func runSteps(t *testing.T, w *guardedStore, all []step, before func(step, ...co
 	}
 }
 
-// checkRecovery opens the storage that a crash left, and checks that its contents are among the possible
-// ones and that the replica can continue from them. Then it closes the storage.
+// checkRecovery opens a crash image, and checks that its contents are among may and that it accepts further
+// writes.
 func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 	t.Helper()
 	s, err := reopen(kind, dir, nil)
@@ -151,9 +151,8 @@ func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 	must(t, w.close())
 }
 
-// TestBoltCrashPoints: after a crash during a write, a bbolt file has the state before the write or
-// after it, whichever sectors reached the disk. bbolt syncs the pages of a write before the meta
-// page that refers to them.
+// After a crash during a write, a bbolt file holds either the old or the new state, whichever sectors reached
+// the disk. bbolt syncs a write's pages before the meta page that refers to them.
 func TestBoltCrashPoints(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(3, 4))
@@ -202,8 +201,7 @@ func read(t *testing.T, file string) []byte {
 	return b
 }
 
-// sectors returns the offsets, from a given one on, of the sectors in which two files of the same
-// length differ.
+// sectors returns the offsets, starting at from, of the sectors in which two files of equal length differ.
 func sectors(a, b []byte, from int) (at []int) {
 	for i := from; i < len(b); i += sector {
 		if end := min(i+sector, len(b)); string(a[i:end]) != string(b[i:end]) {
@@ -232,8 +230,7 @@ func pick(rnd *rand.Rand, all []int) (some []int) {
 	return some
 }
 
-// TestWALCrashPoints: after a crash at any moment, a batch of entries is complete or missing, and
-// so is a deletion.
+// After a crash at any point, each append and each deletion is either complete or absent.
 func TestWALCrashPoints(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(5, 6))
@@ -261,8 +258,8 @@ func TestWALCrashPoints(t *testing.T) {
 	t.Logf("%d crashes", len(c.all))
 }
 
-// TestWALCrashAtEveryByte interrupts two appends after every byte: the one that seals a segment,
-// and the first one in the next segment.
+// The test tears two appends after every byte: the one that seals a segment, and the first one in the next
+// segment.
 func TestWALCrashAtEveryByte(t *testing.T) {
 	t.Parallel()
 	every := 0
@@ -298,8 +295,7 @@ func TestWALCrashAtEveryByte(t *testing.T) {
 	t.Logf("%d crashes", len(c.all)-begun)
 }
 
-// fakeFrames returns data that looks like the end of a batch and the beginning of another, wherever
-// in a segment it is stored.
+// fakeFrames returns data that looks like a batch boundary at any alignment.
 func fakeFrames() (b []byte) {
 	for range frameHeader {
 		b = append(b, frameCommit, 0, 0, 0, 0, 0, 0, 0, frameEntry, 0, 0, 0, 0, 0, 0, 0, 0)
@@ -307,8 +303,8 @@ func fakeFrames() (b []byte) {
 	return b
 }
 
-// TestWALFlippedBits: damage to a batch is reported if other batches follow it. Damage to the last
-// batch looks like a crash during its write, so only that batch is dropped.
+// Corruption of a batch is reported if other batches follow. Corruption of the last batch is indistinguishable
+// from a torn write, so only that batch is dropped.
 func TestWALFlippedBits(t *testing.T) {
 	for _, n := range []int{2, 4} {
 		t.Run(fmt.Sprint(n, " batches"), func(t *testing.T) {
@@ -374,10 +370,9 @@ func flipBits(t *testing.T, batches int) {
 	t.Logf("damage to the last batch: %d refused, %d taken for a crash", refused, taken)
 }
 
-// TestWALCrashAfterACrash: a first crash leaves an incomplete batch, whose beginning the next batch
-// overwrites. Nothing of the incomplete batch may remain after the next one. In this test its
-// second half would fit exactly there, and the library would regard it as proof that the next batch
-// is complete.
+// A first crash leaves a torn batch, whose start the next batch overwrites. None of the torn batch may survive:
+// here its second half would line up exactly, and the library would take it as proof that the next batch is
+// complete.
 func TestWALCrashAfterACrash(t *testing.T) {
 	t.Parallel()
 	torn := func(lost int) func(n int) [][]int {
@@ -405,8 +400,7 @@ func TestWALCrashAfterACrash(t *testing.T) {
 	checkRecovery(t, "wal", c.all[taken].dir, "twice", []contents{want})
 }
 
-// TestSnapshotCrashPoints: after a crash there is either the complete new snapshot or the one
-// before it.
+// After a crash, the newest snapshot is either the complete new one or the previous one.
 func TestSnapshotCrashPoints(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()

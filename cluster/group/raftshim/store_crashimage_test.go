@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// testSegment is a segment size that lasts for a few writes only.
+	// testSegment is a segment size that holds only a few writes.
 	testSegment = 4096
-	// sector is the size of the parts that a disk writes completely or not at all.
+	// sector is the unit that a disk writes atomically.
 	sector = 512
 )
 
@@ -33,8 +33,8 @@ const (
 	frameCommit  = 3
 )
 
-// reopen opens a storage with short segments. The camera, if there is one, sees all writes to the
-// segments and their list.
+// reopen opens a storage with small segments. If c is not nil, it intercepts all writes to the segments and the
+// segment list.
 func reopen(kind, dir string, c *crashRecorder) (*storage.Storage, error) {
 	log := slog.New(slog.DiscardHandler)
 	if kind == "bolt" {
@@ -47,12 +47,12 @@ func reopen(kind, dir string, c *crashRecorder) (*storage.Storage, error) {
 	return storage.OpenWALWith(dir, conf)
 }
 
-// crashRecorder saves the directory of a WAL before, during and after every write. The library writes on
-// two goroutines.
+// crashRecorder copies a WAL's directory before, during and after every write. The library writes from two
+// goroutines.
 type crashRecorder struct {
 	t    *testing.T
 	dir  string
-	out  string // the directory of the pictures
+	out  string // where the crash images are stored
 	tear func(n int) [][]int
 
 	mu   sync.Mutex
@@ -76,7 +76,7 @@ func (c *crashRecorder) allow(name string, may ...contents) {
 	c.may = may
 }
 
-// capture saves a picture. change may modify it.
+// capture saves a crash image, which change may modify.
 func (c *crashRecorder) capture(when string, change func(dir string)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

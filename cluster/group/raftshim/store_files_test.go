@@ -33,7 +33,7 @@ func onStores(t *testing.T, test func(t *testing.T, kind string, open func(dir s
 	}
 }
 
-// guarded wraps the results of Open into the store that raft gets.
+// guarded wraps the result of opening a storage in a guardedStore.
 func guarded(t *testing.T) func(*storage.Storage, error) *guardedStore {
 	return func(s *storage.Storage, err error) *guardedStore {
 		t.Helper()
@@ -42,7 +42,7 @@ func guarded(t *testing.T) func(*storage.Storage, error) *guardedStore {
 	}
 }
 
-// contents is everything that a replica must not forget.
+// contents is a replica's durable state.
 type contents struct {
 	First, Last uint64 // 0 if the log is empty
 	Entries     map[uint64]string
@@ -84,7 +84,7 @@ func entryText(l *raft.Log) string {
 	return fmt.Sprintf("%d %d %v %q %q", l.Index, l.Term, l.Type, l.Data, l.Extensions)
 }
 
-// entries returns n entries, beginning with an index.
+// entries returns n entries of the given size, starting at index from.
 func entries(from uint64, n int, term uint64, size int) []*raft.Log {
 	all := make([]*raft.Log, n)
 	for i := range all {
@@ -155,8 +155,7 @@ func TestStorageBelongsToOneProcess(t *testing.T) {
 	})
 }
 
-// TestStorageKeepsItsKind: a directory cannot be opened as the other kind of log store, which would
-// not know the votes.
+// Opening a directory as the other kind of log store would lose its votes.
 func TestStorageKeepsItsKind(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	for i, s := range stores {
@@ -178,7 +177,7 @@ func TestStorageKeepsItsKind(t *testing.T) {
 	}
 }
 
-// TestVoteSurvivesTheDisk: a vote can be read after the files were closed and opened again.
+// A vote can be read back after the files are closed and reopened.
 func TestVoteSurvivesTheDisk(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
@@ -198,8 +197,8 @@ func TestVoteSurvivesTheDisk(t *testing.T) {
 	})
 }
 
-// TestLogThroughManyStarts opens and closes a log many times, and deletes entries at either end
-// before each close (hashicorp/raft-wal#31).
+// The test reopens a log many times, and deletes entries at either end before each close
+// (hashicorp/raft-wal#31).
 func TestLogThroughManyStarts(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, _ func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
@@ -236,8 +235,7 @@ func TestLogThroughManyStarts(t *testing.T) {
 	})
 }
 
-// TestDamagedStorageIsRefused: opening a damaged storage returns an error with advice, and never a
-// part of the contents.
+// Opening a corrupt storage returns an error with advice, never partial contents.
 func TestDamagedStorageIsRefused(t *testing.T) {
 	for _, tc := range []struct {
 		kind, name, file string

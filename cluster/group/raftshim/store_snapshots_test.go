@@ -15,7 +15,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// TestSnapshotWithoutRoomIsGivenUp: its remains are deleted, and the node continues.
+// The partial snapshot is deleted, and the node keeps running.
 func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 	dir := t.TempDir()
 	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
@@ -42,11 +42,11 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 	if _, err := failing.Write(block); err != nil {
 		t.Fatal(err)
 	}
-	now.Room = 49 << 20 // less than half of the free space at the beginning
+	now.Room = 49 << 20 // less than half of the initial free space
 	if _, err := failing.Write(block); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("a snapshot that takes too much: %v", err)
 	}
-	// The library leaves such a directory when the last write fails for want of space.
+	// The library leaves such a directory when its last write hits a full disk.
 	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.TempSuffix)
 	must(t, errors.Join(os.Mkdir(rest, 0o700), os.WriteFile(filepath.Join(rest, stateFile), block, 0o600)))
 	if err := failing.Cancel(); err != nil {
@@ -69,8 +69,7 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestSnapshotsOfOneMoment: a snapshot taken here and one from the leader may have the same last
-// entry. They get different names.
+// A local snapshot and one from the leader may end at the same entry.
 func TestSnapshotsOfOneMoment(t *testing.T) {
 	dir := t.TempDir()
 	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
@@ -94,8 +93,8 @@ func TestSnapshotsOfOneMoment(t *testing.T) {
 	}
 }
 
-// TestSnapshotThatIsThereAlreadyIsNotFatal: a snapshot is named after its last entry and the
-// present millisecond. If the clock was set back, the name may exist already.
+// A snapshot is named after its last entry and the current millisecond, so the name may already exist after the
+// clock was set back.
 func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
 	dir := t.TempDir()
 	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
@@ -113,8 +112,7 @@ func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
 	}
 }
 
-// TestLargeSnapshotIsSyncedOnItsWay: a single sync at the end would take as long as the disk needs
-// for the whole snapshot.
+// A single fsync at the end would block the disk for the whole snapshot.
 func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
 	dir := t.TempDir()
 	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))

@@ -14,8 +14,8 @@ import (
 	"phonond/cluster/storage"
 )
 
-// TestStoppedProcessDoesNotBlameTheDisk: a process is suspended in the middle of a write, as when
-// its virtual machine is moved. That time must not count as waiting for the disk.
+// The process is suspended in the middle of a write, as in a VM migration. That time must not count as a hung
+// disk.
 func TestStoppedProcessDoesNotBlameTheDisk(t *testing.T) {
 	t.Parallel()
 	const limit, stopped = 2 * time.Second, "PHONOND_TEST_STOPPED"

@@ -14,7 +14,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// TestLargeWritesHaveMoreTime: a disk that needs long for a large write does not count as hung.
+// A disk that takes long for a large write must not count as hung.
 func TestLargeWritesHaveMoreTime(t *testing.T) {
 	for _, tc := range []struct {
 		bytes int
@@ -33,8 +33,7 @@ func TestLargeWritesHaveMoreTime(t *testing.T) {
 	}
 }
 
-// TestUnreadableEntryIsFatal: otherwise raft would send an empty entry to a follower, or panic
-// without naming the entry.
+// Otherwise raft would send an empty entry to a follower, or panic without naming the entry.
 func TestUnreadableEntryIsFatal(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
@@ -72,8 +71,8 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 	}
 }
 
-// TestEntriesAreNotTakenBackForNothing: raft deletes the end of a log and writes other entries
-// there. It does not notice if only the deletion succeeds, so both have to succeed or fail.
+// Raft truncates the log and then writes replacements. It does not notice if only the truncation succeeds, so
+// both must succeed or fail together.
 func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
 	now := storage.Space{Room: 1 << 20}
 	w := guard(t, storage.Memory(), &now)
@@ -95,7 +94,7 @@ func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
 		now = storage.Space{Room: 1 << 20}
 		must(t, w.DeleteRange(from, 4))
 		now = storage.Space{Level: storage.SpaceFull}
-		must(t, w.StoreLogs([]*raft.Log{log(from)})) // better a failed write, which stops the node, than a refusal
+		must(t, w.StoreLogs([]*raft.Log{log(from)})) // a failed write, which stops the node, is safer than a rejection
 		if err := w.StoreLog(log(from + 1)); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("entries after the replacements: %v", err)
 		}

@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// TestMessagesAreFilledWithWhatFits reads a log as raft does for a follower that lacks all entries.
+// The test reads a log as raft does for a follower that has no entries.
 func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 	const entries, size = maxAppendEntries, 200 << 10
 	d, data := newDisk(), make([]byte, size)
@@ -52,10 +52,10 @@ func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 	}
 }
 
-// TestVoteIsTakenWhenCommitted: a replica must not be the only one that has the entry which takes its vote.
+// A replica must never be the only holder of the entry that demotes it.
 func TestVoteIsTakenWhenCommitted(t *testing.T) {
 	stopped := make(chan struct{})
-	close(stopped) // so that nothing waits
+	close(stopped) // skips the delays
 	trans := transport{stopped: stopped}
 	members := func(suffrage raft.ServerSuffrage) []byte {
 		return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: suffrage}}})
@@ -77,7 +77,7 @@ func TestVoteIsTakenWhenCommitted(t *testing.T) {
 	}
 }
 
-// TestNoSnapshotIsSentToAFullDisk: the leader does not even read the snapshot.
+// The leader does not even read the snapshot.
 func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
 	trans := transport{space: func(node string) storage.Space {
 		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}

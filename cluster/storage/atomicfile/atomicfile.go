@@ -1,5 +1,7 @@
-// Package atomicfile replaces small files as a whole. After a crash, a loss of power or an error on a full
-// disk, there is either the old file or the new one.
+// Package atomicfile replaces small files atomically: after a crash, a power failure or a full disk, the file
+// has either its old or its new contents. It also reserves file descriptors, so that the node can open its own
+// files after clients have exhausted the limit. Every package that writes to the data directory uses it. It
+// never locks files, so each must have a single writer.
 package atomicfile
 
 import (
@@ -9,11 +11,11 @@ import (
 	"path/filepath"
 )
 
-// tempSuffix is the suffix of a new file until it replaces the old one. Each file has only one such
-// name, so crashes leave at most one unfinished file.
+// tempSuffix marks a new file until it replaces the old one. The name is fixed, so crashes leave at most one
+// temporary file per path.
 const tempSuffix = ".tmp"
 
-// Read returns the content of a file. It deletes the unfinished file that a crash may have left.
+// Read returns the contents of a file, and deletes any temporary file left by a crash.
 func Read(path string) ([]byte, error) {
 	if err := os.Remove(path + tempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -21,8 +23,8 @@ func Read(path string) ([]byte, error) {
 	return Open(func() ([]byte, error) { return os.ReadFile(path) })
 }
 
-// Replace replaces a file, or creates it. Only its owner may read it. After an error the file is the
-// old or the new one, and no other file is left.
+// Replace atomically replaces or creates a file with mode 0600. After an error, the file has either its old or
+// its new contents, and no temporary file remains.
 func Replace(path string, data []byte) error {
 	temp := path + tempSuffix
 	err := write(temp, data)
@@ -48,7 +50,7 @@ func write(path string, data []byte) error {
 	return errors.Join(err, file.Close())
 }
 
-// SyncDir makes new and renamed files of a directory survive a loss of power.
+// SyncDir makes file creations and renames in dir durable.
 func SyncDir(dir string) error {
 	return RetryOpen(func() error {
 		d, err := os.Open(dir)

@@ -44,7 +44,7 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 	}
 }
 
-// TestReplaceThatFailsLeavesNothing: an unfinished file would take up space on a full disk.
+// A leftover temporary file would take up space on a full disk.
 func TestReplaceThatFailsLeavesNothing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	// A directory that is not empty cannot be replaced by a file.
@@ -59,7 +59,7 @@ func TestReplaceThatFailsLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestReplaceThatFailsKeepsTheOldFile: for example, if there is no space for the new file.
+// The write may fail because the disk is full, for example.
 func TestReplaceThatFailsKeepsTheOldFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := Replace(path, []byte("old")); err != nil {

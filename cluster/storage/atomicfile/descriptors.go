@@ -7,19 +7,17 @@ import (
 	"time"
 )
 
-// spare holds some file descriptors back. The number of open files and connections of a process is
-// limited. Clients, other nodes or other programs may take the last descriptor, and the node must still
-// be able to open its own files. The limit belongs to the process, so the spare descriptors do, too.
+// spare is a reserve of open file descriptors. Clients, peers or other processes may exhaust the descriptor
+// limit, and the node must still be able to open its own files. It is global because the limit is per process.
 var spare = make(chan *os.File, 16)
 
 const (
-	// openTimeout is how long [RetryOpen] goes on trying without a spare descriptor. A write of the log
-	// opens up to two files, and after ten seconds the node stops because of a disk that seems to hang.
-	// The shorter time here makes it report the real reason.
+	// openTimeout is how long [RetryOpen] keeps retrying once the reserve is empty. A log write opens up to two
+	// files, and after ten seconds the node reports a hung disk. Giving up sooner reports the real cause.
 	openTimeout = 4 * time.Second
 	retryDelay  = 10 * time.Millisecond
-	// releasedSpares is how many descriptors [WithSpareDescriptors] frees: as many as a snapshot needs while it is closed, and
-	// one more.
+	// releasedSpares is how many descriptors [WithSpareDescriptors] releases: one more than closing a snapshot
+	// needs.
 	releasedSpares = 4
 )
 
@@ -28,8 +26,8 @@ func IsOutOfDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// RetryOpen calls f, which opens a file. If there is no free descriptor, it frees a spare one and calls f
-// again.
+// RetryOpen calls f, which opens a file. While f fails for lack of descriptors, RetryOpen releases a spare one
+// and retries.
 func RetryOpen(f func() error) error {
 	defer refillSpares()
 	for began := time.Now(); ; {
@@ -55,8 +53,8 @@ func Open[T any](open func() (T, error)) (opened T, err error) {
 	return opened, err
 }
 
-// WithSpareDescriptors frees some spare descriptors and calls f once. It is for functions that open files and cannot be
-// called again. f may still fail, if another goroutine takes the descriptors.
+// WithSpareDescriptors releases some spare descriptors and calls f once. It is for functions that open files
+// but cannot be retried. f can still fail if another goroutine takes the descriptors first.
 func WithSpareDescriptors(f func() error) error {
 	defer refillSpares()
 	for range releasedSpares {
@@ -65,7 +63,7 @@ func WithSpareDescriptors(f func() error) error {
 	return f()
 }
 
-// refillSpares opens spare descriptors until there are enough, or none is free.
+// refillSpares opens descriptors until the reserve is full or the limit is reached.
 func refillSpares() {
 	for len(spare) < cap(spare) {
 		f, err := os.Open(os.DevNull)
@@ -80,7 +78,7 @@ func refillSpares() {
 	}
 }
 
-// releaseSpare frees a spare descriptor. It returns false if there is none.
+// releaseSpare closes one spare descriptor. It returns false if the reserve is empty.
 func releaseSpare() bool {
 	select {
 	case f := <-spare:

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestOpeningUsesWhatIsHeldBack: each attempt without a free descriptor frees a spare one, and
-// afterwards the spare ones are opened again. After other errors there is no further attempt.
+// Each attempt that fails for lack of descriptors releases a spare one, and the reserve is refilled afterwards.
+// Other errors are not retried.
 func TestOpeningUsesWhatIsHeldBack(t *testing.T) {
 	refillSpares()
 	full := len(spare)
