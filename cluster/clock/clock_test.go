@@ -65,7 +65,7 @@ func (w *harness) wrong() string {
 	return strings.Join(names, " ")
 }
 
-func TestTheMajorityIsRight(t *testing.T) {
+func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 	const s, h = time.Second, time.Hour
 	for _, tt := range []struct {
 		what   string
@@ -96,7 +96,7 @@ func TestTheMajorityIsRight(t *testing.T) {
 }
 
 // Without a majority, a group's time continues, and only a clock within MaxSkew corrects it.
-func TestTimeOfAnEntry(t *testing.T) {
+func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
 	const hour = 3_600_000
 	for _, tt := range []struct {
 		what       string
@@ -122,7 +122,7 @@ func TestTimeOfAnEntry(t *testing.T) {
 }
 
 // Dead nodes and nodes of an older release do not report their clocks.
-func TestNodesThatSayNothing(t *testing.T) {
+func TestSilentNodesDoNotCountTowardClockMajority(t *testing.T) {
 	w := newHarness(0, 0, time.Hour, 0)
 	w.away["a-2"], w.away["a-4"] = true, true
 	w.up += reportMaxAge + time.Second
@@ -151,7 +151,7 @@ func TestNodesThatSayNothing(t *testing.T) {
 }
 
 // Stepping one node's clock does not affect the majority's time, even before the next reading.
-func TestJumps(t *testing.T) {
+func TestSteppingOneClockDoesNotChangeMajorityTime(t *testing.T) {
 	w := newHarness(0, 0, 0)
 	for _, name := range []string{"a-1", "a-2", "a-3"} {
 		for _, by := range []time.Duration{time.Hour, -24 * time.Hour, 0} {
@@ -171,7 +171,7 @@ func TestJumps(t *testing.T) {
 }
 
 // A slow response is imprecise, so it neither replaces a fast one nor makes a correct clock look wrong.
-func TestSlowAnswers(t *testing.T) {
+func TestSlowClockReportDoesNotReplacePreciseOne(t *testing.T) {
 	w := newHarness(0, 0, 0)
 	for range 100 {
 		w.up += 5 * time.Second
@@ -193,7 +193,7 @@ func TestSlowAnswers(t *testing.T) {
 }
 
 // A clock near MaxSkew does not flap between wrong and right.
-func TestAClockAtTheLimit(t *testing.T) {
+func TestClockSkewWarningHasHysteresis(t *testing.T) {
 	w := newHarness(0, 0, MaxSkew+10*time.Millisecond)
 	for _, tt := range []struct {
 		ahead time.Duration
@@ -209,7 +209,7 @@ func TestAClockAtTheLimit(t *testing.T) {
 }
 
 // A leader reports its groups' times along with its own clock, which may be wrong.
-func TestGroups(t *testing.T) {
+func TestGroupWallTimeIsComparedWithClockMajority(t *testing.T) {
 	w := newHarness(0, 0, time.Hour)
 	w.Record("a-3", Report{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
 	for i, want := range []Group{{"east", "a-3", 0, false}, {"west", "a-3", time.Hour, true}} {
@@ -220,7 +220,7 @@ func TestGroups(t *testing.T) {
 }
 
 // Two nodes respond late, so their clocks seem to be behind. The third reading is precise.
-func TestSlowAnswersDoNotOutvote(t *testing.T) {
+func TestSlowClockReportsDoNotOutvotePreciseOne(t *testing.T) {
 	w := newHarness(0)
 	w.SetNodes([]string{"a-1", "a-2", "a-3"})
 	for node, late := range map[string]time.Duration{"a-2": 7 * time.Second, "a-3": 14 * time.Second} {

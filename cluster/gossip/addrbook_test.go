@@ -23,7 +23,7 @@ func at(id, addr string, incarnation uint64) Member {
 	return Member{ID: id, Region: "us", ClusterAddr: addr, Incarnation: incarnation}
 }
 
-func TestHigherIncarnationWins(t *testing.T) {
+func TestAddressBookPrefersHigherIncarnation(t *testing.T) {
 	b := open(t, "")
 	for _, step := range []struct {
 		learn   Member
@@ -58,7 +58,7 @@ func TestHigherIncarnationWins(t *testing.T) {
 	}
 }
 
-func TestBookOutlivesItsProcess(t *testing.T) {
+func TestAddressBookPersistsAcrossRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "book.json")
 	b := open(t, path)
 	b.Learn(at("b", "host-b:7379", 2))
@@ -78,7 +78,7 @@ func TestBookOutlivesItsProcess(t *testing.T) {
 	}
 }
 
-func TestCorruptBookIsNamed(t *testing.T) {
+func TestCorruptAddressBookErrorNamesFile(t *testing.T) {
 	for name, text := range map[string]string{
 		"empty":           "",
 		"cut short":       `{"version": 1, "members": [`,
@@ -98,7 +98,7 @@ func TestCorruptBookIsNamed(t *testing.T) {
 	}
 }
 
-func TestUnwritableBookStillServes(t *testing.T) {
+func TestUnwritableAddressBookStillWorksInMemory(t *testing.T) {
 	var log strings.Builder
 	b, err := OpenAddressBook(filepath.Join(t.TempDir(), "no such directory", "book.json"), slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {

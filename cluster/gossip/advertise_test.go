@@ -10,7 +10,7 @@ import (
 )
 
 // A machine may have only public addresses.
-func TestChoose(t *testing.T) {
+func TestChooseAddrPrefersPrivateOverPublic(t *testing.T) {
 	for addrs, want := range map[string]string{
 		"127.0.0.1/8 ::1/128 203.0.113.5/24 2001:db8::5/64":       "203.0.113.5",
 		"127.0.0.1/8 203.0.113.5/24 10.0.0.5/8":                   "10.0.0.5",
@@ -35,7 +35,7 @@ func (n named) String() string { return string(n) }
 
 // A node that binds to all addresses, and whose /etc/hosts maps its name to 127.0.1.1, advertises the source
 // address of its route to the seeds.
-func TestOwnNameIsLoopback(t *testing.T) {
+func TestRoutableAddressIsAdvertisedWhenHostnameIsLoopback(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)

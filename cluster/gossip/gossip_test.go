@@ -133,7 +133,7 @@ func TestNodesDiscoverEachOther(t *testing.T) {
 	})
 }
 
-func TestNodeAloneLooksForOthersAtLeisure(t *testing.T) {
+func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 200 // in an hour: a few at first, then one every 30 s
 		looked := 0
@@ -154,7 +154,7 @@ func TestNodeAloneLooksForOthersAtLeisure(t *testing.T) {
 	})
 }
 
-func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
+func TestCrashedNodeIsMarkedDeadButStaysListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
@@ -175,7 +175,7 @@ func TestDeathIsNoticedAndTheNodeIsStillKnown(t *testing.T) {
 }
 
 // All nodes learn a new address within seconds, even those that miss the gossip about it.
-func TestNodeReturnsWithANewAddress(t *testing.T) {
+func TestNewAddressOfRestartedNodeSpreadsQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
@@ -206,7 +206,7 @@ func TestNodeReturnsWithANewAddress(t *testing.T) {
 	})
 }
 
-func TestAllNodesReturnWithNewAddresses(t *testing.T) {
+func TestNodesReconnectAfterAllAddressesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
@@ -254,7 +254,7 @@ func TestLongPartitionHeals(t *testing.T) {
 	})
 }
 
-func TestHalvesFindEachOtherWithoutSeeds(t *testing.T) {
+func TestPartitionHealsWithoutSeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		n.Host("us-1", "us")
@@ -285,7 +285,7 @@ func TestHalvesFindEachOtherWithoutSeeds(t *testing.T) {
 
 // A node that leaves is marked dead within seconds, and one that just stops after failure detection. Both stay
 // in the member list.
-func TestLeaverIsDownAtOnce(t *testing.T) {
+func TestLeavingNodeIsMarkedDeadImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := startFour(t, simnet.New())
 		await(t, 10*time.Second, allFour, nodes...)
@@ -338,7 +338,7 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 	}
 }
 
-func TestClustersDoNotMingle(t *testing.T) {
+func TestClustersWithDifferentNamesDoNotMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := startSim(t, n, "us-1", self("us-1", "us", 1), nil)
@@ -352,7 +352,7 @@ func TestClustersDoNotMingle(t *testing.T) {
 	})
 }
 
-func TestStopDoesNotWaitForTheDead(t *testing.T) {
+func TestStopDoesNotWaitForUnreachableNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)

@@ -14,7 +14,7 @@ import (
 
 var sample = Member{ID: "node-1", Region: "us-east-1", ClusterAddr: "10.0.0.1:7379", RESPAddr: "[::1]:6379", Version: "1.2.3", Incarnation: 1<<40 + 5}
 
-func TestMetaBytes(t *testing.T) {
+func TestMetadataEncodingMatchesGoldenBytes(t *testing.T) {
 	const want = "\x01\x00\x00\x00\x01\x00\x00\x00\x00\x05" + "\x06node-1" + "\x09us-east-1" + "\x0d10.0.0.1:7379" + "\x0a[::1]:6379" + "\x051.2.3"
 	b, err := encodeMeta(sample)
 	if string(b) != want || err != nil {
@@ -26,7 +26,7 @@ func TestMetaBytes(t *testing.T) {
 	}
 }
 
-func TestLargestMetaFits(t *testing.T) {
+func TestLargestMetadataFitsMemberlistLimit(t *testing.T) {
 	name, addr := strings.Repeat("n", maxName), strings.Repeat("a", maxAddress-len(":65535"))+":65535"
 	b, err := encodeMeta(Member{ID: name, Region: name, ClusterAddr: addr, RESPAddr: addr, Version: name})
 	if err != nil || len(b) > memberlist.MetaMaxSize {
@@ -34,7 +34,7 @@ func TestLargestMetaFits(t *testing.T) {
 	}
 }
 
-func TestMetaIsUntrusted(t *testing.T) {
+func TestMalformedMetadataIsRejected(t *testing.T) {
 	good, _ := encodeMeta(sample)
 	for name, b := range map[string][]byte{
 		"nothing":        nil,
@@ -61,7 +61,7 @@ func TestMetaIsUntrusted(t *testing.T) {
 	}
 }
 
-func TestMembersAreBounded(t *testing.T) {
+func TestMemberCountIsBounded(t *testing.T) {
 	table := newTable()
 	node := func(id string, incarnation uint64) *memberlist.Node {
 		m := Member{ID: id, Region: "us", Incarnation: incarnation}
@@ -85,7 +85,7 @@ func TestMembersAreBounded(t *testing.T) {
 	}
 }
 
-func TestLogLines(t *testing.T) {
+func TestMemberlistLogLinesMapToSlogLevels(t *testing.T) {
 	for line, want := range map[string]struct {
 		level slog.Level
 		text  string

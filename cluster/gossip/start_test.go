@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/gossip"
 )
 
-func TestStartRefusesWhatCannotWork(t *testing.T) {
+func TestStartRejectsInvalidConfig(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(*gossip.Config)
 		want  error
@@ -41,7 +41,7 @@ func TestStartRefusesWhatCannotWork(t *testing.T) {
 }
 
 // The advertised address must be reachable from other nodes. A node starts even if its name cannot be resolved.
-func TestAdvertisedName(t *testing.T) {
+func TestAdvertisedHostnameResolvesToNonLoopbackAddress(t *testing.T) {
 	for name, test := range map[string]struct {
 		found []netip.Addr
 		err   error
@@ -70,7 +70,7 @@ func TestAdvertisedName(t *testing.T) {
 	}
 }
 
-func TestKeyringOnLoopback(t *testing.T) {
+func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 	key, old, wrong := []byte("0123456789abcdef"), []byte("fedcba9876543210"), make([]byte, 32)
 	startReal := func(id string, seeds []string, keys ...[]byte) (*gossip.Gossip, chan []gossip.Member) {
 		t.Helper()

@@ -76,7 +76,7 @@ const (
 )
 
 // Locks can be renewed and released, and keys deleted and expired. Commands that need space are rejected.
-func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
+func TestLowDiskRejectsOnlyWritesThatGrowState(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -112,7 +112,7 @@ func TestLowDisksTakeWhatNeedsNoSpace(t *testing.T) {
 }
 
 // Reads work and nothing is written. Expired keys stay until space is freed.
-func TestFullDisksAnswerReads(t *testing.T) {
+func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -148,7 +148,7 @@ func TestFullDisksAnswerReads(t *testing.T) {
 }
 
 // The leader crashes while all disks are full. The group elects exactly one new leader, which serves reads.
-func TestGroupElectsOnFullDisks(t *testing.T) {
+func TestGroupElectsLeaderOnFullDisks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -175,7 +175,7 @@ func TestGroupElectsOnFullDisks(t *testing.T) {
 
 // The group continues without a follower whose disk is full. The follower does not fail, and catches up once
 // space is freed.
-func TestFullFollowerCatchesUp(t *testing.T) {
+func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -209,7 +209,7 @@ func TestFullFollowerCatchesUp(t *testing.T) {
 
 // A replica led while the disks were low on space, and leads again after space was freed. It must not use its
 // old reports.
-func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
+func TestReelectedLeaderRefreshesDiskSpaceReports(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -236,7 +236,7 @@ func TestNewLeaderDoesNotGoByWhatItHeardBefore(t *testing.T) {
 
 // One low disk among three voters does not matter. With two, the group rejects writes even if the leader's own
 // disk has space.
-func TestMajorityOfDisksDecides(t *testing.T) {
+func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -268,7 +268,7 @@ func TestMajorityOfDisksDecides(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
+func TestAdmissionDetectsWhichCallsGrowState(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		withSpace(r)
 		r.open("v")
@@ -300,7 +300,7 @@ func TestScriptsCountByWhatTheyWouldDo(t *testing.T) {
 }
 
 // A request that exceeds the free space is rejected, but smaller ones are accepted.
-func TestLeaderWithoutRoomForOneRequest(t *testing.T) {
+func TestLeaderRejectsRequestLargerThanFreeSpace(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Space = func() storage.Space { return storage.Space{Free: 2 << 20, Room: 1 << 20} } }
 		r.open("v")
@@ -320,7 +320,7 @@ func (fullSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configura
 }
 
 // Unlike a log write, a snapshot that fails with ENOSPC does not stop the node.
-func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
+func TestSnapshotFailingWithENOSPCIsNotFatal(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Storage.Snapshots = fullSnapshots{c.Storage.Snapshots} }
 		r.open("v")
@@ -337,7 +337,7 @@ func TestSnapshotThatTheSystemRefusesIsNotFatal(t *testing.T) {
 }
 
 // Old entries are deleted to free space for new ones.
-func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
+func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.open("v")
@@ -361,7 +361,7 @@ func TestLogIsCutWhenTheDiskGetsLow(t *testing.T) {
 }
 
 // Operators know node IDs, not replica names.
-func TestNoSpaceNamesNodes(t *testing.T) {
+func TestNoSpaceErrorListsNodesNotReplicas(t *testing.T) {
 	var e NoSpaceError
 	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})
 	e.add("b", storage.Space{Level: storage.SpaceFull})

@@ -12,7 +12,7 @@ import (
 
 // Only the replica that proposed an entry reports its events, and only once, across leader changes and
 // restarts.
-func TestEventsComeFromTheLeaderAlone(t *testing.T) {
+func TestOnlyLeaderReportsKeyspaceEvents(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		outcomes := map[string][]string{}
@@ -57,7 +57,7 @@ func TestEventsComeFromTheLeaderAlone(t *testing.T) {
 
 // After a partition, the old leader learns that its entry was committed. The new leader is already reporting
 // events, so the old one must not.
-func TestADeposedLeaderTellsNoOldNews(t *testing.T) {
+func TestDeposedLeaderReportsNoStaleKeyspaceEvents(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		var outcomes []string

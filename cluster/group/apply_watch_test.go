@@ -7,7 +7,7 @@ import (
 
 // A Watch callback panics on one replica. The entry must have the same effect there as on the others, and Fatal
 // must be called.
-func TestPanicOfAWatcher(t *testing.T) {
+func TestPanicInWatchCallbackIsFatalButDoesNotDivergeState(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		leader := r.leader()
@@ -23,7 +23,7 @@ func TestPanicOfAWatcher(t *testing.T) {
 }
 
 // The changes in a snapshot are not reported individually.
-func TestWatcherHearsOfASnapshot(t *testing.T) {
+func TestWatcherIsNotifiedOfSnapshotRestore(t *testing.T) {
 	runDuringInstall(t, func(r *harness, _, installs *replica, _ *slowSnapshots) {
 		var replaced atomic.Bool
 		defer installs.Watch(func(int, string) {}, func() { replaced.Store(true) })()

@@ -17,7 +17,7 @@ import (
 // share one wall clock, which every entry records. If a lock is granted at real time g with timestamp c(g), and
 // a later entry has timestamp c(x) at real time x, then c(x)-c(g) <= x-g must hold, or the lock would expire
 // early.
-func TestClockNeverRunsAhead(t *testing.T) {
+func TestClusterClockNeverOutrunsRealTime(t *testing.T) {
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {
@@ -127,7 +127,7 @@ func (r *harness) checkClock() {
 
 // Two of three replicas were down, and one of them becomes leader with a clock far behind the third replica's
 // estimate. A lock granted by that clock must not expire early when the third replica reconnects.
-func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
+func TestLockDoesNotExpireEarlyWhenReplicaWithLaterClockRejoins(t *testing.T) {
 	for _, late := range []time.Duration{0, 50 * time.Millisecond, 5 * time.Second} {
 		t.Run(late.String(), func(t *testing.T) {
 			runGroup(t, func(r *harness) {
@@ -163,7 +163,7 @@ func TestTimeIsNotMadeUpAtTheCostOfALock(t *testing.T) {
 
 // Two replicas have a cluster clock a minute behind that of the third, which never heard from their leader. The
 // next leader must not adopt the third replica's clock, or the cluster wall time would jump a minute ahead.
-func TestTimeOfDayWithALostClock(t *testing.T) {
+func TestNewLeaderIgnoresClockOfStaleReplica(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.openAll()
@@ -203,7 +203,7 @@ func TestTimeOfDayWithALostClock(t *testing.T) {
 }
 
 // A leader that has just restarted continues from the clock of a replica that stayed up.
-func TestTimeOfAnotherReplicaCounts(t *testing.T) {
+func TestRestartedLeaderAdoptsClockOfRunningReplica(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.openAll()
@@ -233,7 +233,7 @@ func TestTimeOfAnotherReplicaCounts(t *testing.T) {
 }
 
 // The leader wakes up for the earliest deadline, even if it was set while the leader slept.
-func TestAnEarlierDeadlineIsKept(t *testing.T) {
+func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()
@@ -255,7 +255,7 @@ func TestAnEarlierDeadlineIsKept(t *testing.T) {
 }
 
 // With a deadline 300 years away, the only entries are the ticks that log the clock.
-func TestDistantDeadlineCostsLittle(t *testing.T) {
+func TestDistantDeadlineCausesOnlyPeriodicTicks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()

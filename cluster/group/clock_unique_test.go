@@ -54,7 +54,7 @@ func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	}, "a", "b", "c")
 }
 
-func TestEveryScriptHasATimeOfItsOwn(t *testing.T) {
+func TestEachScriptGetsUniqueTimeReply(t *testing.T) {
 	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -78,7 +78,7 @@ func TestEveryScriptHasATimeOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestTimeStandsStillInATransactionOnly(t *testing.T) {
+func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -112,7 +112,7 @@ func TestTimeStandsStillInATransactionOnly(t *testing.T) {
 	})
 }
 
-func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
+func TestTimeReplyIncreasesAcrossLeaderChanges(t *testing.T) {
 	runTimed(t, func(r *harness, later func(int64)) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -130,7 +130,7 @@ func TestTheNextLeaderGoesOnWithTheTime(t *testing.T) {
 	})
 }
 
-func TestTimeFollowsAnOperatorBack(t *testing.T) {
+func TestTimeReplyFollowsLargeBackwardClockStep(t *testing.T) {
 	var given uniqueTimes
 	now := time.Now().UnixMicro()
 	if at := given.next(now); at != now {

@@ -135,7 +135,7 @@ func (n *replica) once(proposerID int64, args ...string) (resp.Value, error) {
 
 // A leader encodes an entry, but loses and regains the leadership before the entry reaches the log. Its
 // timestamp and reads belong to the old term, so it must not be applied.
-func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
+func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -160,7 +160,7 @@ func TestEntryOfAnOlderTermIsVoid(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-func TestTransfer(t *testing.T) {
+func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -189,7 +189,7 @@ func TestTransfer(t *testing.T) {
 }
 
 // Requests are not rejected during a transfer, but executed after it fails.
-func TestRequestsWaitWhileATransferFails(t *testing.T) {
+func TestRequestsWaitOutFailingLeadershipTransfer(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -222,7 +222,7 @@ func TestRequestsWaitWhileATransferFails(t *testing.T) {
 }
 
 // The group accepts requests again after a transfer to a dead node.
-func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
+func TestLeaderAcceptsWritesAfterFailedTransfer(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -237,7 +237,7 @@ func TestFailedTransferOpensTheGroupAgain(t *testing.T) {
 
 // The target receives all entries before it campaigns. Otherwise it would lose, and leave the group without a
 // leader in the meantime.
-func TestHeirIsGivenAllFirst(t *testing.T) {
+func TestTransferTargetCatchesUpBeforeCampaigning(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -260,7 +260,7 @@ func TestHeirIsGivenAllFirst(t *testing.T) {
 
 // Transfers fail because the target is unresponsive, and the leadership is then lost and regained. With the
 // library's own transfer, the leader would reject all entries afterwards (hashicorp/raft#696).
-func TestTransferAfterTransfersThatFailed(t *testing.T) {
+func TestReelectedLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -289,7 +289,7 @@ func TestTransferAfterTransfersThatFailed(t *testing.T) {
 
 // The test closes a loaded leader at various moments, with and without a quorum. Every Done must be called
 // once, and no goroutine may leak.
-func TestCloseWithRequestsInFlight(t *testing.T) {
+func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 	for i := range 12 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			runGroup(t, func(r *harness) {

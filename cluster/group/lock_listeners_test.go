@@ -8,7 +8,7 @@ import (
 )
 
 // Listeners are woken immediately by events that match their pattern, and not by others.
-func TestListenersHearWhatTheyAskFor(t *testing.T) {
+func TestLockEventWakesOnlyMatchingListeners(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		done := make(chan string, 4)
 		for _, pattern := range []string{"k", "k*", "other", "*"} {

@@ -33,7 +33,7 @@ func (n *replica) longestEntry() (most int) {
 var large = strings.Repeat("0123456789abcdef", 20*chunkBytes/16)
 
 // Small requests share the entries that carry a large request's chunks.
-func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
+func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -66,7 +66,7 @@ func TestOthersDoNotWaitForALargeRequest(t *testing.T) {
 }
 
 // Older releases cannot decode chunks.
-func TestOldNodesGetNoPieces(t *testing.T) {
+func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
 		r.openAll()
@@ -79,7 +79,7 @@ func TestOldNodesGetNoPieces(t *testing.T) {
 }
 
 // The request is not applied, and can be retried on the next leader.
-func TestLeaderLostWhileItWritesPieces(t *testing.T) {
+func TestChunkedRequestIsNotAppliedIfLeaderIsLostMidway(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		old := r.leader()
@@ -111,7 +111,7 @@ func TestLeaderLostWhileItWritesPieces(t *testing.T) {
 }
 
 // Each entry takes a round trip, so with small chunks a large request would outlast its client's timeout.
-func TestFarMajorityGetsLargerPieces(t *testing.T) {
+func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		const trip = 60 * time.Millisecond
@@ -136,7 +136,7 @@ func TestFarMajorityGetsLargerPieces(t *testing.T) {
 }
 
 // Large effects are chunked too, including those of a slow script.
-func TestLargeChangesOfAScript(t *testing.T) {
+func TestLargeScriptEffectsAreChunked(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v")

@@ -13,7 +13,7 @@ func sized(n int, outcomes *[]error) *proposal {
 	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *outcomes = append(*outcomes, err) }}
 }
 
-func TestQueueRefusesAboveItsLimit(t *testing.T) {
+func TestProposalQueueRejectsRequestsAboveByteLimit(t *testing.T) {
 	var outcomes []error
 	q := newQueue(1000)
 	for i, step := range []struct {
@@ -52,7 +52,7 @@ func TestQueueRefusesAboveItsLimit(t *testing.T) {
 	}
 }
 
-func TestEntriesAreBounded(t *testing.T) {
+func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		calls    int
@@ -90,7 +90,7 @@ func TestEntriesAreBounded(t *testing.T) {
 }
 
 // The test stalls the disk, so that the queue fills up.
-func TestBusyGroupRefusesWithoutApplying(t *testing.T) {
+func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.QueueBytes = 10_000 }
 		n := r.open("v")

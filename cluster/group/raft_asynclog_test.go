@@ -8,7 +8,7 @@ import (
 )
 
 // The leader and a follower write an entry concurrently.
-func TestCommitTakesAsLongAsOneDisk(t *testing.T) {
+func TestCommitWaitsForOneDiskWriteNotTwo(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -43,7 +43,7 @@ func (n *replica) stallLeaderWrite(followers ...*replica) (before uint64, outcom
 }
 
 // Followers receive an entry during the leader's write, but no replica applies it before that write completes.
-func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
+func TestEntryIsReplicatedButNotAppliedDuringLeaderWrite(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -71,7 +71,7 @@ func TestFollowersGetEntriesWhileTheLeaderWritesThem(t *testing.T) {
 
 // The leader crashes with an entry that is on only one follower's disk. The other two replicas continue without
 // the entry, so that follower must not have applied it.
-func TestLeaderForgetsWhatItDidNotWrite(t *testing.T) {
+func TestEntryNotOnLeaderDiskIsLostSafelyInCrash(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()

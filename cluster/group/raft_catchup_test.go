@@ -8,7 +8,7 @@ import (
 
 // The link carries 1 MiB/s. With a fixed deadline, neither all missing entries nor the largest value alone
 // would arrive in time.
-func TestFollowerFarBehindCatchesUp(t *testing.T) {
+func TestLaggingFollowerCatchesUpOverSlowLink(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()

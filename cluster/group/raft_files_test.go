@@ -24,7 +24,7 @@ func onFiles(t *testing.T, kind, dir string) func(*Config) {
 
 // A replica that was down receives a snapshot. That would leave a gap in its log, which not every log store
 // accepts.
-func TestGroupOnFiles(t *testing.T) {
+func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		dir := t.TempDir()
 		runGroup(t, func(r *harness) {
@@ -78,7 +78,7 @@ func TestGroupOnFiles(t *testing.T) {
 // The node crashes after storing a snapshot from the leader, but before clearing its log. The next entry would
 // leave a gap, so startup completes the installation. If the snapshot cannot be restored, the log is left
 // unchanged.
-func TestSnapshotAheadOfTheLog(t *testing.T) {
+func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		for _, sound := range []bool{true, false} {
 			dir := t.TempDir()

@@ -41,7 +41,7 @@ func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) ra
 
 // A repeated request whose entries have been compacted changes nothing, and neither does a snapshot older than
 // the state.
-func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
+func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.TrailingEntries, c.Limits.CatchUpBytes = 1, 1, 0 }
 		n := r.open("v")
@@ -88,7 +88,7 @@ func TestAppliedEntriesAreNotLookedUp(t *testing.T) {
 
 // A follower rejects entries because its disk is full, which the leader does not know. The leader keeps only a
 // short log, and needs this follower for its quorum.
-func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
+func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.heartbeats = false // keeps the leader from learning about the other disks
@@ -138,7 +138,7 @@ func TestRefusedEntriesAreTakenWhenThereIsRoom(t *testing.T) {
 
 // Entries that conflict with a snapshot are deleted up to its index and overwritten after it. A log that agrees
 // with the snapshot is kept.
-func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
+func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		const term, committed, last = 1 << 20, 20, 30
 		for _, tc := range []struct {
@@ -194,7 +194,7 @@ func TestSnapshotReplacesALogThatDiffers(t *testing.T) {
 
 // A replica votes for a more up-to-date candidate even before it has the entry that promoted the candidate. The
 // leader that wrote that entry may be gone for good.
-func TestVoteForANewVoter(t *testing.T) {
+func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		r.open("v")
@@ -217,7 +217,7 @@ func TestVoteForANewVoter(t *testing.T) {
 }
 
 // A leader stays in power while its followers store entries, however long that takes.
-func TestHeartbeatsDoNotWaitForTheDisk(t *testing.T) {
+func TestHeartbeatsAreNotDelayedBySlowFollowerDisks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()

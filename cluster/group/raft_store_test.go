@@ -63,7 +63,7 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 // Raft stores a vote's term and candidate separately, and after a crash between the two would not check the
 // next candidate's log (hashicorp/raft#661). Whichever writes reached the disk, v must vote at most once per
 // term, and never for a candidate whose log is behind.
-func TestCrashWithinAVote(t *testing.T) {
+func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
 		a, c := r.peer("a"), r.peer("c")
@@ -107,7 +107,7 @@ func TestCrashWithinAVote(t *testing.T) {
 }
 
 // A crash interrupts bootstrapping. The next start completes it, whichever writes reached the disk.
-func TestCrashAtTheFirstStart(t *testing.T) {
+func TestBootstrapResumesAfterCrash(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.open("v")
 		r.leader()
@@ -121,7 +121,7 @@ func TestCrashAtTheFirstStart(t *testing.T) {
 	}, "v")
 }
 
-func TestFailedWriteEndsTheReplica(t *testing.T) {
+func TestFailedDiskWriteStopsReplica(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -165,7 +165,7 @@ func wantFailure(t *testing.T, n *replica, cause error, text string) {
 	}
 }
 
-func TestHungWriteEndsTheReplica(t *testing.T) {
+func TestHungDiskWriteStopsReplica(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n := r.leader()
@@ -193,7 +193,7 @@ func TestHungWriteEndsTheReplica(t *testing.T) {
 
 // A replica that skipped the entry would diverge. Nothing is cached after a restart, so every entry is read
 // from disk once a leader is elected.
-func TestDamagedEntryEndsTheReplica(t *testing.T) {
+func TestCorruptLogEntryStopsReplica(t *testing.T) {
 	sealedBy := func(l *raft.Log, change func(*fsm.Entry)) {
 		e, err := decodeChecked(l.Data)
 		must(t, err)
@@ -252,7 +252,7 @@ func TestDamagedEntryEndsTheReplica(t *testing.T) {
 }
 
 // Raft scans the log for configurations at startup.
-func TestUnreadableLogAtTheStart(t *testing.T) {
+func TestOpenFailsOnUnreadableLog(t *testing.T) {
 	for name, read := range map[string]func(uint64, *raft.Log) error{
 		"error": func(uint64, *raft.Log) error { return errDisk },
 		"panic": func(uint64, *raft.Log) error { panic("page 7 already freed") },

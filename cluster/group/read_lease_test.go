@@ -7,7 +7,7 @@ import (
 
 // No new leader is elected before the lease grants to the old one expire, even if the voters restart. The
 // grants are longer than in production, so that they outlast the election timeout.
-func TestVotersKeepTheirPromise(t *testing.T) {
+func TestNoLeaderIsElectedBeforeLeaseGrantsExpire(t *testing.T) {
 	const lease = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestVotersKeepTheirPromise(t *testing.T) {
 }
 
 // The lease expires with its grants during a partition, and is reacquired afterwards.
-func TestLeaseEndsWithTheFollowers(t *testing.T) {
+func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.heartbeats = true
 		r.config = func(c *Config) { c.LeaseGrant = 500 * time.Millisecond }

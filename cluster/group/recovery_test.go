@@ -10,7 +10,7 @@ import (
 
 // A replica that has not applied its log still reports the time of its last entry, even one that raft reads as
 // a stub.
-func TestEndOfAReplicaWithoutALeader(t *testing.T) {
+func TestLogEndReportsTimeOfUnappliedLastEntry(t *testing.T) {
 	for _, size := range []int{100, 2 * raftshim.StubThreshold} {
 		runGroup(t, func(r *harness) {
 			r.openAll()

@@ -7,7 +7,7 @@ import (
 
 // Such a script is logged as the well-known lock script, or served without an entry. It is evaluated only if it
 // fails, so that the error names its own lines.
-func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
+func TestWellKnownLockScriptRunsAsBuiltin(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("RPUSH", "list", "x")
@@ -41,7 +41,7 @@ func TestScriptLikeALockScriptIsNotEvaluated(t *testing.T) {
 
 // Of many concurrent scripts that release the same lock, only one succeeds, although each would have succeeded
 // on the state that it was tried on.
-func TestLockScriptsAtOnce(t *testing.T) {
+func TestConcurrentUnlockScriptsReleaseOnce(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		<-n.evaluate(n.request(call("EVAL", release, "1", "k", "me")))

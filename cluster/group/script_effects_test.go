@@ -154,7 +154,7 @@ FLUSHALL
 
 // The effect that is logged for a script's call must cause the same keyspace events as the call itself. The
 // test fails if a write command is missing from writes.
-func TestScriptsTellTheEventsOfTheirCalls(t *testing.T) {
+func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		var outcomes []string

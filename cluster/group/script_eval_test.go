@@ -123,7 +123,7 @@ func (n *replica) eval(text, key string) result {
 	return <-n.evaluate(n.request(call("EVAL", text, "1", key)))
 }
 
-func TestScriptsThatComeTogetherShareAnEntry(t *testing.T) {
+func TestConcurrentScriptsShareLogEntries(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -148,7 +148,7 @@ func TestScriptsThatComeTogetherShareAnEntry(t *testing.T) {
 	})
 }
 
-func TestScriptWithoutEffectsNeedsNoEntry(t *testing.T) {
+func TestScriptWithoutEffectsWritesNoLogEntry(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "held")
@@ -165,7 +165,7 @@ func TestScriptWithoutEffectsNeedsNoEntry(t *testing.T) {
 	})
 }
 
-func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
+func TestSlowScriptDoesNotBlockOtherWrites(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -192,7 +192,7 @@ func TestSlowScriptHoldsUpNothingElse(t *testing.T) {
 
 // A request that arrives while the proposer waits for a script must get a later timestamp than the script.
 // Otherwise a lock would expire earlier than its holder expects.
-func TestNothingIsStampedBeforeItCame(t *testing.T) {
+func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "held", "1", "PX", "1000")
@@ -219,7 +219,7 @@ func TestNothingIsStampedBeforeItCame(t *testing.T) {
 }
 
 // On a disk that is low on space, a script's first write is rejected, but its later writes are not.
-func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
+func TestLowDiskRejectsOnlyFirstWriteOfScript(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		space := r.config
@@ -245,7 +245,7 @@ func TestScriptIsNotStoppedInItsMiddle(t *testing.T) {
 
 // An entry cannot reach a quorum, a key is due to expire, and a script waits for the entry in flight. The
 // proposer must not spin meanwhile.
-func TestScriptsWaitInPeace(t *testing.T) {
+func TestProposerDoesNotSpinWhileScriptsWait(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -267,7 +267,7 @@ func TestScriptsWaitInPeace(t *testing.T) {
 	})
 }
 
-func TestScriptWhoseKeyIsNeverStillEndsAllTheSame(t *testing.T) {
+func TestSlowScriptCompletesDespiteConstantConflicts(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -290,7 +290,7 @@ func TestScriptWhoseKeyIsNeverStillEndsAllTheSame(t *testing.T) {
 	})
 }
 
-func TestScriptsInATransaction(t *testing.T) {
+func TestScriptInTransactionSeesEarlierWritesAndHonorsWatch(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -312,7 +312,7 @@ func TestScriptsInATransaction(t *testing.T) {
 	})
 }
 
-func TestWhatAScriptDrewIsWhatItTakes(t *testing.T) {
+func TestSPopInScriptRemovesTheMemberItReturned(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		for i := range 50 {
@@ -339,7 +339,7 @@ func TestWhatAScriptDrewIsWhatItTakes(t *testing.T) {
 	})
 }
 
-func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
+func TestScriptRetriedOnNewLeaderRunsOnce(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		first := r.leader()
 		first.must("SET", "k", "0")
@@ -360,7 +360,7 @@ func TestScriptIsAskedForAgainAtTheNextLeader(t *testing.T) {
 	})
 }
 
-func TestScriptMayNotDo(t *testing.T) {
+func TestScriptRejectsForbiddenAndInvalidCommands(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v")
@@ -405,7 +405,7 @@ func TestScriptMayNotDo(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsIsServedBetweenTwoScripts(t *testing.T) {
+func TestBlockedPopIsServedBetweenTwoScripts(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		push, pop := n.evaluate(n.request(call("EVAL", "RPUSH KEYS[1] a\nRPUSH KEYS[1] b", "1", "k"))), n.evaluate(n.request(call("EVAL", "LPOP KEYS[1]", "1", "k")))
@@ -422,7 +422,7 @@ func TestWhoWaitsIsServedBetweenTwoScripts(t *testing.T) {
 	})
 }
 
-func TestScriptsEndWithTheGroup(t *testing.T) {
+func TestClosingGroupAbortsRunningScript(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "1")
@@ -471,7 +471,7 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 
 // The leadership is lost and regained while a slow script runs. The state that the script read may never have
 // been committed.
-func TestScriptOfALostLeadIsVoid(t *testing.T) {
+func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 	for _, text := range []string{"GET KEYS[1]\nsleep 20s", "GET KEYS[1]\nsleep 20s\nSET KEYS[1] late"} {
 		runScripted(t, func(r *harness) {
 			n := r.leader()
@@ -505,7 +505,7 @@ func TestScriptOfALostLeadIsVoid(t *testing.T) {
 }
 
 // A node of an older release would stop on an unknown command in the log.
-func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
+func TestScriptRejectsVersionGatedCommandUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
@@ -529,7 +529,7 @@ func TestScriptsUseRecentCommandsOnlyIfAllNodesKnowThem(t *testing.T) {
 	}, "v")
 }
 
-func TestScriptsWithoutMemory(t *testing.T) {
+func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var full atomic.Bool
 		r.config = func(cfg *Config) { cfg.Scripts, cfg.MemoryFull = lineScripts{}, full.Load }
@@ -558,7 +558,7 @@ func TestScriptsWithoutMemory(t *testing.T) {
 }
 
 // A script's effects are limited to 64 MiB, and its reply to 16 MiB.
-func TestScriptBeyondALimitChangesNothing(t *testing.T) {
+func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
@@ -588,14 +588,14 @@ func TestScriptBeyondALimitChangesNothing(t *testing.T) {
 }
 
 // The manual guarantees that one script can delete 400,000 keys.
-func TestOneScriptMayDeleteManyKeys(t *testing.T) {
+func TestScriptEffectLimitAllows400000Deletions(t *testing.T) {
 	if size := 400_000 * sizeOf(call("DEL", "session:1234567").Args); size > maxEffects {
 		t.Errorf("the changes take %d bytes, and may take %d", size, maxEffects)
 	}
 }
 
 // Consecutive DELs of one script are merged in the log, but never with those of another script.
-func TestDeletionsOfAScriptShareCalls(t *testing.T) {
+func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		text := ""
@@ -628,7 +628,7 @@ func TestDeletionsOfAScriptShareCalls(t *testing.T) {
 }
 
 // Calls beyond the reply budget get empty replies, which the router resends.
-func TestScriptsShareTheRoomForReplies(t *testing.T) {
+func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
@@ -649,7 +649,7 @@ func TestScriptsShareTheRoomForReplies(t *testing.T) {
 }
 
 // A script reads another script's effects before they are in the log. Those may never be committed.
-func TestAnswerFromOthersEffectsGoesThroughTheLog(t *testing.T) {
+func TestScriptReadingUncommittedEffectsGoesThroughLog(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -666,7 +666,7 @@ func TestAnswerFromOthersEffectsGoesThroughTheLog(t *testing.T) {
 	})
 }
 
-func TestConditionalDeadlineIsSetAsFound(t *testing.T) {
+func TestSlowScriptAppliesConditionalExpireAsEvaluated(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v", "PX", "60000")
@@ -680,7 +680,7 @@ func TestConditionalDeadlineIsSetAsFound(t *testing.T) {
 	})
 }
 
-func TestScriptAmongCommandsThatMoveKeysAbout(t *testing.T) {
+func TestScriptAfterSwapDBInSameRequestDoesNotConflict(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")

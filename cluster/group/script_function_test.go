@@ -35,7 +35,7 @@ func (l library) Refresh(done func()) {
 	}()
 }
 
-func TestFunctions(t *testing.T) {
+func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
@@ -64,7 +64,7 @@ func TestFunctions(t *testing.T) {
 }
 
 // A function may be named after the SHA1 of a well-known lock script.
-func TestFunctionNamedLikeAScript(t *testing.T) {
+func TestFunctionNamedAfterLockScriptSHAIsNotBuiltin(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		text := fsm.LockScripts()[1]
@@ -84,7 +84,7 @@ func TestFunctionNamedLikeAScript(t *testing.T) {
 	})
 }
 
-func TestRunningFunction(t *testing.T) {
+func TestRunningFunctionIsReportedAndCanBeKilled(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		fresh := new(atomic.Int64)
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }

@@ -32,7 +32,7 @@ func (n *replica) keepAlive(id string) (resp.Value, error) {
 }
 
 // Keep-alives cost no log entries. Sessions expire one TTL after their keep-alives stop, and not earlier.
-func TestSessionsLiveInTheLeadersMemory(t *testing.T) {
+func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		const sessions = 2000
@@ -88,7 +88,7 @@ func (n *replica) lockMany(id, prefix string, locks int) {
 
 // Sessions that expire together release their locks over several entries. Below feature level 5, an entry must
 // release all of a session's locks.
-func TestSessionsWithManyLocksEnd(t *testing.T) {
+func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
 		runGroup(t, func(r *harness) {
 			r.config = func(cfg *Config) { cfg.CanDrain = func() bool { return drains } }
@@ -108,7 +108,7 @@ func TestSessionsWithManyLocksEnd(t *testing.T) {
 
 // The entry that closes a session grants its locks to the next waiters. A waiter whose own session has closed
 // gets a reply regardless of its queue position.
-func TestLocksOfASessionAreHandedOn(t *testing.T) {
+func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		dying, going := n.openSession("dying", "5000"), n.openSession("going", "86400000")
 		n.must("LOCK.ACQUIRE", "k", "me", "0", "SESSION", dying)
@@ -155,7 +155,7 @@ func TestLocksOfASessionAreHandedOn(t *testing.T) {
 }
 
 // No other client may get the lock between the close and the grant.
-func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
+func TestSessionCloseAndNextLockGrantShareOneEntry(t *testing.T) {
 	for _, end := range []string{"silence", "SESSION.END"} {
 		t.Run(end, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -180,7 +180,7 @@ func TestOneEntryEndsASessionAndHandsItsLockOn(t *testing.T) {
 }
 
 // A session that was alive under the old leader gets its full TTL from the election of the new one.
-func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
+func TestSessionTTLRestartsAfterLeaderChange(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		id := n.openSession("s", "5000")
@@ -212,7 +212,7 @@ func TestSessionsThroughAChangeOfLeaders(t *testing.T) {
 }
 
 // A partitioned leader receives no keep-alives, but must not expire any session.
-func TestDeposedLeaderEndsNobody(t *testing.T) {
+func TestPartitionedLeaderExpiresNoSessions(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		id := n.openSession("s", "2000")
@@ -239,7 +239,7 @@ func TestDeposedLeaderEndsNobody(t *testing.T) {
 
 // Time during which the process was suspended does not count toward a TTL, since clients may have sent
 // keep-alives in that time.
-func TestKeeperThatDidNotRun(t *testing.T) {
+func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.Config{Group: "eu", Table: fsm.DataCommands()})
 		k := newExpirer()

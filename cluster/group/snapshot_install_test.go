@@ -78,7 +78,7 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 
 // While a follower installs a snapshot, the leader writes more entries than raft keeps, and takes newer
 // snapshots. The follower must not need a second one.
-func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
+func TestFollowerNeedsOnlyOneSnapshotUnderLoad(t *testing.T) {
 	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		before := n.Status().Snapshots
 		for range 900 {
@@ -101,7 +101,7 @@ func TestOneSnapshotIsEnoughUnderLoad(t *testing.T) {
 }
 
 // A follower counts toward the quorum while it installs a snapshot.
-func TestLeaderStaysWhileTheOnlyFollowerInstalls(t *testing.T) {
+func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
 	runDuringInstall(t, func(r *harness, n, back *replica, s *slowSnapshots) {
 		term := n.raft.CurrentTerm()
 		for _, server := range r.servers {
@@ -118,7 +118,7 @@ func TestLeaderStaysWhileTheOnlyFollowerInstalls(t *testing.T) {
 }
 
 // Replicas take snapshots at different times, although they apply the same entries simultaneously.
-func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
+func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 	for name, limit := range map[string]func(*Limits){
 		"entries": func(l *Limits) { l.SnapshotEntries = 600 },
 		"bytes":   func(l *Limits) { l.SnapshotBytes = 600 * 1000 },
@@ -156,7 +156,7 @@ func TestReplicasTakeTurnsWithSnapshots(t *testing.T) {
 }
 
 // Closing the replica aborts the snapshot that is being written.
-func TestStopDoesNotWaitForASnapshot(t *testing.T) {
+func TestCloseAbortsSnapshotInProgress(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := &slowSnapshots{SnapshotStore: raft.NewInmemSnapshotStore(), part: time.Second}
 		r.config = func(c *Config) { c.Storage.Snapshots = s }
@@ -195,7 +195,7 @@ func (s slowReader) Read(b []byte) (int, error) {
 }
 
 // When Config.OpenContext is cancelled, Open does not read the rest of the snapshot.
-func TestStartThatIsGivenUpDoesNotReadTheSnapshot(t *testing.T) {
+func TestCancelledOpenAbortsSnapshotRestore(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()

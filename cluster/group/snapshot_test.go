@@ -12,7 +12,7 @@ import (
 )
 
 // The leader has compacted the entries that the replica is missing.
-func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
+func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
 		r.openAll()
@@ -46,7 +46,7 @@ func TestReplicaThatWasAwayGetsASnapshot(t *testing.T) {
 
 // The changes in a snapshot are not reported individually. The change log's consumer learns that it may have
 // missed some, and sees the state that includes them.
-func TestChangesInASnapshotAreNotKnown(t *testing.T) {
+func TestChangeLogRestartsAtRestoredSnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var changes *fsm.Changes
 		r.config = func(c *Config) {
@@ -76,7 +76,7 @@ func TestChangesInASnapshotAreNotKnown(t *testing.T) {
 	}, "v")
 }
 
-func TestSnapshotTriggers(t *testing.T) {
+func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 	never := Limits{SnapshotInterval: 1000 * time.Hour, SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 50, QueueBytes: 1 << 20, TrailingBytes: 1 << 20}
 	for _, tc := range []struct {
 		name  string

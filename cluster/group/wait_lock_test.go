@@ -32,7 +32,7 @@ func (n *replica) holderToken(i int) string {
 	return strconv.FormatInt(info[len(info)-3].Elems[i].Elems[3].Int, 10)
 }
 
-func TestLocksAreHandedOnInOrder(t *testing.T) {
+func TestLockIsGrantedToWaitersInFIFOOrder(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		token := n.take("first", "60000")
 		var all []*blockedCall
@@ -66,7 +66,7 @@ func TestLocksAreHandedOnInOrder(t *testing.T) {
 
 // An owner that resends its call through another node keeps its queue position, and both calls get the same
 // grant.
-func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
+func TestLockWaitResentViaAnotherNodeKeepsQueuePosition(t *testing.T) {
 	for _, before := range []string{"the grant", "the end of the first wait"} {
 		t.Run(before, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -104,7 +104,7 @@ func TestWaitIsAskedForAgainOverAnotherNode(t *testing.T) {
 
 // A client's second call gets the lock, however short its timeout, while the entry that grants the lock to its
 // first call is still in flight.
-func TestAClientDoesNotStandBehindItself(t *testing.T) {
+func TestLockWaitDoesNotQueueBehindSameOwner(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, again := n.lockWait(1, "owner", "60000"), n.lockWait(2, "owner", "60000")
 		other := n.lockWait(3, "other", "60000")
@@ -118,7 +118,7 @@ func TestAClientDoesNotStandBehindItself(t *testing.T) {
 
 // A client times out while an entry grants the lock to another. It must not learn that the lock is taken before
 // the grant is visible to reads.
-func TestALockIsHeldWhenItIsRefused(t *testing.T) {
+func TestLockWaitTimesOutOnlyAfterCompetingGrantIsVisible(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
 		answer, holder := late.Reply, ""
@@ -137,7 +137,7 @@ func TestALockIsHeldWhenItIsRefused(t *testing.T) {
 }
 
 // A client may wait through a series of short calls, and its node may stop in between.
-func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
+func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
 	for _, c := range []struct {
 		away time.Duration
 		next string
@@ -164,7 +164,7 @@ func TestWhoAsksAgainSoonKeepsHisPlace(t *testing.T) {
 }
 
 // The entry that expires a lock, or a holder's permits, also grants them to the next waiter.
-func TestTheEntryThatExpiresALockHandsItOn(t *testing.T) {
+func TestLockExpiryAndNextGrantShareOneEntry(t *testing.T) {
 	for _, kind := range []string{"lock", "permits"} {
 		t.Run(kind, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -189,7 +189,7 @@ func TestTheEntryThatExpiresALockHandsItOn(t *testing.T) {
 }
 
 // However a lock is released, the next waiter gets it immediately.
-func TestAFreeLockGoesToTheNext(t *testing.T) {
+func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 	for _, how := range []string{
 		"DEL k", "LOCK.FORCE k TOKEN", "FLUSHALL", "FLUSHDB", "PEXPIRE k 20", "RENAME k other", "SWAPDB 0 1", "SET k plain PX 20", "LOCK.RENEW k TOKEN 20",
 		"MOVE k 1", "EVAL DEL k", "",
@@ -229,7 +229,7 @@ func TestAFreeLockGoesToTheNext(t *testing.T) {
 }
 
 // New calls never overtake waiters: neither a reader a waiting writer, nor SET NX any waiter.
-func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
+func TestNewCallsDoNotOvertakeLockWaiters(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first := n.take("r1", "60000", "SHARED")
 		second := n.take("r2", "60000", "SHARED")
@@ -271,7 +271,7 @@ func TestNobodyOvertakesWhoWaitsForALock(t *testing.T) {
 	})
 }
 
-func TestLockThatIsMadeSharedLetsReadersIn(t *testing.T) {
+func TestDowngradingLockToSharedAdmitsWaitingReaders(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.take("me", "60000")
 		reader := n.lockWait(1, "reader", "60000", "SHARED")
@@ -280,7 +280,7 @@ func TestLockThatIsMadeSharedLetsReadersIn(t *testing.T) {
 	})
 }
 
-func TestALockIsNotGivenToWhoIsGone(t *testing.T) {
+func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		token := n.take("me", "60000")
 		gone, over, next := n.lockWait(1, "gone", "60000"), n.lockWait(2, "over", "60000"), n.lockWait(3, "next", "60000")
@@ -294,7 +294,7 @@ func TestALockIsNotGivenToWhoIsGone(t *testing.T) {
 }
 
 // When a writer stops waiting, the readers behind it can be served.
-func TestReadersGoOnWhenAWriterGivesUp(t *testing.T) {
+func TestSharedWaitersProceedWhenExclusiveWaiterLeaves(t *testing.T) {
 	for _, how := range []string{"cancelled", "over", "over at another connection"} {
 		t.Run(how, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -319,7 +319,7 @@ func TestReadersGoOnWhenAWriterGivesUp(t *testing.T) {
 	}
 }
 
-func TestFreeLockIsTakenAtOnce(t *testing.T) {
+func TestWaitOnFreeLockIsGrantedImmediately(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		index, _ := n.Digest()
 		n.lockWait(1, "me", "60000").want(t, "60000")

@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestSwappedDatabasesAreOfferedToThoseWhoWait(t *testing.T) {
+func TestSwapDBMarksAwaitedKeysOfBothDatabases(t *testing.T) {
 	w := &waiterTable{}
 	for db, key := range []string{"a", "b", "c"} {
 		c := call("BLPOP", key, "0")
@@ -109,7 +109,7 @@ func runWaitTest(t *testing.T, test func(r *harness, n *replica)) {
 	})
 }
 
-func TestThousandWaitersCostNoEntries(t *testing.T) {
+func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		var all []*blockedCall
 		index, _ := n.Digest()
@@ -150,7 +150,7 @@ func TestThousandWaitersCostNoEntries(t *testing.T) {
 
 // RENAME creates a whole list, whose length its arguments do not reveal. It must still serve one waiter per
 // element.
-func TestAllThatComesAtOnceIsOffered(t *testing.T) {
+func TestRenamedListServesOneWaiterPerElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		var args []string
 		for i := range 300 {
@@ -171,7 +171,7 @@ func TestAllThatComesAtOnceIsOffered(t *testing.T) {
 	})
 }
 
-func TestWhatWakesThoseWhoWait(t *testing.T) {
+func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		make []string // executed before the call waits
@@ -219,7 +219,7 @@ func TestWhatWakesThoseWhoWait(t *testing.T) {
 	}
 }
 
-func TestRestoredListIsOffered(t *testing.T) {
+func TestRestoreServesBlockedPop(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "from", "a")
 		dump := n.Read(oneCall("DUMP", "from"))[0].Str
@@ -230,7 +230,7 @@ func TestRestoredListIsOffered(t *testing.T) {
 }
 
 // A call may find its element already in the list, or in an entry in flight.
-func TestWhatIsThereWhenAWaitComes(t *testing.T) {
+func TestBlockingPopFindsExistingOrInFlightElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "there")
 		n.waitFor(1, "BLPOP", "k", "0").want(t, "there")
@@ -247,7 +247,7 @@ func TestWhatIsThereWhenAWaitComes(t *testing.T) {
 	})
 }
 
-func TestWaitersAreServedByAge(t *testing.T) {
+func TestWaitersAreServedOldestFirst(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		young := newWait(1, "BLPOP", "a", "b", "0")
 		old := newWait(2, "BLPOP", "b", "0")
@@ -268,7 +268,7 @@ func TestWaitersAreServedByAge(t *testing.T) {
 	})
 }
 
-func TestWaitersSeeATransactionAsOne(t *testing.T) {
+func TestWaitersAreServedOnlyAfterWholeTransaction(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		v := n.waitFor(2, "BLPOP", "k", "0")
@@ -289,7 +289,7 @@ func TestWaitersSeeATransactionAsOne(t *testing.T) {
 }
 
 // A chain: one call moves an element to the list for which another call waits.
-func TestWaitersServeEachOther(t *testing.T) {
+func TestBLMoveChainIsServedInOneEntry(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		last := n.waitFor(1, "BLPOP", "c", "0")
 		first := n.waitFor(2, "BLMOVE", "a", "b", "LEFT", "LEFT", "0")
@@ -305,7 +305,7 @@ func TestWaitersServeEachOther(t *testing.T) {
 	})
 }
 
-func TestCancelledWaitTakesNothing(t *testing.T) {
+func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w, v := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0")
 		n.CancelWait(w.Wait)
@@ -337,7 +337,7 @@ func TestCancelledWaitTakesNothing(t *testing.T) {
 
 // A blocking call gets an available element however short its timeout, even if it times out while its entry is
 // being proposed.
-func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
+func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "a", "b", "c")
 		ended, cancelled, again := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0"), newWait(3, "BLPOP", "k", "0")
@@ -357,7 +357,7 @@ func TestWaitThatIsOverAtOnceGetsWhatIsThere(t *testing.T) {
 
 // A resent pop gets the element that its first attempt popped. A pop that times out before it reaches a leader
 // still gets an available element.
-func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
+func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		before := n.waitFor(1, "BLPOP", "k", "0")
 		again := newWait(1, "BLPOP", "k", "0")
@@ -390,7 +390,7 @@ func TestWaitThatComesAgainIsAnsweredWhereItComesFrom(t *testing.T) {
 
 // Two entries in flight contain the same call. The first fails it and the second serves it. If the call is
 // resent in between, its reply must be the element that the second entry popped.
-func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
+func TestResentWaitGetsOutcomeOfEntryStillInFlight(t *testing.T) {
 	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
 	for _, over := range []bool{false, true} {
 		g := &Group{}
@@ -425,7 +425,7 @@ func TestOutcomeOfALaterEntryIsOfTheSameWait(t *testing.T) {
 	}
 }
 
-func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
+func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		var all []*blockedCall
 		for i := range 10 {
@@ -460,7 +460,7 @@ func TestWhoWaitsIsToldOfALostLead(t *testing.T) {
 }
 
 // The leader crashes while it serves a waiter. The element must be delivered exactly once.
-func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
+func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 	for after := range 8 {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -490,7 +490,7 @@ func TestElementIsDeliveredOnceWhenALeaderIsLost(t *testing.T) {
 	}
 }
 
-func TestWaitsOnAFullDisk(t *testing.T) {
+func TestFullDiskRejectsNewWaitsButKeepsQueuedOnes(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var level atomic.Uint32
 		r.config = func(c *Config) {
@@ -522,7 +522,7 @@ func TestWaitsOnAFullDisk(t *testing.T) {
 	}, "v")
 }
 
-func TestAttendanceIsBounded(t *testing.T) {
+func TestWaitersPerEntryAreBounded(t *testing.T) {
 	g := &Group{queue: newQueue(1 << 20)}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), false, false)
@@ -545,7 +545,7 @@ func TestAttendanceIsBounded(t *testing.T) {
 	}
 }
 
-func BenchmarkAttendWhileOthersWait(b *testing.B) {
+func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
 	g := &Group{queue: newQueue(1 << 20)}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), false, false)
@@ -557,7 +557,7 @@ func BenchmarkAttendWhileOthersWait(b *testing.B) {
 }
 
 // A list moved in from another database serves its waiter before the next command can see it.
-func TestWhatComesFromAnotherDatabaseIsTakenAtOnce(t *testing.T) {
+func TestListFromOtherDatabaseServesWaiterBeforeNextCommand(t *testing.T) {
 	for _, bring := range [][]string{{"SWAPDB", "0", "1"}, {"MOVE", "k", "1"}, {"COPY", "k", "k", "DB", "1"}} {
 		t.Run(bring[0], func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
@@ -584,7 +584,7 @@ func (incomingKeys) Of([]byte) (from, to string, slot int) { return "us", "eu", 
 
 // A lock's holder retries with a short timeout while the lock is migrating to this group. It must be
 // redirected, although other clients are queued ahead of it.
-func TestKeysThatMoveHaveNoQueue(t *testing.T) {
+func TestLockWaitOnMigratingKeyIsRedirected(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) {
 			c.Machine.ParsePlan = func(string) (fsm.MigrationPlan, error) { return incomingKeys{}, nil }

@@ -42,7 +42,7 @@ func (w *blockedCall) wantEntries(t *testing.T, want string) {
 }
 
 // XREAD costs no log entries, whether it blocks or is served, and one XADD serves all readers.
-func TestOneEntryServesAllReaders(t *testing.T) {
+func TestOneXAddServesAllBlockedXReads(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		n.must("XADD", "s", "1-1", "a", "b")
 		index, _ := n.Digest()
@@ -66,7 +66,7 @@ func TestOneEntryServesAllReaders(t *testing.T) {
 }
 
 // XREAD stays blocked until an entry with a higher ID arrives or its wait ends.
-func TestReadersGoOnWaiting(t *testing.T) {
+func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		w := n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
 		for _, args := range [][]string{{"XADD", "s", "1", "a", "b"}, {"XDEL", "s", "1-0"}, {"DEL", "s"}, {"SET", "s", "v"}, {"DEL", "s"}, {"XADD", "s", "5", "a", "b"}} {
@@ -104,7 +104,7 @@ func TestReadersGoOnWaiting(t *testing.T) {
 
 // Each new stream entry goes to the longest-waiting consumer of each consumer group, even if many consumers of
 // another group are older.
-func TestGroupsAreServedInTurn(t *testing.T) {
+func TestXReadGroupServesOldestConsumerOfEachGroup(t *testing.T) {
 	runWaitTest(t, func(_ *harness, n *replica) {
 		for _, group := range []string{"", "late"} {
 			n.must("XGROUP", "CREATE", "s", group, "0", "MKSTREAM")
@@ -143,7 +143,7 @@ func TestGroupsAreServedInTurn(t *testing.T) {
 }
 
 // A blocked XREAD is resent to the next leader.
-func TestReadersAskTheNextLeader(t *testing.T) {
+func TestBlockedXReadIsServedByNextLeader(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.waitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "0").wantEntries(t, "")
 		r.crash(n.name)

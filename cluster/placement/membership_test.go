@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestNames(t *testing.T) {
+func TestReplicaNameRoundTrips(t *testing.T) {
 	for _, tt := range []struct {
 		node   string
 		number uint64
@@ -37,7 +37,7 @@ func parse(s string) (leader string, members []Member) {
 	return leader, members
 }
 
-func TestSteps(t *testing.T) {
+func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 	for _, tt := range []struct{ name, members, voters, learners, want string }{
 		{"nothing to do", "a! b c d~", "a b c", "d", ""},
 		{"nothing to do with a voter down", "a! b c-", "a b c", "", ""},
@@ -75,7 +75,7 @@ func TestSteps(t *testing.T) {
 
 // The test replaces random members while others fail and recover. No step may cost the group its quorum, and
 // once all members are up the group must reach the wanted configuration.
-func TestStepsKeepAMajority(t *testing.T) {
+func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 	for seed := range uint64(2000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		names := strings.Fields("a b c d e f g h")

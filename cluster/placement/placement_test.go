@@ -37,7 +37,7 @@ func describe(g Group) string {
 	return strings.Join(g.Voters, " ") + " / " + strings.Join(g.Learners, " ") + " / " + strings.Join(g.Leaders, " ")
 }
 
-func TestPlan(t *testing.T) {
+func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 	tests := []struct {
 		name, topology string
 		goal           Goal
@@ -136,7 +136,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestPlanRefuses(t *testing.T) {
+func TestPlanRejectsInvalidInput(t *testing.T) {
 	tests := []struct {
 		name    string
 		nodes   []Node
@@ -167,7 +167,7 @@ func TestPlanRefuses(t *testing.T) {
 	}
 }
 
-func TestPlanRefusesARegionGoalThatCannotBeMet(t *testing.T) {
+func TestPlanRejectsUnachievableRegionGoal(t *testing.T) {
 	for topology, says := range map[string]string{
 		"a2 b2":     "add nodes in a third region, or in a witness region",
 		"a9":        "here they are in 1 (a 9)",
@@ -203,7 +203,7 @@ func randomTopology(r *rand.Rand) (nodes []Node, regions []string) {
 }
 
 // The test checks the documented rules of Plan on many random clusters.
-func TestPlanKeepsItsPromises(t *testing.T) {
+func TestPlanInvariantsHoldForRandomClusters(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	planned := map[Goal]int{}
 	for range 4000 {
@@ -305,7 +305,7 @@ func TestPlanDoesNotDependOnTheOrderOfNodes(t *testing.T) {
 
 // With equal regions, all nodes hold about the same number of replicas, and no node is the preferred leader of
 // two groups.
-func TestSeatsAreSpread(t *testing.T) {
+func TestPlanBalancesReplicasAndLeaders(t *testing.T) {
 	nodes, regions := parseTopology(t, "a2 b2 c2 d2")
 	p, err := Plan(nodes, regions, GoalNode)
 	if err != nil {
@@ -327,7 +327,7 @@ func TestSeatsAreSpread(t *testing.T) {
 	}
 }
 
-func TestWarnings(t *testing.T) {
+func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 	for topology, want := range map[string][]string{
 		"a1":       {"one node: everything stops", "one region"},
 		"a2":       {"while a1 or a2 is away, these groups stop: system, a", "one region"},
@@ -360,7 +360,7 @@ func TestWarnings(t *testing.T) {
 }
 
 // A mirror that is configured later does not change the placement, so it causes a warning.
-func TestMirrorAfterTheCluster(t *testing.T) {
+func TestMirrorAddedLaterWarnsOfSingleReplica(t *testing.T) {
 	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)
 	if err != nil {
@@ -375,7 +375,7 @@ func TestMirrorAfterTheCluster(t *testing.T) {
 	}
 }
 
-func TestSlots(t *testing.T) {
+func TestSlotsAreSplitEvenlyAcrossRegions(t *testing.T) {
 	for n := 1; n <= MaxRegions; n++ {
 		regions := make([]string, n)
 		for i := range regions {

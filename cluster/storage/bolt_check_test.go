@@ -55,7 +55,7 @@ func logOf(t *testing.T, s *Storage) (all []raft.Log) {
 
 // A bbolt file has the page size of the machine that created it. It must open on any machine, and truncation
 // must be detected.
-func TestBoltOfAnotherMachine(t *testing.T) {
+func TestBoltFileOpensWithAnyPageSize(t *testing.T) {
 	for _, page := range []int{1 << 10, 4 << 10, 16 << 10, 64 << 10} {
 		dir := t.TempDir()
 		file := filepath.Join(dir, boltFile)
@@ -96,7 +96,7 @@ func (f cachedFile) Sync() error                             { return nil }
 
 // The fsync of a meta page fails and the node stops. After a restart it reads that page from the page cache,
 // and must make it durable before relying on it.
-func TestBoltAfterAFailedSync(t *testing.T) {
+func TestBoltMetaPagesAreRewrittenAfterFailedSync(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, boltFile)
 	w := openBolt(t, dir)

@@ -7,7 +7,7 @@ import (
 )
 
 // Each case is a series of write phases, with the expected verdict after each.
-func TestDisk(t *testing.T) {
+func TestSlowDiskDetectorIgnoresBriefLatencyChanges(t *testing.T) {
 	type phase struct {
 		lasts, took, pause time.Duration // each write takes as long as took, and is followed by the pause
 		slow               bool          // expected verdict at the end of the phase

@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-func TestFaster(t *testing.T) {
+func TestFasterVotersRequiresFastQuorum(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		mine   time.Duration
@@ -34,7 +34,7 @@ func TestFaster(t *testing.T) {
 }
 
 // Many short waits count like one long wait, unless they are far apart.
-func TestWaitsAddUp(t *testing.T) {
+func TestDiskWaitsAccumulateAndDecay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w WaitTracker
 		wait := func(n int, each, pause time.Duration) {
@@ -69,7 +69,7 @@ func TestWaitsAddUp(t *testing.T) {
 	})
 }
 
-func TestWritesAreAveraged(t *testing.T) {
+func TestWriteLatencyIsMovingAverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w WriteLatency
 		write := func(n int, took time.Duration) {

@@ -9,7 +9,7 @@ import (
 )
 
 // After Preallocate, the vote file has no holes, so that a vote can be stored on a full disk.
-func TestVotesHaveTheirSpace(t *testing.T) {
+func TestPreallocateFillsHolesInVoteFile(t *testing.T) {
 	for _, kind := range []string{KindBolt, KindWAL} {
 		dir := t.TempDir()
 		file := voteFile(kind, dir)

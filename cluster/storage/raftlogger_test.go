@@ -9,7 +9,7 @@ import (
 )
 
 // Raft reports every attempt to reach a dead peer.
-func TestErrorsThatStayAreLoggedOnceAMinute(t *testing.T) {
+func TestRepeatedRaftErrorsAreLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var text strings.Builder
 		log := NewLogger(t.Context(), slog.New(slog.NewTextHandler(&text, nil)))

@@ -9,7 +9,7 @@ import (
 )
 
 // The log directory holds files whose names resemble those of segments.
-func TestCopiesOfSegmentsAreNoDamage(t *testing.T) {
+func TestWALIgnoresCopiesOfSegmentFiles(t *testing.T) {
 	dir := t.TempDir()
 	open := func() *Storage {
 		s, err := OpenWAL(dir, slog.New(slog.DiscardHandler))

@@ -8,7 +8,7 @@ import (
 
 // Applied entries are trimmed from the leader's requests. Raft would look them up in its log, which may have
 // been compacted.
-func TestCutApplied(t *testing.T) {
+func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 	for _, tc := range []struct {
 		prev, last, commit, applied  uint64
 		wantPrev, wantFirst, wantTop uint64 // 0 means no entry

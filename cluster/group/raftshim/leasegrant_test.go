@@ -35,7 +35,7 @@ func (r *resettingStream) Accept() (net.Conn, error) {
 	return c, c.Close()
 }
 
-func TestVotesOverConnectionsThatAreReset(t *testing.T) {
+func TestVoteRequestIsRetriedAfterConnectionReset(t *testing.T) {
 	voter, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
 	must(t, err)
 	defer voter.Close()
@@ -57,7 +57,7 @@ func TestVotesOverConnectionsThatAreReset(t *testing.T) {
 }
 
 // Raft still reports the old term while it handles a vote request, so a grant issued then would be violated.
-func TestPromiseDuringAVote(t *testing.T) {
+func TestLeaseGrantAndVoteAreMutuallyExclusive(t *testing.T) {
 	now := time.Duration(0)
 	p := leaseGrants{uptime: func() time.Duration { return now }}
 	if !p.tryVote(func() {

@@ -10,7 +10,7 @@ import (
 )
 
 // The test uses a log as raft does, and compares reads with and without the cache and stub layers.
-func TestCacheReadsAsTheLogDoes(t *testing.T) {
+func TestLogCacheAndStubsMatchUnderlyingLog(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	store := raft.NewInmemStore()
 	cache := newStubLog(&logCache{LogStore: store})
@@ -64,7 +64,7 @@ func TestCacheReadsAsTheLogDoes(t *testing.T) {
 	}
 }
 
-func TestCacheIsBounded(t *testing.T) {
+func TestLogCacheIsBoundedByCountAndBytes(t *testing.T) {
 	for _, size := range []int{0, 1 << 10, 1 << 20, cachedBytes + 1} {
 		cache := &logCache{LogStore: newDisk()}
 		kept := func() (n, bytes int) {

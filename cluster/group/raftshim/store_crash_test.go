@@ -153,7 +153,7 @@ func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 
 // After a crash during a write, a bbolt file holds either the old or the new state, whichever sectors reached
 // the disk. bbolt syncs a write's pages before the meta page that refers to them.
-func TestBoltCrashPoints(t *testing.T) {
+func TestBoltWriteIsAtomicAtEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(3, 4))
 	dir, crashed := t.TempDir(), t.TempDir()
@@ -231,7 +231,7 @@ func pick(rnd *rand.Rand, all []int) (some []int) {
 }
 
 // After a crash at any point, each append and each deletion is either complete or absent.
-func TestWALCrashPoints(t *testing.T) {
+func TestWALWriteIsAtomicAtEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(5, 6))
 	someSectors := func(n int) [][]int {
@@ -260,7 +260,7 @@ func TestWALCrashPoints(t *testing.T) {
 
 // The test tears two appends after every byte: the one that seals a segment, and the first one in the next
 // segment.
-func TestWALCrashAtEveryByte(t *testing.T) {
+func TestWALRecoversFromAppendTornAtAnyByte(t *testing.T) {
 	t.Parallel()
 	every := 0
 	c := &crashRecorder{t: t, dir: t.TempDir(), out: t.TempDir()}
@@ -305,7 +305,7 @@ func fakeFrames() (b []byte) {
 
 // Corruption of a batch is reported if other batches follow. Corruption of the last batch is indistinguishable
 // from a torn write, so only that batch is dropped.
-func TestWALFlippedBits(t *testing.T) {
+func TestWALDetectsFlippedBits(t *testing.T) {
 	for _, n := range []int{2, 4} {
 		t.Run(fmt.Sprint(n, " batches"), func(t *testing.T) {
 			t.Parallel()
@@ -373,7 +373,7 @@ func flipBits(t *testing.T, batches int) {
 // A first crash leaves a torn batch, whose start the next batch overwrites. None of the torn batch may survive:
 // here its second half would line up exactly, and the library would take it as proof that the next batch is
 // complete.
-func TestWALCrashAfterACrash(t *testing.T) {
+func TestWALRecoversFromTwoConsecutiveTornWrites(t *testing.T) {
 	t.Parallel()
 	torn := func(lost int) func(n int) [][]int {
 		return func(n int) [][]int { return [][]int{{0, lost, lost + sector, n}} }
@@ -401,7 +401,7 @@ func TestWALCrashAfterACrash(t *testing.T) {
 }
 
 // After a crash, the newest snapshot is either the complete new one or the previous one.
-func TestSnapshotCrashPoints(t *testing.T) {
+func TestSnapshotIsAtomicAtEveryCrashPoint(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
 		w := guarded(t)(open(dir))

@@ -109,7 +109,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestStorageSweepsWhatACrashLeft(t *testing.T) {
+func TestOpeningStorageRemovesUnfinishedSnapshots(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
 		half, full := filepath.Join(dir, "snapshots", "2-7-1.tmp"), filepath.Join(dir, "snapshots", "2-6-1")
@@ -135,7 +135,7 @@ func TestStorageSweepsWhatACrashLeft(t *testing.T) {
 	})
 }
 
-func TestStorageBelongsToOneProcess(t *testing.T) {
+func TestStorageCannotBeOpenedTwice(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
 		s, err := open(dir)
@@ -156,7 +156,7 @@ func TestStorageBelongsToOneProcess(t *testing.T) {
 }
 
 // Opening a directory as the other kind of log store would lose its votes.
-func TestStorageKeepsItsKind(t *testing.T) {
+func TestStorageRejectsOtherLogStoreKind(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	for i, s := range stores {
 		other := stores[1-i]
@@ -178,7 +178,7 @@ func TestStorageKeepsItsKind(t *testing.T) {
 }
 
 // A vote can be read back after the files are closed and reopened.
-func TestVoteSurvivesTheDisk(t *testing.T) {
+func TestVoteSurvivesReopeningStorage(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, open func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
 		want := contents{Entries: map[uint64]string{}}
@@ -199,7 +199,7 @@ func TestVoteSurvivesTheDisk(t *testing.T) {
 
 // The test reopens a log many times, and deletes entries at either end before each close
 // (hashicorp/raft-wal#31).
-func TestLogThroughManyStarts(t *testing.T) {
+func TestLogSurvivesRepeatedTruncateAndReopen(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string, _ func(string) (*storage.Storage, error)) {
 		dir := t.TempDir()
 		want := contents{Entries: map[uint64]string{}}
@@ -236,7 +236,7 @@ func TestLogThroughManyStarts(t *testing.T) {
 }
 
 // Opening a corrupt storage returns an error with advice, never partial contents.
-func TestDamagedStorageIsRefused(t *testing.T) {
+func TestCorruptStorageFailsToOpen(t *testing.T) {
 	for _, tc := range []struct {
 		kind, name, file string
 		damage           func(b []byte) []byte // nil deletes the file

@@ -16,7 +16,7 @@ import (
 )
 
 // The partial snapshot is deleted, and the node keeps running.
-func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
+func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	dir := t.TempDir()
 	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
 	must(t, err)
@@ -70,7 +70,7 @@ func TestSnapshotWithoutRoomIsGivenUp(t *testing.T) {
 }
 
 // A local snapshot and one from the leader may end at the same entry.
-func TestSnapshotsOfOneMoment(t *testing.T) {
+func TestSimultaneousSnapshotsGetDistinctIDs(t *testing.T) {
 	dir := t.TempDir()
 	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
 	must(t, err)
@@ -95,7 +95,7 @@ func TestSnapshotsOfOneMoment(t *testing.T) {
 
 // A snapshot is named after its last entry and the current millisecond, so the name may already exist after the
 // clock was set back.
-func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
+func TestSnapshotNameCollisionIsNotFatal(t *testing.T) {
 	dir := t.TempDir()
 	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
 	must(t, err)
@@ -113,7 +113,7 @@ func TestSnapshotThatIsThereAlreadyIsNotFatal(t *testing.T) {
 }
 
 // A single fsync at the end would block the disk for the whole snapshot.
-func TestLargeSnapshotIsSyncedOnItsWay(t *testing.T) {
+func TestLargeSnapshotIsSyncedIncrementally(t *testing.T) {
 	dir := t.TempDir()
 	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))
 	must(t, err)

@@ -16,7 +16,7 @@ import (
 
 // The process is suspended in the middle of a write, as in a VM migration. That time must not count as a hung
 // disk.
-func TestStoppedProcessDoesNotBlameTheDisk(t *testing.T) {
+func TestProcessSuspensionIsNotMistakenForHungDisk(t *testing.T) {
 	t.Parallel()
 	const limit, stopped = 2 * time.Second, "PHONOND_TEST_STOPPED"
 	if os.Getenv(stopped) != "" { // this is the process that the test suspends

@@ -15,7 +15,7 @@ import (
 )
 
 // A disk that takes long for a large write must not count as hung.
-func TestLargeWritesHaveMoreTime(t *testing.T) {
+func TestDiskStallTimeoutScalesWithWriteSize(t *testing.T) {
 	for _, tc := range []struct {
 		bytes int
 		takes time.Duration
@@ -73,7 +73,7 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 
 // Raft truncates the log and then writes replacements. It does not notice if only the truncation succeeds, so
 // both must succeed or fail together.
-func TestEntriesAreNotTakenBackForNothing(t *testing.T) {
+func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 	now := storage.Space{Room: 1 << 20}
 	w := guard(t, storage.Memory(), &now)
 	has := func(want uint64) {

@@ -14,7 +14,7 @@ import (
 )
 
 // The test reads a log as raft does for a follower that has no entries.
-func TestMessagesAreFilledWithWhatFits(t *testing.T) {
+func TestAppendEntriesIsCutAtMaxMessageBytes(t *testing.T) {
 	const entries, size = maxAppendEntries, 200 << 10
 	d, data := newDisk(), make([]byte, size)
 	for i := range entries {
@@ -53,7 +53,7 @@ func TestMessagesAreFilledWithWhatFits(t *testing.T) {
 }
 
 // A replica must never be the only holder of the entry that demotes it.
-func TestVoteIsTakenWhenCommitted(t *testing.T) {
+func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 	stopped := make(chan struct{})
 	close(stopped) // skips the delays
 	trans := transport{stopped: stopped}

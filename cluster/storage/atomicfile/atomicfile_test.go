@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestReplaceIsAllOrNothing(t *testing.T) {
+func TestFileReplaceIsAtomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	has := func(want string) {
 		t.Helper()
@@ -45,7 +45,7 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 }
 
 // A leftover temporary file would take up space on a full disk.
-func TestReplaceThatFailsLeavesNothing(t *testing.T) {
+func TestFailedReplaceLeavesNoTempFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	// A directory that is not empty cannot be replaced by a file.
 	if err := os.MkdirAll(filepath.Join(path, "in the way"), 0o700); err != nil {
@@ -60,7 +60,7 @@ func TestReplaceThatFailsLeavesNothing(t *testing.T) {
 }
 
 // The write may fail because the disk is full, for example.
-func TestReplaceThatFailsKeepsTheOldFile(t *testing.T) {
+func TestFailedReplaceKeepsOldFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 // Each attempt that fails for lack of descriptors releases a spare one, and the reserve is refilled afterwards.
 // Other errors are not retried.
-func TestOpeningUsesWhatIsHeldBack(t *testing.T) {
+func TestRetryOpenReleasesSpareDescriptors(t *testing.T) {
 	refillSpares()
 	full := len(spare)
 	if full == 0 {
