@@ -95,7 +95,7 @@ type Config struct {
 type Peers interface {
 	// Heartbeat calls [Group.Heartbeat] on a replica. With lease, it also requests a lease grant.
 	Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error))
-	// Send delivers a message of package everywhere to [Group.Told] on a replica.
+	// Send delivers a message of package everywhere to [Group.HandleLeaseMessage] on a replica.
 	Send(replica string, message []byte, done func(reply []byte, err error))
 }
 

@@ -40,7 +40,7 @@ type Reads struct {
 	// Neighbors returns the other nodes in this region with a replica of a group. Call invokes [Reads.serve] on
 	// one of them.
 	Neighbors func(group string) []string
-	Call      func(ctx context.Context, node string, readRequest []byte) (answer []byte, err error)
+	Call      func(ctx context.Context, node string, request []byte) (reply []byte, err error)
 	// Go runs f in the background, with a context that is canceled when the node stops.
 	Go func(f func(ctx context.Context))
 
@@ -129,7 +129,7 @@ func (r *Reads) Begin() *Client {
 	return &Client{r, r.Uptime(), map[string]position{}}
 }
 
-// Saw records that the client got a reply that did not come from Read. Later reads must not be older.
+// SawLatest records that the client got a reply that did not come from Read. Later reads must not be older.
 func (c *Client) SawLatest() {
 	c.since = c.reads.Uptime()
 	for name, p := range c.seen {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"phonond/cluster/rpc"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -129,8 +130,7 @@ type readRequest struct {
 }
 
 func (q readRequest) append(b []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(len(q.group)))
-	b = append(b, q.group...)
+	b = rpc.AppendString(b, q.group)
 	b = binary.AppendUvarint(b, q.seen.epoch)
 	b = binary.AppendUvarint(b, q.seen.index)
 	latest := byte(0)
@@ -142,16 +142,9 @@ func (q readRequest) append(b []byte) []byte {
 }
 
 func parseRequest(b []byte) (q readRequest, err error) {
-	n, b := number(b)
-	if n > uint64(len(b)) {
-		return q, errRequest
-	}
-	q.group, b = string(b[:n]), b[n:]
-	q.seen.epoch, b = number(b)
-	q.seen.index, b = number(b)
-	latest, b := number(b)
-	q.latest = latest == 1
-	calls, rest, err := fsm.DecodeCalls(b)
+	d := rpc.Decoder{Rest: b}
+	q.group, q.seen.epoch, q.seen.index, q.latest = string(d.Bytes()), d.Uvarint(), d.Uvarint(), d.Uvarint() == 1
+	calls, rest, err := fsm.DecodeCalls(d.Rest) // fails if an earlier field was malformed
 	if err != nil || len(rest) > 0 || len(calls) == 0 {
 		return q, errRequest
 	}
@@ -161,10 +154,9 @@ func parseRequest(b []byte) (q readRequest, err error) {
 
 // parseReply decodes the reply to a [readRequest] that was sent at uptime asked.
 func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
-	age, b := number(b)
-	p.epoch, b = number(b)
-	p.index, b = number(b)
-	p.asked = asked - time.Duration(age)
+	d := rpc.Decoder{Rest: b}
+	p = position{asked - time.Duration(d.Uvarint()), d.Uvarint(), d.Uvarint()}
+	b = d.Rest
 	for range calls {
 		v, rest, err := resp.DecodeBinary(b)
 		if err != nil {
@@ -173,13 +165,4 @@ func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value,
 		replies, b = append(replies, v), rest
 	}
 	return replies, p, len(b) == 0
-}
-
-// number decodes a uvarint and returns the remaining bytes, or 0 and nil on error.
-func number(b []byte) (uint64, []byte) {
-	n, used := binary.Uvarint(b)
-	if used <= 0 {
-		return 0, nil
-	}
-	return n, b[used:]
 }

@@ -35,7 +35,7 @@ const pollInterval = time.Second
 func New(n Node) *Reads {
 	r := &Reads{
 		Node: n, Position: n.Peers.Commands.Call("position"),
-		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.supports(system.FeatureChunks) },
+		Enabled: func() bool { return n.Peers.Started() && !n.Restoring() && n.State.Supports(system.FeatureChunks) },
 		Replica: func(group string) Replica {
 			if g := n.Peers.Groups()[group]; g != nil {
 				return g
@@ -66,8 +66,8 @@ func New(n Node) *Reads {
 			return nil
 		},
 		Neighbors: n.neighbors,
-		Call: func(ctx context.Context, node string, readRequest []byte) ([]byte, error) {
-			return n.Peers.Call(ctx, node, "near", readRequest)
+		Call: func(ctx context.Context, node string, request []byte) ([]byte, error) {
+			return n.Peers.Call(ctx, node, "near", request)
 		},
 		Go: func(f func(ctx context.Context)) { n.Tasks.Go(func() { f(n.Tasks.Ctx) }) },
 	}
@@ -75,16 +75,11 @@ func New(n Node) *Reads {
 	return r
 }
 
-func (n *Node) supports(level int) bool {
-	s := n.State.Load()
-	return s != nil && s.Features >= level
-}
-
 // readEverywhere reports whether all keys of c are everywhere keys. It is false below feature level 5, where a
 // released node in this region would serve multi-key reads unsafely.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
-	return covered > 0 && covered == all && n.supports(system.FeatureMerge)
+	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)
 }
 
 // WaitsForIntent reports whether c may change an everywhere key: it names one, or it is a keyless write.
@@ -132,7 +127,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Peers.Groups() {
-			if name == placement.System || !g.IsLeader() || !n.supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
+			if name == placement.System || !g.IsLeader() || !n.State.Supports(system.FeatureMerge) || g.SetEverywhere(n.State.Load().Everywhere) == nil {
 				continue
 			}
 			s, err := n.State.Latest(n.Tasks.Ctx) // the local copy may be stale

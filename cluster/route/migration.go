@@ -1,6 +1,7 @@
 package route
 
 import (
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -86,11 +87,8 @@ func (p *Progress) Record(e *fsm.WrongGroup) bool {
 // During returns the table that applies during the migration.
 func (p Places) During(progress *Progress) *Table {
 	t := &Table{epoch: p.Before.epoch, migration: &p, progress: progress, latest: progress.Move(), regions: map[string]bool{}}
-	for _, of := range []*Table{p.Before, p.After} {
-		for region := range of.regions {
-			t.regions[region] = true
-		}
-	}
+	maps.Copy(t.regions, p.Before.regions)
+	maps.Copy(t.regions, p.After.regions)
 	if p.Before.primary == p.After.primary {
 		t.primary = p.Before.primary
 	}

@@ -133,13 +133,11 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 			r.registerProposer(ctx, cmp.Or(q.ids, r.requestIDs(q.group, r.proposer)), q.group, a.began)
 		} else {
 			registered = false
-			t := time.NewTimer(backoff/2 + rand.N(backoff/2))
 			select {
 			case <-ctx.Done():
-			case <-t.C:
+			case <-time.After(backoff/2 + rand.N(backoff/2)):
 			case <-a.changed:
 			}
-			t.Stop()
 			backoff = min(backoff*2, maxBackoff)
 		}
 		if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored

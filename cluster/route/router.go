@@ -77,7 +77,7 @@ type Router struct {
 // New returns a router and registers its RPC handlers.
 func New(cfg Config) *Router {
 	r := &Router{
-		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64()},
+		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64(), byGroup: map[string]*groupWaitIDs{}},
 		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec

@@ -259,12 +259,7 @@ func (r *Router) nextGroup(at scanPosition, regions []string) (next scanPosition
 
 // anyOne returns a random non-nil reply, or nil.
 func anyOne(replies []resp.Value) resp.Value {
-	var found []resp.Value
-	for _, v := range replies {
-		if v.Kind == resp.Bulk {
-			found = append(found, v)
-		}
-	}
+	found := slices.DeleteFunc(replies, func(v resp.Value) bool { return v.Kind != resp.Bulk })
 	if len(found) == 0 {
 		return resp.Null
 	}

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,24 +21,18 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	var killed atomic.Bool
-	called := map[string]bool{}
+	nodes := []string{r.peers.Self}
+	for _, region := range r.cfg.Regions() {
+		nodes = append(nodes, r.cfg.Replicas(region)...)
+	}
+	slices.Sort(nodes)
 	var wg sync.WaitGroup
-	kill := func(node string) {
-		if called[node] {
-			return
-		}
-		called[node] = true
+	for _, node := range slices.Compact(nodes) {
 		wg.Go(func() {
 			if out, err := r.peers.Call(ctx, node, methodKill, nil); err == nil && len(out) > 0 {
 				killed.Store(true)
 			}
 		})
-	}
-	kill(r.peers.Self)
-	for _, region := range r.cfg.Regions() {
-		for _, node := range r.cfg.Replicas(region) {
-			kill(node)
-		}
 	}
 	wg.Wait()
 	if !killed.Load() {

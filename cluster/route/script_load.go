@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"time"
 
@@ -87,9 +88,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 	known := r.scripts.Load()
 	next := map[string]bool{shaOf(text): true}
 	if known != nil && len(*known) < maxScripts {
-		for k := range *known {
-			next[k] = true
-		}
+		maps.Copy(next, *known)
 	}
 	r.scripts.Store(&next)
 }

@@ -223,12 +223,6 @@ func (t *Table) Primary() string { return t.primary }
 // Epoch returns the version of the table, which increases with each change.
 func (t *Table) Epoch() uint64 { return t.epoch }
 
-// Ranges returns a copy of the slot ranges, in order.
-func (t *Table) Ranges() []placement.Range { return slices.Clone(t.ranges) }
-
-// Rules returns a copy of the placement rules, longest prefix first.
-func (t *Table) Rules() Rules { return slices.Clone(t.rules) }
-
 // Owner returns the group that owns all keys of c. ok is false if they span groups.
 func (r *Router) Owner(c command.Call) (group string, ok bool) { return r.owner(r.cfg.Table(), &c) }
 

@@ -124,8 +124,8 @@ func TestTableMapsKeysByRuleThenSlot(t *testing.T) {
 			t.Errorf("owner(%d) = %q, want %q", slot, got, want)
 		}
 	}
-	if table.Epoch() != 7 || len(table.Ranges()) != 3 || table.Rules()[0].Prefix != "phonon_heartbeat" {
-		t.Errorf("unexpected table: epoch %d, ranges %v, rules %v", table.Epoch(), table.Ranges(), table.Rules())
+	if table.Epoch() != 7 || len(table.ranges) != 3 || table.rules[0].Prefix != "phonon_heartbeat" {
+		t.Errorf("unexpected table: epoch %d, ranges %v, rules %v", table.Epoch(), table.ranges, table.rules)
 	}
 }
 
@@ -137,11 +137,9 @@ func TestTableIsImmutable(t *testing.T) {
 		t.Fatal(err)
 	}
 	ranges[0].Region, rules[0].Region = "moon", "moon"
-	table.Ranges()[1].Region = "moon"
-	table.Rules()[0].Region = "moon"
 	for _, key := range []string{"", "foo", "eu:1"} {
 		if table.Region([]byte(key)) == "moon" {
-			t.Errorf("mutating the table's input or output changed the owner of %q", key)
+			t.Errorf("mutating the table's input changed the owner of %q", key)
 		}
 	}
 }

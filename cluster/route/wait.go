@@ -50,9 +50,6 @@ func (ws *waitIDs) of(name string) *groupWaitIDs {
 	b := ws.byGroup[name]
 	if b == nil {
 		b = &groupWaitIDs{requestIDs: newRequestIDs(ws.proposer)}
-		if ws.byGroup == nil {
-			ws.byGroup = map[string]*groupWaitIDs{}
-		}
 		ws.byGroup[name] = b
 	}
 	return b

@@ -68,7 +68,7 @@ func (p *Peers) Call(ctx context.Context, node, method string, in []byte) ([]byt
 		return p.dispatch(method, in)
 	}
 	got := make(chan Reply, 1)
-	p.Peer(node).send(frameCall, func(b []byte) []byte { return append(appendString(b, method), in...) }, func(r Reply) { got <- r })
+	p.Peer(node).send(frameCall, func(b []byte) []byte { return append(AppendString(b, method), in...) }, func(r Reply) { got <- r })
 	select {
 	case r := <-got:
 		return r.data, r.Err

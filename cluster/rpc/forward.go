@@ -47,7 +47,7 @@ func (l *Peer) Forward(address string, r *group.Request, done func(Reply)) (id u
 			}
 			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
 		}
-		if b = appendString(b, address); kind == frameRead {
+		if b = AppendString(b, address); kind == frameRead {
 			return fsm.AppendCalls(b, r.Calls)
 		}
 		return append(b, r.Encoded...)

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"encoding/binary"
 	"maps"
 	"sync"
 	"time"
@@ -67,17 +66,9 @@ func (ws *remoteWaits) cancelAll() {
 
 // serveWait submits a forwarded blocking call to the local replica.
 func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
-	if len(f.payload) == 0 {
-		done(failed(ErrRejected))
-		return
-	}
-	ended := f.payload[0] != 0
-	age, n := binary.Uvarint(f.payload[1:])
-	if n <= 0 {
-		done(failed(ErrRejected))
-		return
-	}
-	name, g, body, err := p.cutAddress(f.payload[1+n:])
+	d := Decoder{Rest: f.payload}
+	ended, age := d.Byte() != 0, d.Uvarint()
+	name, g, body, err := p.cutAddress(d.Rest) // fails if the header was malformed
 	if err != nil {
 		done(failed(err))
 		return

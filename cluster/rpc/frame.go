@@ -97,18 +97,3 @@ func readPayload(r *bufio.Reader, n int64) ([]byte, error) {
 	_, err := io.ReadFull(r, b[copy(b, begin):])
 	return b, err
 }
-
-func appendString(b []byte, s string) []byte {
-	b = binary.AppendUvarint(b, uint64(len(s)))
-	return append(b, s...)
-}
-
-// cutString decodes a string written by appendString and returns the remaining bytes.
-func cutString(b []byte) (string, []byte, error) {
-	n, used := binary.Uvarint(b)
-	if used <= 0 || n > uint64(len(b)-used) {
-		return "", nil, errFrame
-	}
-	b = b[used:]
-	return string(b[:n]), b[n:], nil
-}

@@ -114,7 +114,7 @@ func TestReplyEncodingRoundTrips(t *testing.T) {
 }
 
 func FuzzCutString(f *testing.F) {
-	f.Add(append(appendString(nil, "east"), "rest"...))
+	f.Add(append(AppendString(nil, "east"), "rest"...))
 	f.Add([]byte{0x80})
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -35,7 +35,7 @@ func (p *Peers) Notify(node string, body []byte, done func(ack []byte, err error
 		return
 	}
 	l.send(frameNotify, func(b []byte) []byte {
-		return append(binary.BigEndian.AppendUint64(appendString(b, p.Self), p.runID), body...)
+		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
 	}, func(r Reply) {
 		l.mu.Lock()
 		l.unacked -= size

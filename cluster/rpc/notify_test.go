@@ -109,12 +109,12 @@ func TestMalformedNotificationsAreRejected(t *testing.T) {
 			t.Errorf("malformed body: %v, want ErrRejected", a.Err)
 		}
 		w := r.dial()
-		for _, payload := range [][]byte{nil, appendString(nil, "x"), append(appendString(nil, "x"), 1, 2, 3), {0xff}} {
+		for _, payload := range [][]byte{nil, AppendString(nil, "x"), append(AppendString(nil, "x"), 1, 2, 3), {0xff}} {
 			if a := w.roundTrip(frameNotify, payload); !errors.Is(a.Err, ErrRejected) {
 				t.Errorf("malformed payload %x: %v, want ErrRejected", payload, a.Err)
 			}
 		}
-		whole := binary.BigEndian.AppendUint64(appendString(nil, "y"), 7)
+		whole := binary.BigEndian.AppendUint64(AppendString(nil, "y"), 7)
 		for i, want := range []error{nil, ErrRejected} { // the second notification reuses the frame id
 			if a := w.roundTrip(frameNotify, append(whole, "text"...)); !errors.Is(a.Err, want) {
 				t.Errorf("notification %d: %v, want only the duplicate rejected", i, a.Err)

@@ -55,7 +55,7 @@ type pendingFrame struct {
 // clientConn is one connection of a [Peer].
 type clientConn struct {
 	net.Conn
-	Peer *Peer
+	peer *Peer
 	wake chan struct{} // signals the writer goroutine
 	gone chan struct{} // closed when the connection is closed
 	// Peer.mu guards the fields below.
@@ -112,7 +112,7 @@ func (l *Peer) add(kind frameKind, id uint64, fill func([]byte) []byte) {
 // flushLocked writes the queued frames. The caller holds l.mu, which is released during the write.
 func (l *Peer) flushLocked(c *clientConn) {
 	c.sending = true
-	err := l.flush(&l.mu, c, func() { l.noteActivity(c) })
+	err := l.flush(&l.mu, c, c.noteActivity)
 	c.sending, c.broken = err != nil, err != nil
 	if c.broken || len(l.out) > 0 {
 		c.wakeWriter()
@@ -185,7 +185,7 @@ func (l *Peer) connect() {
 		finish = l.fail(nil, ErrUnreachable) // no frame was sent
 		return
 	}
-	l.conn = &clientConn{Conn: conn, Peer: l, wake: make(chan struct{}, 1), gone: make(chan struct{}), seen: time.Now()}
+	l.conn = &clientConn{Conn: conn, peer: l, wake: make(chan struct{}, 1), gone: make(chan struct{}), seen: time.Now()}
 	l.conn.wakeWriter()
 	c := l.conn
 	l.peers.running.Go(func() { l.write(c) })
@@ -194,7 +194,7 @@ func (l *Peer) connect() {
 
 // Write writes b, unless the connection has been abandoned.
 func (c *clientConn) Write(b []byte) (int, error) {
-	l := c.Peer
+	l := c.peer
 	l.mu.Lock()
 	lost := l.conn != c
 	if !lost {
@@ -271,7 +271,7 @@ func (l *Peer) write(c *clientConn) {
 
 // read is the reader goroutine of c. It passes replies to their callbacks.
 func (l *Peer) read(c *clientConn) {
-	r := bufio.NewReaderSize(activityReader{l, c}, 64<<10)
+	r := bufio.NewReaderSize(c, 64<<10)
 	begun := partialReplies{}
 	for {
 		f, n, err := readHead(r)
@@ -344,23 +344,18 @@ func sendAll(c net.Conn, b []byte, progressed func()) error {
 }
 
 // noteActivity records that the peer is alive.
-func (l *Peer) noteActivity(c *clientConn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (c *clientConn) noteActivity() {
+	c.peer.mu.Lock()
+	defer c.peer.mu.Unlock()
 	c.seen = time.Now()
-	l.markHeard()
+	c.peer.heard, c.peer.silent = c.seen, time.Time{}
 }
 
-// activityReader reads from a peer's connection. Any data proves the peer alive, even part of a frame.
-type activityReader struct {
-	l *Peer
-	c *clientConn
-}
-
-func (a activityReader) Read(b []byte) (int, error) {
-	n, err := a.c.Read(b)
+// Read reads from the connection. Any data proves the peer alive, even part of a frame.
+func (c *clientConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
 	if n > 0 {
-		a.l.noteActivity(a.c)
+		c.noteActivity()
 	}
 	return n, err
 }

@@ -16,8 +16,6 @@ func (r *liveness) expectReply() {
 	}
 }
 
-func (r *liveness) markHeard() { r.heard, r.silent = time.Now(), time.Time{} }
-
 // failedRecently is how long a failed dial marks a peer as unreachable. It outlasts the next dial, including
 // the backoff before it.
 const failedRecently = DialTimeout + time.Second
@@ -39,10 +37,10 @@ func (l *Peer) LostFor(d time.Duration) bool {
 // Probe pings the peer in the background, unless it is [Peer.Alive].
 func (l *Peer) Probe() {
 	l.mu.Lock()
-	ask := !l.probing && time.Since(l.heard) >= pingInterval
-	l.probing = l.probing || ask
+	ping := !l.probing && time.Since(l.heard) >= pingInterval
+	l.probing = l.probing || ping
 	l.mu.Unlock()
-	if !ask {
+	if !ping {
 		return
 	}
 	l.send(framePing, noPayload, func(Reply) {

@@ -26,7 +26,7 @@ func (g groupPeers) send(kind frameKind, replica string, body []byte, done func(
 		return
 	}
 	g.peers.Peer(placement.ReplicaNode(replica)).send(kind, func(b []byte) []byte {
-		return append(appendString(appendString(b, g.group), replica), body...)
+		return append(AppendString(AppendString(b, g.group), replica), body...)
 	}, done)
 }
 
@@ -96,29 +96,15 @@ func appendHeartbeat(b []byte, p group.HeartbeatResponse) []byte {
 }
 
 func decodeHeartbeat(b []byte) (p group.HeartbeatResponse, err error) {
-	term, n := binary.Uvarint(b)
-	if n <= 0 {
-		return p, errFrame
+	d := Decoder{Rest: b}
+	p.Term, p.Index = d.Uvarint(), d.Uvarint()
+	clock, n := binary.Varint(d.Rest)
+	d.take(n, n > 0)
+	p.Clock, p.Space = clock, storage.Space{Level: storage.Level(d.Byte()), Free: d.Uvarint(), Room: d.Uvarint()}
+	if d.Err != nil || p.Space.Level > storage.SpaceFull {
+		return group.HeartbeatResponse{}, errFrame
 	}
-	index, m := binary.Uvarint(b[n:])
-	if m <= 0 {
-		return p, errFrame
-	}
-	b = b[n+m:]
-	clock, n := binary.Varint(b)
-	if n <= 0 || n == len(b) || b[n] > byte(storage.SpaceFull) {
-		return p, errFrame
-	}
-	space := storage.Space{Level: storage.Level(b[n])}
-	b = b[n+1:]
-	if space.Free, n = binary.Uvarint(b); n <= 0 {
-		return p, errFrame
-	}
-	if space.Room, m = binary.Uvarint(b[n:]); m <= 0 {
-		return p, errFrame
-	}
-	b = b[n+m:]
-	grant, n := binary.Uvarint(b) // 0 if absent
-	space.Slow = n > 0 && n < len(b)
-	return group.HeartbeatResponse{Term: term, Index: index, Clock: clock, Space: space, LeaseGrant: time.Duration(grant)}, nil
+	p.LeaseGrant = time.Duration(d.Uvarint()) // optional, like the slow-disk flag after it
+	p.Space.Slow = len(d.Rest) > 0
+	return p, nil
 }

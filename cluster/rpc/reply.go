@@ -80,7 +80,7 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 		}
 	}
 	b = append(b, code)
-	b = appendString(b, a.Leader)
+	b = AppendString(b, a.Leader)
 	switch code {
 	case 0:
 	case codeNoSpace:
@@ -110,15 +110,11 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 const scriptedMark = 1
 
 func decodeReply(b []byte) Reply {
-	if len(b) == 0 {
+	d := Decoder{Rest: b}
+	code, a := d.Byte(), Reply{Leader: string(d.Bytes())}
+	if b = d.Rest; d.Err != nil {
 		return failed(group.ErrUncertain)
 	}
-	code := b[0]
-	hint, b, err := cutString(b[1:])
-	if err != nil {
-		return failed(group.ErrUncertain)
-	}
-	a := Reply{Leader: hint}
 	if code != 0 {
 		switch a.Err = wireErrors[code]; {
 		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
@@ -142,11 +138,11 @@ func decodeReply(b []byte) Reply {
 		a.Replies = make([]resp.Value, 0, min(n, maxPrealloc))
 	}
 	for range n {
-		var v resp.Value
-		if v, b, err = decode(b); err != nil {
+		v, rest, err := decode(b)
+		if err != nil {
 			return failed(group.ErrUncertain)
 		}
-		a.Replies = append(a.Replies, v)
+		a.Replies, b = append(a.Replies, v), rest
 	}
 	a.data, a.Scripted = b, n > 0 && len(b) > 0
 	return a

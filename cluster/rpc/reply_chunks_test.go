@@ -15,7 +15,7 @@ import (
 )
 
 func readOf(group string, args ...string) []byte {
-	return fsm.AppendCalls(appendString(nil, group), calls(args...))
+	return fsm.AppendCalls(AppendString(nil, group), calls(args...))
 }
 
 // TestSmallReplyOvertakesChunkedReply sends a small read after the first chunk of a large reply has arrived.

@@ -25,12 +25,12 @@ func rawCalls(args ...string) []command.Call {
 
 func waitPayload(seq uint64, args ...string) []byte {
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: seq, Calls: rawCalls(args...)}
-	return req.Append(appendString([]byte{0, 0}, "east"))
+	return req.Append(AppendString([]byte{0, 0}, "east"))
 }
 
 // A request that cannot be applied must never enter the log, where it would halt every replica.
 func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
-	named := func(group string, body []byte) []byte { return append(appendString(nil, group), body...) }
+	named := func(group string, body []byte) []byte { return append(AppendString(nil, group), body...) }
 	request := func(args ...string) []byte {
 		req := fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Acked: 1, Calls: rawCalls(args...)}
 		return req.Append(nil)
@@ -134,7 +134,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 		r.write("SET", "large", strings.Repeat("x", 1<<20))
 		w := r.dial()
 		w.send(frameWait, 1000, waitPayload(1000, "BLPOP", "list", "0"))
-		w.send(frameRead, 1001, fsm.AppendCalls(appendString(nil, "east"), slices.Repeat(calls("GET", "large"), 16)))
+		w.send(frameRead, 1001, fsm.AppendCalls(AppendString(nil, "east"), slices.Repeat(calls("GET", "large"), 16)))
 		for range 16 {
 			time.Sleep(time.Second)
 			if _, err := io.CopyN(io.Discard, w.in, 1<<20); err != nil {

@@ -16,7 +16,7 @@ type Conn interface {
 	Name() string
 	// Context is canceled when the connection closes.
 	Context() context.Context
-	// EndSilent makes the connection close once the client's host has been unresponsive for the given time.
+	// SetPeerTimeout makes the connection close once the client's host has been unresponsive for the given time.
 	SetPeerTimeout(time.Duration)
 }
 

@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -81,12 +82,7 @@ func (s *Sessions) withTimeout(c Conn) (context.Context, context.CancelFunc) {
 // groupOf returns the home group of a session.
 func (s *Sessions) groupOf(id string) (group string, ok bool) {
 	group = fsm.SessionGroup(id)
-	for _, g := range s.cfg.Groups() {
-		if g == group {
-			return group, true
-		}
-	}
-	return "", false
+	return group, slices.Contains(s.cfg.Groups(), group)
 }
 
 // randomName returns 16 hex digits.

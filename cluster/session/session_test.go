@@ -22,22 +22,34 @@ func (testConn) Name() string                 { return "" }
 func (c testConn) Context() context.Context   { return c.ctx }
 func (testConn) SetPeerTimeout(time.Duration) {}
 
+// newSessions returns Sessions whose home group is east and whose keys are all in west. run fakes the groups.
+func newSessions(t *testing.T, run func(ctx context.Context, group string, c command.Call) (resp.Value, error)) *Sessions {
+	s := New(Config{
+		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(),
+		Timeout: 10 * time.Second, Detached: t.Context(), Owner: func(command.Call) (string, bool) { return "west", true },
+		ErrorReply: func(err error) resp.Value { return resp.Err("CLUSTERDOWN " + err.Error()) },
+		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+			v, err := run(ctx, group, calls[0])
+			return []resp.Value{v}, err
+		},
+	})
+	t.Cleanup(s.Close)
+	return s
+}
+
 // The client may soon hold a grant under that sub-session, so it must not expire before the TTL that the
 // keep-alive confirms.
 func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
-		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
-			Run: func(_ context.Context, group string, calls []command.Call) ([]resp.Value, error) {
-				v := resp.List(resp.Int(5000), resp.Int(0))
-				if group == "east" {
-					v.Elems = append(v.Elems, resp.List(resp.Str("west"), resp.Int(0)))
-				} else if asked++; !there {
-					v = fsm.ErrNoSession
-				}
-				return []resp.Value{v}, nil
-			},
+		s := newSessions(t, func(_ context.Context, group string, c command.Call) (resp.Value, error) {
+			v := resp.List(resp.Int(5000), resp.Int(0))
+			if group == "east" {
+				v.Elems = append(v.Elems, resp.List(resp.Str("west"), resp.Int(0)))
+			} else if asked++; !there {
+				v = fsm.ErrNoSession
+			}
+			return v, nil
 		})
 		v := s.KeepAlive(testConn{t.Context()}, [][]byte{nil, []byte("s@east")})
 		if asked != 1 || len(v.Elems) != 2 {
@@ -49,12 +61,8 @@ func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 // Another group may still have a sub-session of an earlier session with the same id. The new session must
 // replace it.
 func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
-	s := New(Config{
-		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
-		Owner: func(command.Call) (string, bool) { return "west", true },
-		Run: func(context.Context, string, []command.Call) ([]resp.Value, error) {
-			return []resp.Value{resp.Int(1)}, nil
-		},
+	s := newSessions(t, func(context.Context, string, command.Call) (resp.Value, error) {
+		return resp.Int(1), nil
 	})
 	calls := []command.Call{s.cfg.Commands.Call("LOCK.ACQUIRE", "k", "me", "0", "SESSION", "s@east")}
 	if errReply := s.Prepare(t.Context(), calls); errReply.IsError() || !s.Ready(calls) {
@@ -68,18 +76,14 @@ func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 
 // Once the home group has closed the session, a "not applied" error would be wrong.
 func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
-	s := New(Config{
-		Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute,
-		Run: func(_ context.Context, group string, _ []command.Call) ([]resp.Value, error) {
-			if group == "west" {
-				return nil, errors.New("no leader")
-			}
-			return []resp.Value{resp.Strs("west")}, nil
-		},
-		ErrorReply: func(error) resp.Value { return resp.Err("CLUSTERDOWN group west has no leader") },
+	s := newSessions(t, func(_ context.Context, group string, _ command.Call) (resp.Value, error) {
+		if group == "west" {
+			return resp.Value{}, errors.New("no leader")
+		}
+		return resp.Strs("west"), nil
 	})
 	if v := s.CloseSession(testConn{t.Context()}, [][]byte{nil, []byte("s@east")}); !strings.HasPrefix(v.Str, "TIMEOUT ") {
-		t.Errorf("unexpected Prepare result %+v", v)
+		t.Errorf("SESSION.CLOSE = %+v, want TIMEOUT", v)
 	}
 }
 
@@ -87,19 +91,15 @@ func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var heard, ended time.Time
-		lingering, stop := context.WithCancel(t.Context())
-		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Detached: lingering,
-			Run: func(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
-				switch calls[0].Spec.Name {
-				case "session.alive":
-					heard = time.Now()
-					return []resp.Value{resp.List(resp.Int(1000), resp.Int(0))}, nil
-				case "session.end":
-					ended = time.Now()
-				}
-				return []resp.Value{resp.List()}, nil
-			},
+		s := newSessions(t, func(_ context.Context, _ string, c command.Call) (resp.Value, error) {
+			switch c.Spec.Name {
+			case "session.alive":
+				heard = time.Now()
+				return resp.List(resp.Int(1000), resp.Int(0)), nil
+			case "session.end":
+				ended = time.Now()
+			}
+			return resp.List(), nil
 		})
 		conn, hangUp := context.WithCancel(t.Context())
 		s.Open(testConn{conn}, [][]byte{nil, []byte("1000"), []byte("CONN"), []byte("GRACE"), []byte("10000")})
@@ -111,30 +111,19 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 		if since := ended.Sub(closed); since != 10*time.Second || ended.Sub(heard) > time.Second {
 			t.Errorf("session closed %v after its connection and %v after its last keep-alive; want 10s and at most 1s", since, ended.Sub(heard))
 		}
-		stop()
-		s.Close()
 	})
 }
 
 // The timeout applies to the whole command, not to each group that it contacts.
 func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: 10 * time.Second,
-			Run: func(ctx context.Context, group string, _ []command.Call) ([]resp.Value, error) {
-				select {
-				case <-ctx.Done():
-					return nil, ctx.Err()
-				case <-time.After(6 * time.Second):
-				}
-				return []resp.Value{resp.List(resp.Int(5000), resp.Int(0), resp.List(resp.Str("west"), resp.Int(1)))}, nil
-			},
-			ErrorReply: func(err error) resp.Value {
-				if !errors.Is(err, context.DeadlineExceeded) {
-					t.Error(err)
-				}
-				return resp.Err("TIMEOUT")
-			},
+		s := newSessions(t, func(ctx context.Context, group string, _ command.Call) (resp.Value, error) {
+			select {
+			case <-ctx.Done():
+				return resp.Value{}, ctx.Err()
+			case <-time.After(6 * time.Second):
+			}
+			return resp.List(resp.Int(5000), resp.Int(0), resp.List(resp.Str("west"), resp.Int(1))), nil
 		})
 		for name, ask := range map[string]func(Conn, [][]byte) resp.Value{"keepalive": s.KeepAlive, "close": s.CloseSession} {
 			began := time.Now()
@@ -150,28 +139,23 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 // group may be leaderless for longer than the TTL, and the client may have disconnected.
 func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lingering, stop := context.WithCancel(t.Context())
 		const ttl = 2 * time.Second
 		var heard atomic.Pointer[time.Time]
 		var noted atomic.Bool
-		s := New(Config{
-			Home: "east", Groups: func() []string { return []string{"east", "west"} }, Commands: fsm.DataCommands(), Timeout: time.Minute, Detached: lingering,
-			Owner: func(command.Call) (string, bool) { return "west", true },
-			Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
-				switch c := calls[0]; {
-				case group == "west":
-					heard.Store(new(time.Now()))
-				case len(c.Args) == 3: // first SESSION.PART: the sub-session is about to be opened
-					return []resp.Value{resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7))}, nil
-				default:
-					time.Sleep(5 * ttl)
-					noted.Store(true)
-					if silent := time.Since(*heard.Load()); silent >= ttl {
-						t.Errorf("sub-session was recorded %v after its last keep-alive, past its TTL", silent)
-					}
+		s := newSessions(t, func(ctx context.Context, group string, c command.Call) (resp.Value, error) {
+			switch {
+			case group == "west":
+				heard.Store(new(time.Now()))
+			case len(c.Args) == 3: // first SESSION.PART: the sub-session is about to be opened
+				return resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7)), nil
+			default:
+				time.Sleep(5 * ttl)
+				noted.Store(true)
+				if silent := time.Since(*heard.Load()); silent >= ttl {
+					t.Errorf("sub-session was recorded %v after its last keep-alive, past its TTL", silent)
 				}
-				return []resp.Value{resp.OK}, nil
-			},
+			}
+			return resp.OK, nil
 		})
 		client, hangUp := context.WithTimeout(t.Context(), time.Second)
 		defer hangUp()
@@ -183,7 +167,5 @@ func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 		if !noted.Load() || !s.Ready([]command.Call{acquire}) {
 			t.Error("sub-session was not opened after the client disconnected")
 		}
-		stop()
-		s.Close()
 	})
 }
