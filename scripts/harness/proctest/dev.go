@@ -1,7 +1,6 @@
 package proctest
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -48,41 +47,25 @@ func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, err
 	}
 	defer log.Close() // the process has its own descriptor
 	cmd := exec.Command(program, append([]string{"dev", "--port", strconv.Itoa(port)}, flags...)...)
-	cmd.Stderr = log
-	out, in, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	cmd.Stdout = in
+	ready := &readyWatch{seen: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = ready, log
 	p, err := StartProcess(cmd)
 	if err != nil {
-		out.Close()
 		return nil, err
 	}
-	in.Close()
-	ready := make(chan bool, 1)
-	go func() {
-		defer out.Close()
-		lines, said := bufio.NewScanner(out), false
-		for lines.Scan() {
-			if lines.Text() == "ready" {
-				said = true
-				ready <- true
-			}
-		}
-		if !said {
-			ready <- false
-		}
-	}()
 	select {
-	case ok := <-ready:
-		if ok {
-			return &Dev{p, port}, nil
-		}
+	case <-ready.seen:
+		return &Dev{p, port}, nil
+	case <-p.Done():
 		text, _ := os.ReadFile(log.Name())
 		return nil, fmt.Errorf("phonond dev exited:\n%s", text)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("phonond dev is not ready: %w", errors.Join(ctx.Err(), p.Kill()))
 	}
+}
+
+// Stop terminates the cluster gracefully, so that it removes its data, and waits for it to exit.
+func (d *Dev) Stop() {
+	d.Terminate()
+	<-d.Done()
 }

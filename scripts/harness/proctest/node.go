@@ -272,3 +272,9 @@ func (n *Node) Fill(keys int, pair func(i int) (name, value string)) error {
 		return []string{"SET", name, value}
 	})
 }
+
+// Snapshots returns the state files of the node's snapshots of the groups that match a glob pattern.
+func (n *Node) Snapshots(groups string) []string {
+	files, _ := filepath.Glob(filepath.Join(n.DataDir, "groups", groups, "snapshots", "*", "state.bin"))
+	return files
+}

@@ -143,11 +143,10 @@ func fill(t *testing.T, c *proctest.Cluster, node *proctest.Node) {
 		do(t, conn, "SET", key, fmt.Sprint(i))
 	}
 	must(t, proctest.Until(within(t, timeout), func() error {
-		files, err := filepath.Glob(filepath.Join(node.DataDir, "groups/us-east-1/snapshots/*-*/state.bin"))
-		if err == nil && len(files) == 0 {
-			err = fmt.Errorf("node %s has no snapshot", node.ID)
+		if len(node.Snapshots("us-east-1")) == 0 {
+			return fmt.Errorf("node %s has no snapshot", node.ID)
 		}
-		return err
+		return nil
 	}))
 	do(t, conn, "SET", key, marker)
 	// Corruption in the very last entry would look like a torn write.

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -40,7 +39,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 	}
 	before := map[*proctest.Node]string{}
 	for _, n := range c.Nodes() {
-		before[n] = snapshotsOf(t, n)
+		before[n] = fmt.Sprint(n.Snapshots("*"))
 	}
 	value := strings.Repeat("x", 256<<10)
 	for i := range 100 { // more than three WAL segments
@@ -48,7 +47,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 	}
 	for _, n := range c.Nodes() {
 		must(t, proctest.Until(within(t, timeout), func() error {
-			if snapshotsOf(t, n) == before[n] {
+			if fmt.Sprint(n.Snapshots("*")) == before[n] {
 				return fmt.Errorf("node %s writes no snapshot", n.ID)
 			}
 			return nil
@@ -84,12 +83,4 @@ func exhaustClients(t *testing.T, n *proctest.Node) (first *proctest.Conn) {
 	}
 	t.Fatalf("node %s accepts more clients than it may open files", n.ID)
 	return nil
-}
-
-// snapshotsOf returns the names of all snapshots of a node.
-func snapshotsOf(t *testing.T, n *proctest.Node) string {
-	t.Helper()
-	found, err := filepath.Glob(filepath.Join(n.DataDir, "groups", "*", "snapshots", "*", "state.bin"))
-	must(t, err)
-	return fmt.Sprint(found)
 }

@@ -2,7 +2,6 @@
 package published
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
@@ -10,13 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/mod/modfile"
 
 	"phonond/cmd/release"
+	"phonond/scripts/harness/proctest"
 )
 
 // host never resolves. The module names end in .git, because the go command would otherwise query the host for
@@ -91,7 +90,12 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 	if version := m.run(home, m.installed("phononctl"), "version", "-o", "json"); !strings.Contains(version, `"commit": "`+commit[:12]+`"`) {
 		t.Errorf("commit %s has another hash in\n%s", commit, version)
 	}
-	addr := m.dev()
+	dev, err := proctest.StartDev(m.ctx, m.installed("phonond"), m.dir, "--topology", "a=1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dev.Stop()
+	addr := dev.Addr(0)
 
 	uses := func(dir, module string) {
 		t.Helper()
@@ -196,34 +200,3 @@ func (m *machine) mkdir(name string) string {
 }
 
 func (m *machine) installed(program string) string { return filepath.Join(m.dir, "go", "bin", program) }
-
-// dev runs the installed phonond until the test ends, and returns its address.
-func (m *machine) dev() string {
-	m.t.Helper()
-	var output strings.Builder
-	for port := 24000; port < 24200; port += 10 { // some ports may be in use
-		cmd := exec.CommandContext(m.ctx, m.installed("phonond"), "dev", "--topology", "a=1", "--port", fmt.Sprint(port))
-		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-		cmd.WaitDelay = 10 * time.Second
-		cmd.Stderr = &output
-		out, err := cmd.StdoutPipe()
-		if err == nil {
-			err = cmd.Start()
-		}
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			if lines.Text() == "ready" {
-				m.t.Cleanup(func() {
-					cmd.Cancel()
-					cmd.Wait()
-				})
-				return fmt.Sprint("127.0.0.1:", port)
-			}
-		}
-		cmd.Wait()
-	}
-	m.t.Fatalf("phonond dev does not start:\n%s", output.String())
-	return ""
-}

@@ -14,11 +14,13 @@ import (
 )
 
 // locker is one client of a server under test, with one lock.
-type locker interface {
-	lock(ctx context.Context) error
-	unlock(ctx context.Context) error
-	close()
+type locker struct {
+	lock, unlock func(context.Context) error
+	close        func() error
 }
+
+// noUnlock is the unlock of a locker whose whole operation is its lock function.
+func noUnlock(context.Context) error { return nil }
 
 // opener returns client i's locker for the named lock.
 type opener func(ctx context.Context, i int, name string) (locker, error)

@@ -10,16 +10,13 @@ import (
 	"time"
 )
 
-// muLocker is a locker that needs no server.
-type muLocker struct{ mu *sync.Mutex }
-
-func (l muLocker) lock(context.Context) error   { l.mu.Lock(); return nil }
-func (l muLocker) unlock(context.Context) error { l.mu.Unlock(); return nil }
-func (l muLocker) close()                       {}
-
 func TestContendMeasuresSharedLock(t *testing.T) {
 	var mu sync.Mutex
-	open := func(context.Context, int, string) (locker, error) { return muLocker{&mu}, nil }
+	open := func(context.Context, int, string) (locker, error) {
+		lock := func(context.Context) error { mu.Lock(); return nil }
+		unlock := func(context.Context) error { mu.Unlock(); return nil }
+		return locker{lock, unlock, func() error { return nil }}, nil
+	}
 	r, err := contend(context.Background(), open, nil, 4, 200*time.Millisecond)
 	if err != nil || r.perSecond == 0 || r.perSecond > float64(time.Second/hold) || r.fairness < 1 || r.p99 < r.p50 {
 		t.Errorf("%+v, %v", r, err)

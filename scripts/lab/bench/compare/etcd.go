@@ -102,10 +102,10 @@ func (m members) stop() {
 var etcdWorkloads = map[string]func(cli *clientv3.Client, name string) (locker, error){
 	"pair": etcdMutex,
 	"incr": func(cli *clientv3.Client, _ string) (locker, error) {
-		return etcdCall{cli, func(ctx context.Context) error { _, err := cli.Put(ctx, someKey("n"), "1"); return err }}, nil
+		return locker{func(ctx context.Context) error { _, err := cli.Put(ctx, someKey("n"), "1"); return err }, noUnlock, cli.Close}, nil
 	},
 	"get": func(cli *clientv3.Client, _ string) (locker, error) {
-		return etcdCall{cli, func(ctx context.Context) error { _, err := cli.Get(ctx, someKey("n")); return err }}, nil
+		return locker{func(ctx context.Context) error { _, err := cli.Get(ctx, someKey("n")); return err }, noUnlock, cli.Close}, nil
 	},
 }
 
@@ -114,7 +114,7 @@ func (m members) opener(does func(*clientv3.Client, string) (locker, error)) ope
 	return func(_ context.Context, i int, name string) (locker, error) {
 		cli, err := clientv3.New(clientv3.Config{Endpoints: []string{m[i%len(m)].client}, DialTimeout: startTimeout, Logger: zap.NewNop()})
 		if err != nil {
-			return nil, err
+			return locker{}, err
 		}
 		l, err := does(cli, name)
 		if err != nil {
@@ -124,35 +124,12 @@ func (m members) opener(does func(*clientv3.Client, string) (locker, error)) ope
 	}
 }
 
-// etcdCall adapts a single etcd call to the locker interface.
-type etcdCall struct {
-	cli  *clientv3.Client
-	call func(context.Context) error
-}
-
-func (c etcdCall) lock(ctx context.Context) error { return c.call(ctx) }
-func (c etcdCall) unlock(context.Context) error   { return nil }
-func (c etcdCall) close()                         { c.cli.Close() }
-
-// etcdLocker uses etcd's own mutex, with a session for each client.
-type etcdLocker struct {
-	cli     *clientv3.Client
-	session *concurrency.Session
-	mutex   *concurrency.Mutex
-}
-
+// etcdMutex returns a locker that uses etcd's own mutex, with a session for each client.
 func etcdMutex(cli *clientv3.Client, name string) (locker, error) {
 	session, err := concurrency.NewSession(cli)
 	if err != nil {
-		return nil, err
+		return locker{}, err
 	}
-	return &etcdLocker{cli, session, concurrency.NewMutex(session, "/"+name)}, nil
-}
-
-func (l *etcdLocker) lock(ctx context.Context) error   { return l.mutex.Lock(ctx) }
-func (l *etcdLocker) unlock(ctx context.Context) error { return l.mutex.Unlock(ctx) }
-
-func (l *etcdLocker) close() {
-	l.session.Close()
-	l.cli.Close()
+	mutex := concurrency.NewMutex(session, "/"+name)
+	return locker{mutex.Lock, mutex.Unlock, func() error { return errors.Join(session.Close(), cli.Close()) }}, nil
 }

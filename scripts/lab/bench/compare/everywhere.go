@@ -57,11 +57,11 @@ func (s *servers) compareEverywhere(ctx context.Context, o options) error {
 }
 
 func (s *servers) measureEverywhere(ctx context.Context, o options, program string) error {
-	cluster, stop, err := startTwoRegions(ctx, program, s.dir, everywhereKeys+"=everywhere")
+	cluster, err := startTwoRegions(ctx, program, s.dir, everywhereKeys+"=everywhere")
 	if err != nil {
 		return err
 	}
-	defer stop()
+	defer cluster.Stop()
 	if err := awaitLocalReads(ctx, cluster); err != nil {
 		return err
 	}

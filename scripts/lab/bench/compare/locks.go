@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -45,60 +44,31 @@ func (s *servers) compareLocks(ctx context.Context, o options) error {
 	return nil
 }
 
-// nativeLocker uses LOCK.ACQUIRE and LOCK.RELEASE.
-type nativeLocker struct {
-	rdb         *redis.Client
-	name, owner string
-	token       int64
-}
-
-// native connects client i to a node of the cluster.
+// native returns client i's locker, which uses LOCK.ACQUIRE and LOCK.RELEASE on one of the nodes.
 func (t *testCluster) native(_ context.Context, i int, name string) (locker, error) {
 	nodes := t.cluster.Nodes()
 	rdb := redis.NewClient(&redis.Options{Addr: nodes[i%len(nodes)].RESP, PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute})
-	return &nativeLocker{rdb: rdb, name: name, owner: fmt.Sprint("client-", i)}, nil
-}
-
-func (l *nativeLocker) lock(ctx context.Context) error {
-	v, err := l.rdb.Do(ctx, "LOCK.ACQUIRE", l.name, l.owner, ttl.Milliseconds(), "WAIT", 0).Int64Slice()
-	if err == nil {
-		l.token = v[0]
+	owner, grant := fmt.Sprint("client-", i), []int64(nil)
+	lock := func(ctx context.Context) (err error) {
+		grant, err = rdb.Do(ctx, "LOCK.ACQUIRE", name, owner, ttl.Milliseconds(), "WAIT", 0).Int64Slice()
+		return err
 	}
-	return err
+	unlock := func(ctx context.Context) error { return rdb.Do(ctx, "LOCK.RELEASE", name, grant[0]).Err() }
+	return locker{lock, unlock, rdb.Close}, nil
 }
 
-func (l *nativeLocker) unlock(ctx context.Context) error {
-	return l.rdb.Do(ctx, "LOCK.RELEASE", l.name, strconv.FormatInt(l.token, 10)).Err()
-}
-
-func (l *nativeLocker) close() { l.rdb.Close() }
-
-// plainLocker uses SET NX and a script for the release, and polls as libraries do.
-type plainLocker struct {
-	rdb         *redis.Client
-	name, owner string
-}
-
-// polled connects all clients to one server.
+// polled returns lockers that poll one server with SET NX and release with a script, as Redis libraries do.
 func polled(addr string) opener {
 	return func(_ context.Context, i int, name string) (locker, error) {
-		rdb := redis.NewClient(&redis.Options{Addr: addr, PoolSize: 1, MaxRetries: -1})
-		return &plainLocker{rdb, name, fmt.Sprint("client-", i)}, nil
-	}
-}
-
-func (l *plainLocker) lock(ctx context.Context) error {
-	for {
-		ok, err := l.rdb.SetNX(ctx, l.name, l.owner, ttl).Result()
-		if ok || err != nil {
-			return err
+		rdb, owner := redis.NewClient(&redis.Options{Addr: addr, PoolSize: 1, MaxRetries: -1}), fmt.Sprint("client-", i)
+		lock := func(ctx context.Context) error {
+			for ; ; time.Sleep(pollEvery) {
+				if ok, err := rdb.SetNX(ctx, name, owner, ttl).Result(); ok || err != nil {
+					return err
+				}
+			}
 		}
-		time.Sleep(pollEvery)
+		unlock := func(ctx context.Context) error { return rdb.EvalSha(ctx, releaseSHA, []string{name}, owner).Err() }
+		return locker{lock, unlock, rdb.Close}, nil
 	}
 }
-
-func (l *plainLocker) unlock(ctx context.Context) error {
-	return l.rdb.EvalSha(ctx, releaseSHA, []string{l.name}, l.owner).Err()
-}
-
-func (l *plainLocker) close() { l.rdb.Close() }

@@ -45,22 +45,18 @@ var farWorkloads = []struct {
 }
 
 // startTwoRegions starts a cluster of the regions "near" and "far", which are roundTrip apart. Keys live in "near" by default.
-func startTwoRegions(ctx context.Context, program, dir, placementRules string) (cluster *proctest.Dev, stop func(), err error) {
-	cluster, err = proctest.StartDev(ctx, program, dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
+func startTwoRegions(ctx context.Context, program, dir, placementRules string) (*proctest.Dev, error) {
+	return proctest.StartDev(ctx, program, dir, "--topology", fmt.Sprintf("near=%d,far=%[1]d", nodesOfRegion),
 		"--latency", fmt.Sprint("near:far=", roundTrip), "--placement-rules", placementRules)
-	return cluster, func() {
-		_ = cluster.Terminate() // on SIGTERM, "phonond dev" removes its data
-		<-cluster.Done()
-	}, err
 }
 
 // compareRegions prints the latency of commands whose keys are one cross-region round trip away.
 func (s *servers) compareRegions(ctx context.Context, o options) error {
-	cluster, stop, err := startTwoRegions(ctx, o.program, s.dir, "far:=far")
+	cluster, err := startTwoRegions(ctx, o.program, s.dir, "far:=far")
 	if err != nil {
 		return err
 	}
-	defer stop()
+	defer cluster.Stop()
 	fmt.Printf("| pipeline from a client with a round trip of %s to its keys | 1 client, p50/p99 ms | %d clients, p50/p99 ms |\n|---|--:|--:|\n", roundTrip, manyFar)
 	for _, w := range farWorkloads {
 		fmt.Printf("| %s |", w.name)
@@ -77,20 +73,11 @@ func (s *servers) compareRegions(ctx context.Context, o options) error {
 	return nil
 }
 
-// farClient pipelines its commands as one operation.
-type farClient struct {
-	*proctest.Conn
-	commands [][]string
-}
-
-// farOpener connects all clients to one node.
+// farOpener returns lockers that each send their commands to one node as a pipeline.
 func farOpener(addr string, commands func(client string) [][]string) opener {
 	return func(_ context.Context, i int, _ string) (locker, error) {
 		c, err := proctest.Dial(addr)
-		return farClient{c, commands(strconv.Itoa(i))}, err
+		pipeline := commands(strconv.Itoa(i))
+		return locker{func(context.Context) error { return pipe(c, pipeline) }, noUnlock, c.Close}, err
 	}
 }
-
-func (c farClient) lock(context.Context) error   { return pipe(c.Conn, c.commands) }
-func (c farClient) unlock(context.Context) error { return nil }
-func (c farClient) close()                       { c.Close() }

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,17 +38,12 @@ func Run(ctx context.Context, args []string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("", "phonond-neighbours-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	redis, err := proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always")
-	if err != nil {
-		return err
-	}
-	defer redis.Kill()
 	return proctest.With(ctx, proctest.Options{Program: o.program, Regions: []proctest.Region{{Name: "a", Nodes: 3}}}, func(c *proctest.Cluster) error {
+		redis, err := proctest.StartRedis(ctx, c.Dir(), "--appendonly", "yes", "--appendfsync", "always")
+		if err != nil {
+			return err
+		}
+		defer redis.Kill()
 		node := c.Nodes()[0]
 		if err := node.TakeLeadership(ctx, "a"); err != nil {
 			return err

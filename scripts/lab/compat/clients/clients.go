@@ -123,7 +123,7 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 		return err
 	}
 	defer servers.stop()
-	r.nodes, r.program = servers.nodes, servers.program
+	r.nodes, r.program, r.dir = servers.nodes, servers.program, dir
 	var failed []string
 	for _, s := range list {
 		r := r
@@ -164,6 +164,7 @@ func (s suite) against(ctx context.Context, r *report) error {
 
 // report is a suite's environment: it has the options and node addresses, and prints passed checks.
 type report struct {
+	dir      string // for temporary files
 	program  string // the path of phonond
 	client   string
 	fleet    time.Duration // how long the mixed fleet runs

@@ -55,12 +55,7 @@ func (r *report) execute(ctx context.Context, command ...string) error {
 
 // useHiredis compiles a program that uses hiredis, and runs it.
 func useHiredis(ctx context.Context, r *report) error {
-	dir, err := os.MkdirTemp("", "phonond-hiredis-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	binary := filepath.Join(dir, "hiredis")
+	binary := filepath.Join(r.dir, "hiredis")
 	compile := exec.CommandContext(ctx, "cc", "-Wall", "-Wextra", "-Werror", "-o", binary, filepath.Join(r.programs, "c/hiredis.c"), "-lhiredis")
 	if err := proctest.Run(compile); err != nil {
 		return err

@@ -52,11 +52,10 @@ type handoffResult struct {
 // hungNodeSuite runs a holder and a waiter for one lock with each client library. One of the two is connected
 // to a node that is suspended at the moment of the release.
 func hungNodeSuite(ctx context.Context, r *report) error {
-	dir, err := os.MkdirTemp("", "phonond-hung-")
+	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
 	h := &hungNode{programs: r.programs, phononPython: r.phononPython()}
 	if h.phononctl, err = proctest.BuildPhononctl(ctx, dir); err != nil {
 		return err

@@ -94,12 +94,7 @@ func (r *report) formats(ctx context.Context) error {
 }
 
 func (r *report) eval(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "phonond-eval-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	file := filepath.Join(dir, "script.lua")
+	file := filepath.Join(r.dir, "script.lua")
 	if err := os.WriteFile(file, []byte(`redis.call("SET", KEYS[1], ARGV[1]) return {KEYS[1], redis.call("GET", KEYS[1]), #ARGV}`), 0o600); err != nil {
 		return err
 	}

@@ -18,11 +18,10 @@ const replicasSuite = "reading from replicas"
 // readFromReplicas checks each client's own option for reading from replicas. It starts a separate cluster,
 // because the other suites do not expect Redis Cluster mode.
 func readFromReplicas(ctx context.Context, r *report) error {
-	dir, err := os.MkdirTemp("", "phonond-replicas-")
+	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
 	servers, err := startCluster(ctx, dir, "--resp-cluster-enabled=true")
 	if err != nil {
 		return err

@@ -148,8 +148,7 @@ func awaitSnapshots(ctx context.Context, nodes []*proctest.Node) error {
 
 // snapshot returns the index of a node's newest snapshot.
 func snapshot(n *proctest.Node) (newest int64) {
-	files, _ := filepath.Glob(filepath.Join(n.DataDir, "groups/main/snapshots/*-*/state.bin"))
-	for _, file := range files {
+	for _, file := range n.Snapshots("main") {
 		var term, index int64
 		if _, err := fmt.Sscanf(filepath.Base(filepath.Dir(file)), "%d-%d-", &term, &index); err == nil && !strings.Contains(file, ".tmp") {
 			newest = max(newest, index)

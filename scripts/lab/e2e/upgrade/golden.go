@@ -62,11 +62,10 @@ func makeGolden(ctx context.Context, program, dir, name string) error {
 	}
 	for _, n := range c.Nodes() {
 		if err := proctest.Until(ctx, func() error {
-			found, err := filepath.Glob(filepath.Join(n.DataDir, "groups", "*", "snapshots", "*", "state.bin"))
-			if err == nil && len(found) < 2 {
-				err = fmt.Errorf("node %s has %d snapshots", n.ID, len(found))
+			if found := len(n.Snapshots("*")); found < 2 {
+				return fmt.Errorf("node %s has %d snapshots, want 2", n.ID, found)
 			}
-			return err
+			return nil
 		}); err != nil {
 			return err
 		}
