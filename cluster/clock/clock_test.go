@@ -87,10 +87,10 @@ func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 		w := newHarness(tt.fast...)
 		ms, agreed := w.Now()
 		if agreed != tt.agreed || w.wrong() != tt.wrong {
-			t.Errorf("%s: agreed %v, %q are wrong", tt.what, agreed, w.wrong())
+			t.Errorf("%s: got agreed = %v, wrong clocks = %q", tt.what, agreed, w.wrong())
 		}
 		if off := ms - w.right(); agreed && (off < 0 || off > 200) {
-			t.Errorf("%s: the time is wrong by %d ms", tt.what, off)
+			t.Errorf("%s: majority time is off by %d ms, want 0 to 200", tt.what, off)
 		}
 	}
 }
@@ -111,13 +111,13 @@ func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
 	} {
 		w := newHarness(tt.fast...)
 		if got := w.Time(w.right()+tt.last) - w.right(); got != tt.want {
-			t.Errorf("%s: it is off by %d ms, want %d", tt.what, got, tt.want)
+			t.Errorf("%s: entry time is off by %d ms, want %d", tt.what, got, tt.want)
 		}
 	}
 	// A new group starts from the earliest clock, because its time can be stepped forward later.
 	w := newHarness(time.Hour, 0)
 	if got := w.Time(5000) - w.right(); got != 0 {
-		t.Errorf("the first time is off by %d ms", got)
+		t.Errorf("initial time of a new group is off by %d ms, want 0", got)
 	}
 }
 
@@ -128,25 +128,25 @@ func TestSilentNodesDoNotCountTowardClockMajority(t *testing.T) {
 	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
-		t.Error("one of two clocks is the majority")
+		t.Error("one of two disagreeing clocks counts as a majority")
 	}
 	if known := slices.IndexFunc(w.Comparison().Clocks, func(c Clock) bool { return !c.Known }); known != 1 {
-		t.Errorf("the clock of a-2 is known: %+v", w.Comparison().Clocks)
+		t.Errorf("clock of silent node a-2 is still known: %+v", w.Comparison().Clocks)
 	}
 	w.fast["a-3"] = 0
 	w.read()
 	if ms, agreed := w.Now(); !agreed || ms != w.right() {
-		t.Errorf("two clocks agree on %d ms too much: %v", ms-w.right(), agreed)
+		t.Errorf("with two agreeing clocks: time is off by %d ms, agreed = %v; want 0, true", ms-w.right(), agreed)
 	}
 	w.away["a-3"] = true
 	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
-		t.Error("one of four clocks is the majority")
+		t.Error("one of four clocks counts as a majority")
 	}
 	w.SetNodes([]string{"a-1"})
 	if _, agreed := w.Now(); !agreed {
-		t.Error("the clock of the only node is not right")
+		t.Error("the clock of a single-node cluster is not trusted")
 	}
 }
 
@@ -158,13 +158,13 @@ func TestSteppingOneClockDoesNotChangeMajorityTime(t *testing.T) {
 			w.fast[name] = by
 			for range 2 {
 				if ms, agreed := w.Now(); !agreed || ms != w.right() {
-					t.Errorf("%s is %v ahead: the time is wrong by %d ms, agreed %v", name, by, ms-w.right(), agreed)
+					t.Errorf("%s stepped by %v: majority time is off by %d ms, agreed = %v; want 0, true", name, by, ms-w.right(), agreed)
 				}
 				w.up += 5 * time.Second
 				w.read()
 			}
 			if wrong := w.wrong(); wrong != map[bool]string{true: "", false: name}[by == 0] {
-				t.Errorf("%s is %v ahead, and %q are wrong", name, by, wrong)
+				t.Errorf("%s stepped by %v: wrong clocks = %q", name, by, wrong)
 			}
 		}
 	}
@@ -183,12 +183,12 @@ func TestSlowClockReportDoesNotReplacePreciseOne(t *testing.T) {
 		w.Record("a-1", Report{Wall: w.right()}, w.up)
 		ms, agreed := w.Now()
 		if off := ms - w.right(); !agreed || off != 0 || w.wrong() != "" {
-			t.Fatalf("the time is off by %d ms, agreed %v, and these are wrong: %q", off, agreed, w.wrong())
+			t.Fatalf("time is off by %d ms, agreed = %v, wrong clocks = %q; want 0, true, none", off, agreed, w.wrong())
 		}
 	}
 	w.Record("a-2", Report{Wall: w.right() + 3_600_000}, w.up-2*time.Second)
 	if w.wrong() != "a-2" {
-		t.Errorf("a clock was set an hour ahead, and %q are wrong", w.wrong())
+		t.Errorf("after stepping a-2 by an hour: wrong clocks = %q, want a-2", w.wrong())
 	}
 }
 
@@ -203,7 +203,7 @@ func TestClockSkewWarningHasHysteresis(t *testing.T) {
 		w.up += time.Second
 		w.read()
 		if w.wrong() != tt.wrong {
-			t.Errorf("%v ahead: %q are wrong", tt.ahead, w.wrong())
+			t.Errorf("with a-3 %v ahead: wrong clocks = %q", tt.ahead, w.wrong())
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestGroupWallTimeIsComparedWithClockMajority(t *testing.T) {
 	w.Record("a-3", Report{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
 	for i, want := range []Group{{"east", "a-3", 0, false}, {"west", "a-3", time.Hour, true}} {
 		if got := w.Comparison().Groups[i]; got != want {
-			t.Errorf("%+v, want %+v", got, want)
+			t.Errorf("group comparison = %+v, want %+v", got, want)
 		}
 	}
 }
@@ -229,6 +229,6 @@ func TestSlowClockReportsDoNotOutvotePreciseOne(t *testing.T) {
 		w.Record(node, a, asked)
 	}
 	if now, ok := w.Now(); !ok || now-w.right() < -100 || now-w.right() > 100 {
-		t.Errorf("the time is %d ms ahead, agreed: %t", now-w.right(), ok)
+		t.Errorf("majority time is off by %d ms, agreed = %t; want within 100 ms, true", now-w.right(), ok)
 	}
 }

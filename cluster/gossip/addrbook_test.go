@@ -41,20 +41,20 @@ func TestAddressBookPrefersHigherIncarnation(t *testing.T) {
 		{Member{ID: "a", Region: "us", ClusterAddr: "second:1", Incarnation: 6, Alive: true}, false, "second:1"},
 	} {
 		if changed := b.Learn(step.learn); changed != step.changed {
-			t.Errorf("learning %+v changed the book: %v", step.learn, changed)
+			t.Errorf("Learn(%+v) = %v, want the opposite", step.learn, changed)
 		}
 		if addr, ok := b.Addr("a"); addr != step.addr || !ok {
-			t.Errorf("after %+v: %q, %v", step.learn, addr, ok)
+			t.Errorf("after Learn(%+v): unexpected Addr = %q, %v", step.learn, addr, ok)
 		}
 	}
 	if addr, ok := b.Addr("b"); ok {
-		t.Errorf("somebody unknown lives at %q", addr)
+		t.Errorf("Addr of an unknown node = %q, want none", addr)
 	}
 	if b.Learn(Member{ID: "c", Region: "us"}); len(b.All()) != 2 {
-		t.Errorf("%v", b.All())
+		t.Errorf("All() = %v, want 2 members", b.All())
 	}
 	if _, ok := b.Addr("c"); ok {
-		t.Error("an unknown address is known")
+		t.Error("Addr succeeded for a node without an address")
 	}
 }
 
@@ -68,13 +68,13 @@ func TestAddressBookPersistsAcrossRestart(t *testing.T) {
 	b.Forget("never there")
 	want := []Member{at("a", "host-a:7379", 1), at("b", "host-b:7379", 2)}
 	if got := open(t, path).All(); !reflect.DeepEqual(got, want) {
-		t.Fatalf("read %+v", got)
+		t.Fatalf("reopened address book = %+v, want nodes a and b", got)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
 	if files, _ := os.ReadDir(filepath.Dir(path)); len(files) != 1 {
-		t.Errorf("left behind: %v", files)
+		t.Errorf("directory holds %v, want only the address book", files)
 	}
 }
 
@@ -90,11 +90,11 @@ func TestCorruptAddressBookErrorNamesFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := OpenAddressBook(path, slog.New(slog.DiscardHandler)); !errors.Is(err, ErrInvalidAddressBook) || !strings.Contains(err.Error(), path) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: OpenAddressBook = %v, want ErrInvalidAddressBook with the path", name, err)
 		}
 	}
 	if _, err := OpenAddressBook(t.TempDir(), slog.New(slog.DiscardHandler)); err == nil || errors.Is(err, ErrInvalidAddressBook) {
-		t.Errorf("a directory: %v", err)
+		t.Errorf("OpenAddressBook(directory) = %v, want an I/O error", err)
 	}
 }
 
@@ -105,9 +105,9 @@ func TestUnwritableAddressBookStillWorksInMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !b.Learn(at("a", "host:1", 1)) || !strings.Contains(log.String(), "not written") {
-		t.Errorf("logged %q", log.String())
+		t.Errorf("log = %q, want a warning about the failed write", log.String())
 	}
 	if addr, _ := b.Addr("a"); addr != "host:1" {
-		t.Error(addr)
+		t.Errorf("Addr(a) = %q, want host:1", addr)
 	}
 }

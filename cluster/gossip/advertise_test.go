@@ -23,7 +23,7 @@ func TestChooseAddrPrefersPrivateOverPublic(t *testing.T) {
 		}
 		got, err := chooseAddr(list)
 		if (err == nil) != (want != "") || err == nil && got.String() != want {
-			t.Errorf("%s: %v, %v", addrs, got, err)
+			t.Errorf("chooseAddr(%s): unexpected result %v, %v", addrs, got, err)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestRoutableAddressIsAdvertisedWhenHostnameIsLoopback(t *testing.T) {
 	})
 	if !own.IsValid() {
 		if err == nil || !strings.Contains(err.Error(), "gossip.advertise") {
-			t.Errorf("without an address: %v", err)
+			t.Errorf("Start without a routable address = %v, want advice to set gossip.advertise", err)
 		}
 		t.Skip("this machine has no address to advertise")
 	}
@@ -66,6 +66,6 @@ func TestRoutableAddressIsAdvertisedWhenHostnameIsLoopback(t *testing.T) {
 	}
 	defer g.Stop()
 	if got := netip.MustParseAddrPort(g.Addr()); got.Addr() != own {
-		t.Errorf("%v is advertised, not %v", got, own)
+		t.Errorf("advertised address = %v, want %v", got, own)
 	}
 }

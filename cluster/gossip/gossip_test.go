@@ -93,7 +93,7 @@ func await(t *testing.T, limit time.Duration, want []string, nodes ...*simNode) 
 			for i, n := range nodes {
 				t.Errorf("node %d sees %v", i, alive(n.Members()))
 			}
-			t.Fatalf("%v are not agreed on after %v", want, limit)
+			t.Fatalf("nodes did not converge on %v within %v", want, limit)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -148,7 +148,7 @@ func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
 		time.Sleep(time.Hour)
 		g.Stop()
 		if looked < 10 || looked > most {
-			t.Errorf("it looked for other nodes %d times in an hour", looked)
+			t.Errorf("%d join attempts in an hour, want 10 to 200", looked)
 		}
 		awaitShutdown()
 	})
@@ -162,10 +162,10 @@ func TestCrashedNodeIsMarkedDeadButStaysListed(t *testing.T) {
 		n.Crash("us-2")
 		took := await(t, time.Minute, []string{"eu-1/1", "eu-2/1", "us-1/1"}, nodes[:3]...)
 		if took < 2*time.Second {
-			t.Errorf("a silent node was given up after %v", took)
+			t.Errorf("node was declared dead after %v, want at least 2s", took)
 		}
 		if m := nodes[0].Members()[3]; m.ID != "us-2" || m.Alive || m.ClusterAddr != "us-2:7379" {
-			t.Errorf("what is left of us-2: %+v", m)
+			t.Errorf("crashed member = %+v, want us-2, dead, with its address", m)
 		}
 		for _, n := range nodes {
 			n.Stop()
@@ -187,11 +187,11 @@ func TestNewAddressOfRestartedNodeSpreadsQuickly(t *testing.T) {
 		nodes[3] = startSim(t, n, "us-2", self("us-2", "us", 2), nil)
 		took := await(t, time.Minute, []string{"eu-1/1", "eu-2/1", "us-1/1", "us-2/2"}, nodes...)
 		if took > 10*time.Second {
-			t.Errorf("the others took %v to believe in the new address", took)
+			t.Errorf("new address took %v to spread, want at most 10s", took)
 		}
 		for _, node := range nodes {
 			if addr := node.Members()[3].GossipAddr; addr == old || addr != nodes[3].Addr() {
-				t.Errorf("us-2 is sought at %s, was at %s, is at %s", addr, old, nodes[3].Addr())
+				t.Errorf("gossip address of us-2 = %s (old address %s), want %s", addr, old, nodes[3].Addr())
 			}
 		}
 		time.Sleep(5 * time.Minute) // the previous process is declared dead, and no conflict is reported
@@ -245,7 +245,7 @@ func TestLongPartitionHeals(t *testing.T) {
 		time.Sleep(10 * time.Minute) // by then, memberlist has forgotten the nodes of the other side
 		n.HealAll()
 		if took := await(t, 5*time.Minute, allFour, nodes...); took > time.Minute {
-			t.Errorf("the halves took %v to find each other", took)
+			t.Errorf("partition took %v to heal, want at most 1m", took)
 		}
 		for _, n := range nodes {
 			n.Stop()
@@ -296,12 +296,12 @@ func TestLeavingNodeIsMarkedDeadImmediately(t *testing.T) {
 		await(t, 5*time.Second, allFour[1:], nodes[1:]...)
 		nodes[1].Stop()
 		if err := nodes[1].Leave(time.Second); !errors.Is(err, gossip.ErrStopped) {
-			t.Errorf("leave after stop: %v", err)
+			t.Errorf("Leave after Stop = %v, want ErrStopped", err)
 		}
 		await(t, 2*time.Minute, []string{"us-1/1", "us-2/1"}, nodes[2:]...)
 		for _, node := range nodes[2:] {
 			if known := node.Members(); len(known) != 4 {
-				t.Errorf("known: %+v", known)
+				t.Errorf("members = %+v, want all 4", known)
 			}
 			node.Stop()
 		}
@@ -322,11 +322,11 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 					node.mu.Lock()
 					bystander := i < 3
 					if bystander && len(node.conflicts) == 0 {
-						t.Errorf("node %d was told of no conflict", i)
+						t.Errorf("node %d reported no conflict", i)
 					}
 					for _, c := range node.conflicts {
 						if c.ID != "us-2" || c.Addrs[0] == c.Addrs[1] || !slices.Contains(c.Addrs[:], nodes[3].Addr()) {
-							t.Errorf("node %d was told of %+v", i, c)
+							t.Errorf("node %d reported an unexpected conflict: %+v", i, c)
 						}
 					}
 					node.mu.Unlock()
@@ -362,7 +362,7 @@ func TestStopDoesNotWaitForUnreachableNodes(t *testing.T) {
 		begin := time.Now()
 		nodes[3].Stop()
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("stop took %v", took)
+			t.Errorf("Stop took %v, want at most 1s", took)
 		}
 		for _, n := range nodes[:3] {
 			n.Stop()

@@ -18,11 +18,11 @@ func TestMetadataEncodingMatchesGoldenBytes(t *testing.T) {
 	const want = "\x01\x00\x00\x00\x01\x00\x00\x00\x00\x05" + "\x06node-1" + "\x09us-east-1" + "\x0d10.0.0.1:7379" + "\x0a[::1]:6379" + "\x051.2.3"
 	b, err := encodeMeta(sample)
 	if string(b) != want || err != nil {
-		t.Fatalf("%q, %v\nwant %q", b, err, want)
+		t.Fatalf("encodeMeta = %q, %v\nwant %q", b, err, want)
 	}
 	m, err := decodeMeta(b)
 	if m != sample || err != nil {
-		t.Fatalf("%+v, %v", m, err)
+		t.Fatalf("decodeMeta = %+v, %v; want the encoded member", m, err)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestLargestMetadataFitsMemberlistLimit(t *testing.T) {
 	name, addr := strings.Repeat("n", maxName), strings.Repeat("a", maxAddress-len(":65535"))+":65535"
 	b, err := encodeMeta(Member{ID: name, Region: name, ClusterAddr: addr, RESPAddr: addr, Version: name})
 	if err != nil || len(b) > memberlist.MetaMaxSize {
-		t.Fatalf("%d bytes, %v", len(b), err)
+		t.Fatalf("largest metadata: %d bytes, %v; want at most 512 bytes", len(b), err)
 	}
 }
 
@@ -48,12 +48,12 @@ func TestMalformedMetadataIsRejected(t *testing.T) {
 		"no id":          bytes.Replace(good, []byte("\x06node-1"), []byte("\x00"), 1),
 	} {
 		if m, err := decodeMeta(b); !errors.Is(err, errMember) {
-			t.Errorf("%s: %+v, %v", name, m, err)
+			t.Errorf("%s: decodeMeta = %+v, %v; want errMember", name, m, err)
 		}
 	}
 	node := &memberlist.Node{Name: "node-2@10000000005", Addr: net.IPv4(10, 0, 0, 1), Port: 7946, Meta: good}
 	if err := newTable().NotifyAlive(node); !errors.Is(err, errMember) {
-		t.Errorf("a node that calls itself two names: %v", err)
+		t.Errorf("NotifyAlive with a name that contradicts the metadata = %v, want errMember", err)
 	}
 	node.Name = "node-1@10000000005"
 	if err := newTable().NotifyAlive(node); err != nil {
@@ -75,13 +75,13 @@ func TestMemberCountIsBounded(t *testing.T) {
 		table.NotifyJoin(node(fmt.Sprintf("n%d", i), 1))
 	}
 	if n := len(table.members()); n != maxMembers {
-		t.Fatalf("%d members", n)
+		t.Fatalf("got %d members, want maxMembers", n)
 	}
 	if err := table.NotifyAlive(node("new", 1)); err == nil {
-		t.Error("one too many was let in")
+		t.Error("a node beyond maxMembers was accepted")
 	}
 	if err := table.NotifyAlive(node("n7", 2)); err != nil {
-		t.Errorf("one who is known: %v", err)
+		t.Errorf("NotifyAlive of a known node at the limit: %v", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestMemberlistLogLinesMapToSlogLevels(t *testing.T) {
 		"Err: no level":                                                {slog.LevelInfo, "gossip: Err: no level"},
 	} {
 		if level, text := parseLogLine(line); level != want.level || text != want.text {
-			t.Errorf("%q: %v %q", line, level, text)
+			t.Errorf("parseLogLine(%q): unexpected result %v, %q", line, level, text)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func FuzzDecodeMeta(f *testing.F) {
 		}
 		again, err := encodeMeta(m)
 		if err != nil || !bytes.Equal(again, b) {
-			t.Fatalf("%q was read as %+v, which is %q, %v", b, m, again, err)
+			t.Fatalf("%q decodes to %+v, which encodes to %q, %v", b, m, again, err)
 		}
 	})
 }

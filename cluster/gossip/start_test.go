@@ -35,7 +35,7 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 			g.Stop()
 		}
 		if err == nil || test.want != nil && !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.text) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Start = %v, want the matching configuration error", name, err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestAdvertisedHostnameResolvesToNonLoopbackAddress(t *testing.T) {
 			Lookup: func(context.Context, string) ([]netip.Addr, error) { return test.found, test.err },
 		})
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Start: %v", name, err)
 			continue
 		}
 		if got := g.Addr(); test.want != "" && got != test.want || test.want == "" && strings.HasSuffix(got, ":7946") {
@@ -108,7 +108,7 @@ func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 		select {
 		case members := <-toldA:
 			if len(members) != 2 {
-				t.Fatalf("a learned of %v", alive(members))
+				t.Fatalf("node a admitted a node without the key: %v", alive(members))
 			}
 			continue
 		case <-deadline:
@@ -117,7 +117,7 @@ func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 	}
 	for _, g := range []*gossip.Gossip{stranger, plain} {
 		if members := g.Members(); len(members) != 1 {
-			t.Errorf("a stranger learned of %v", alive(members))
+			t.Errorf("a node without the key discovered %v", alive(members))
 		}
 	}
 }

@@ -65,7 +65,7 @@ func wantNoSpace(t *testing.T, err error, level storage.Level) {
 	t.Helper()
 	why, ok := errors.AsType[*NoSpaceError](err)
 	if !ok || !errors.Is(err, ErrNoSpace) || why.Level != level {
-		t.Fatalf("the error is %v, not one of a disk that is %v", err, level)
+		t.Fatalf("got error %v, want a NoSpaceError of level %v", err, level)
 	}
 }
 
@@ -91,19 +91,19 @@ func TestLowDiskRejectsOnlyWritesThatGrowState(t *testing.T) {
 			_, err := n.do(growing...)
 			wantNoSpace(t, err, storage.SpaceLow)
 			if why := err.Error(); !strings.Contains(why, n.name) || !strings.Contains(why, "100 MiB free") {
-				t.Errorf("%v: %s", growing, why)
+				t.Errorf("%v: error %q does not name the leader and its free space", growing, why)
 			}
 		}
 		n.must("PEXPIRE", "lock", "120000")
 		if v := n.must("DEL", "k"); v.Int != 1 {
-			t.Errorf("DEL says %+v", v)
+			t.Errorf("DEL k = %+v, want 1", v)
 		}
 		time.Sleep(10 * time.Second)
 		if v, err := n.get("short"); err != nil || v.Kind != resp.Null.Kind {
-			t.Errorf("a key that is due is %+v, %v", v, err)
+			t.Errorf("GET of an expired key = %+v, %v; want nil", v, err)
 		}
 		if v, err := n.get("lock"); err != nil || v.Str != "me" {
-			t.Errorf("the lock is %+v, %v", v, err)
+			t.Errorf("GET lock = %+v, %v; want me", v, err)
 		}
 		s.all(storage.SpaceOK)
 		n.must("SET", "k", "w")
@@ -129,19 +129,19 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, key := range []string{"k", "short"} {
 			if v, err := n.get(key); err != nil || v.Str != "v" {
-				t.Errorf("%s is %+v, %v", key, v, err)
+				t.Errorf("GET %s = %+v, %v; want v", key, v, err)
 			}
 		}
 		clock := make(chan error, 1)
 		n.readIndex(true, func(err error) { clock <- err })
 		wantNoSpace(t, <-clock, storage.SpaceFull)
 		if has, _ := r.disks[n.name].LastIndex(); has != had || n.Status().State != "leader" {
-			t.Errorf("the log went from %d to %d while the disks were full, and the leader is a %s", had, has, n.Status().State)
+			t.Errorf("on full disks the last index went from %d to %d and the leader's state is %s; want no change", had, has, n.Status().State)
 		}
 		s.all(storage.SpaceOK)
 		n.must("SET", "k", "w")
 		if v, err := n.get("short"); err != nil || v.Kind != resp.Null.Kind {
-			t.Errorf("a key that was due all the time is %+v, %v", v, err)
+			t.Errorf("GET of an expired key after space was freed = %+v, %v; want nil", v, err)
 		}
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -161,10 +161,10 @@ func TestGroupElectsLeaderOnFullDisks(t *testing.T) {
 		n := r.leader()
 		time.Sleep(2 * time.Minute)
 		if now := n.Status(); now.Term > term+3 || !now.Serving {
-			t.Errorf("the term went from %d to %d, and the leader serves: %v", term, now.Term, now.Serving)
+			t.Errorf("term went from %d to %d, serving = %v; want one election and a serving leader", term, now.Term, now.Serving)
 		}
 		if v, err := n.get("k"); err != nil || v.Str != "v" {
-			t.Errorf("k is %+v, %v", v, err)
+			t.Errorf("GET k = %+v, %v; want v", v, err)
 		}
 		r.open(old.name)
 		s.all(storage.SpaceOK)
@@ -189,20 +189,20 @@ func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
 		if has, _ := r.disks[full.name].LastIndex(); has != had {
-			t.Errorf("a full disk got %d entries", has-had)
+			t.Errorf("follower stored %d entries on a full disk, want 0", has-had)
 		}
 		time.Sleep(5 * time.Minute)
 		if n.Status().State != "leader" {
-			t.Errorf("the leader is a %s", n.Status().State)
+			t.Errorf("leader's state = %s, want leader", n.Status().State)
 		}
 		s.set(storage.SpaceOK, full.name)
 		freed := time.Now()
 		r.awaitConvergence()
 		if took := time.Since(freed); took > 15*time.Second {
-			t.Errorf("it took %v to catch up", took)
+			t.Errorf("follower took %v to catch up, want at most 15s", took)
 		}
 		if bad := full.failures(); len(bad) > 0 {
-			t.Errorf("Fatal was called: %v", bad)
+			t.Errorf("unexpected call of Fatal: %v", bad)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -221,7 +221,7 @@ func TestReelectedLeaderRefreshesDiskSpaceReports(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		must(t, n.TransferLeadership(ctx, other.name))
-		r.wait("the other to lead", other.IsLeader)
+		r.wait("the transfer target to lead", other.IsLeader)
 		for _, server := range r.servers {
 			s.set(storage.SpaceOK, string(server.ID))
 			r.net.Latency(n.name, string(server.ID), 20*time.Millisecond)
@@ -293,7 +293,7 @@ func TestAdmissionDetectsWhichCallsGrowState(t *testing.T) {
 		} {
 			req := n.request(call(strings.Fields(tc.args)...))
 			if got := n.grows(&proposal{Request: req.Append(nil)}); got != tc.grows {
-				t.Errorf("%s grows: %v", tc.args, got)
+				t.Errorf("grows(%s) = %v, want the opposite", tc.args, got)
 			}
 		}
 	}, "v")
@@ -327,11 +327,11 @@ func TestSnapshotFailingWithENOSPCIsNotFatal(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "k", "v")
 		if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), "no space left on device") {
-			t.Errorf("the snapshot says %v", err)
+			t.Errorf("Snapshot = %v, want ENOSPC", err)
 		}
 		n.must("SET", "k", "w")
 		if bad := n.failures(); len(bad) > 0 {
-			t.Errorf("Fatal was called: %v", bad)
+			t.Errorf("unexpected call of Fatal: %v", bad)
 		}
 	}, "v")
 }
@@ -347,7 +347,7 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 			n.must("SET", "k", "v")
 		}
 		s.set(storage.SpaceLow, "v")
-		r.wait("a shorter log", func() bool {
+		r.wait("log compaction", func() bool {
 			first, _ := r.disks["v"].FirstIndex()
 			last, _ := r.disks["v"].LastIndex()
 			return last-first <= DefaultLimits().TrailingEntries
@@ -355,7 +355,7 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 		taken := n.Status().Snapshots
 		time.Sleep(time.Minute)
 		if now := n.Status().Snapshots; taken != 1 || now != taken {
-			t.Errorf("%d snapshots were taken, then %d more", taken, now-taken)
+			t.Errorf("took %d snapshots and then %d more, want 1 and 0", taken, now-taken)
 		}
 	}, "v")
 }
@@ -366,7 +366,7 @@ func TestNoSpaceErrorListsNodesNotReplicas(t *testing.T) {
 	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})
 	e.add("b", storage.Space{Level: storage.SpaceFull})
 	if want := "a (73 MiB free), b (0 MiB free)"; e.Where != want {
-		t.Errorf("%q, want %q", e.Where, want)
+		t.Errorf("Where = %q, want %q", e.Where, want)
 	}
 }
 

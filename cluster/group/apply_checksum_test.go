@@ -31,7 +31,7 @@ func FuzzDecodeChecked(f *testing.F) {
 		one := bytes.Clone(sealed)
 		one[int(at)%len(one)] ^= byte(damage | 1)
 		if _, err := decodeChecked(one); !errors.Is(err, errChecksum) {
-			t.Fatalf("%x damaged to %x: error %v", sealed, one, err)
+			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", sealed, one, err)
 		}
 		if len(b) < 4 {
 			return
@@ -41,7 +41,7 @@ func FuzzDecodeChecked(f *testing.F) {
 			four[int(at)%(len(b)-3)+i] ^= byte(damage >> (8 * i))
 		}
 		if _, err := decodeChecked(four); !errors.Is(err, errChecksum) {
-			t.Fatalf("%x damaged to %x: error %v", sealed, four, err)
+			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", sealed, four, err)
 		}
 	})
 }
@@ -52,12 +52,12 @@ func checkOpened(t *testing.T, data []byte) {
 	e, err := decodeChecked(data)
 	if err != nil {
 		if e != nil || !errors.Is(err, errChecksum) && !errors.Is(err, fsm.ErrEntry) {
-			t.Fatalf("%x: entry %v, error %v", data, e, err)
+			t.Fatalf("decodeChecked(%x) = %v, %v; want no entry and a checksum or format error", data, e, err)
 		}
 		return
 	}
 	again, err := decodeChecked(appendChecksum(e.Append(nil)))
 	if err != nil || !reflect.DeepEqual(again, e) {
-		t.Fatalf("%+v became %+v: %v", e, again, err)
+		t.Fatalf("entry %+v round-trips to %+v, %v", e, again, err)
 	}
 }

@@ -81,19 +81,19 @@ func TestDeposedLeaderReportsNoStaleKeyspaceEvents(t *testing.T) {
 		}
 		out := old.submit(old.request(call("SET", "b", "2")))
 		if got := <-out; got.err == nil {
-			t.Fatal("the write was acknowledged")
+			t.Fatal("write was acknowledged without a quorum's responses")
 		}
 		next := r.leader(old.name)
 		next.must("SET", "c", "3")
 		r.net.HealAll()
 		r.awaitConvergence()
 		if v := old.Read(oneCall("GET", "b"))[0]; v.Str != "2" {
-			t.Fatalf("the entry did not survive: %+v", v)
+			t.Fatalf("GET b = %+v, want the old leader's write to be committed", v)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		if want := []string{old.name + " a", next.name + " c"}; !slices.Equal(outcomes, want) {
-			t.Errorf("reported were %q, want %q", outcomes, want)
+			t.Errorf("reported events = %q, want %q", outcomes, want)
 		}
 	}, "n1", "n2", "n3")
 }

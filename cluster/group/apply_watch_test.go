@@ -13,11 +13,11 @@ func TestPanicInWatchCallbackIsFatalButDoesNotDivergeState(t *testing.T) {
 		leader := r.leader()
 		defer leader.Watch(func(int, string) { panic("a defect") }, func() {})()
 		if v, err := leader.do("SET", "k", "v"); err != nil || v.Str != "OK" {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("SET k = %+v, %v; want OK", v, err)
 		}
 		r.awaitConvergence()
 		if list := leader.failures(); len(list) != 1 {
-			t.Errorf("the process ends for %v", list)
+			t.Errorf("Fatal was called with %v, want exactly one call", list)
 		}
 	}, "a", "b", "c")
 }
@@ -27,6 +27,6 @@ func TestWatcherIsNotifiedOfSnapshotRestore(t *testing.T) {
 	runDuringInstall(t, func(r *harness, _, installs *replica, _ *slowSnapshots) {
 		var replaced atomic.Bool
 		defer installs.Watch(func(int, string) {}, func() { replaced.Store(true) })()
-		r.wait("the state is replaced", replaced.Load)
+		r.wait("the replaced callback", replaced.Load)
 	})
 }

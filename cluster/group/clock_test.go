@@ -149,12 +149,12 @@ func TestLockDoesNotExpireEarlyWhenReplicaWithLaterClockRejoins(t *testing.T) {
 				asked := time.Now()
 				n.must("SET", "lock", "me", "PX", "20000")
 				r.net.HealAll()
-				r.wait("the end of the lock", func() bool {
+				r.wait("the lock to expire", func() bool {
 					v, err := n.get("lock")
 					return err == nil && v.Kind == resp.Nil
 				})
 				if held := time.Since(asked); held < 20*time.Second {
-					t.Errorf("a lock of 20s ended after %v", held)
+					t.Errorf("lock with a TTL of 20s expired after %v", held)
 				}
 			}, "n1", "n2", "n3")
 		})
@@ -179,10 +179,10 @@ func TestNewLeaderIgnoresClockOfStaleReplica(t *testing.T) {
 		second := map[string]string{"n1": "n2", "n2": "n1"}[first.name]
 		right := func(n *replica) {
 			t.Helper()
-			r.wait("a time of day", func() bool { _, ok := n.WallTime(); return ok })
+			r.wait("the cluster wall time to be set", func() bool { _, ok := n.WallTime(); return ok })
 			ms, _ := n.WallTime()
 			if ahead := time.Until(time.UnixMilli(ms)); ahead.Abs() > time.Second {
-				t.Errorf("the time of day under %s is ahead by %v", n.name, ahead)
+				t.Errorf("cluster wall time under leader %s is off by %v, want at most 1s", n.name, ahead)
 			}
 		}
 		time.Sleep(2 * clockLogInterval) // long enough for a tick to log the clock
@@ -222,12 +222,12 @@ func TestRestartedLeaderAdoptsClockOfRunningReplica(t *testing.T) {
 			must(t, n.TransferLeadership(ctx, "n1"))
 			n = r.leader("n3")
 		}
-		r.wait("the end of the lock", func() bool {
+		r.wait("the lock to expire", func() bool {
 			v, err := n.get("lock")
 			return err == nil && v.Kind == resp.Nil
 		})
 		if held := time.Since(asked); held < 60*time.Second || held > 65*time.Second {
-			t.Errorf("a lock of 60s ended after %v", held)
+			t.Errorf("lock with a TTL of 60s expired after %v", held)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -244,11 +244,11 @@ func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 		for left, s := range []int{2, 5, 7, 9} {
 			time.Sleep(time.Until(began.Add(time.Duration(s)*time.Second - 50*time.Millisecond)))
 			if v := n.Read(oneCall("DBSIZE"))[0]; v.Int != int64(4-left) {
-				t.Errorf("just before %d s %d keys are left", s, v.Int)
+				t.Errorf("just before the %d s deadline: unexpected DBSIZE %d", s, v.Int)
 			}
 			time.Sleep(100 * time.Millisecond)
 			if v := n.Read(oneCall("DBSIZE"))[0]; v.Int != int64(3-left) {
-				t.Errorf("just after %d s %d keys are left", s, v.Int)
+				t.Errorf("just after the %d s deadline: unexpected DBSIZE %d", s, v.Int)
 			}
 		}
 	}, "v")
@@ -261,7 +261,7 @@ func TestDistantDeadlineCausesOnlyPeriodicTicks(t *testing.T) {
 		r.leader()
 		for _, px := range []string{"9999999999999", "9000000000000000000"} {
 			if v := n.must("SET", "k", "v", "PX", px); v.Str != "OK" {
-				t.Fatalf("%s: %+v", px, v)
+				t.Fatalf("SET k v PX %s = %+v, want OK", px, v)
 			}
 			before := n.Status().Entries
 			time.Sleep(time.Minute)

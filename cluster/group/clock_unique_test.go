@@ -47,7 +47,7 @@ func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 		test(r, func(at int64) {
 			t.Helper()
 			if at <= last {
-				t.Errorf("the time %d comes after %d", at, last)
+				t.Errorf("TIME returned %d after %d, want strictly increasing times", at, last)
 			}
 			last = at
 		})
@@ -72,7 +72,7 @@ func TestEachScriptGetsUniqueTimeReply(t *testing.T) {
 			}
 		}
 		if has := n.must("ZCARD", "w"); has.Int != 200 {
-			t.Errorf("200 scripts have left %d members", has.Int)
+			t.Errorf("ZCARD = %d after 200 scripts, want 200 distinct times", has.Int)
 		}
 		r.awaitConvergence()
 	})
@@ -93,7 +93,7 @@ func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 			out = <-n.submit(req)
 			later(microsOf(out.replies[0]))
 			if microsOf(out.replies[0]) != microsOf(out.replies[2]) {
-				t.Error("time went on during a transaction")
+				t.Error("TIME advanced within a transaction")
 			}
 			read := make(chan confirmedRead, 1)
 			n.beginRead(true, func(at confirmedRead, err error) {
@@ -121,9 +121,9 @@ func TestTimeReplyIncreasesAcrossLeaderChanges(t *testing.T) {
 				later(microsOf(n.eval("x", "w").replies[0]))
 			}
 			target := r.follower()
-			r.wait("another leader", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
+			r.wait("a leadership transfer", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
 			n = target
-			r.wait("its lead", n.IsLeader)
+			r.wait("the transfer target to lead", n.IsLeader)
 			n.must("SET", "k", "0")
 		}
 		r.awaitConvergence()
@@ -134,12 +134,12 @@ func TestTimeReplyFollowsLargeBackwardClockStep(t *testing.T) {
 	var given uniqueTimes
 	now := time.Now().UnixMicro()
 	if at := given.next(now); at != now {
-		t.Errorf("%d instead of %d", at, now)
+		t.Errorf("next = %d, want %d", at, now)
 	}
 	if at := given.next(now); at != now+1 {
-		t.Errorf("%d instead of %d", at, now+1)
+		t.Errorf("next = %d, want %d", at, now+1)
 	}
 	if hour := time.Hour.Microseconds(); given.next(now-hour) != now-hour {
-		t.Error("the time did not go back with the cluster's")
+		t.Error("next did not follow a backward step of one hour")
 	}
 }

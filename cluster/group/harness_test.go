@@ -145,7 +145,7 @@ func (r *harness) wait(what string, ok func() bool) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	r.t.Fatalf("waited a minute in vain: %s", what)
+	r.t.Fatalf("timed out after a minute waiting for %s", what)
 }
 
 // leader waits for a serving leader other than the named replicas, and returns it.

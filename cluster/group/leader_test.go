@@ -77,7 +77,7 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 				}
 				reads.Add(1)
 				if have, _ := strconv.ParseInt(v.Str, 10, 64); have < least {
-					r.t.Errorf("%s answered %d when %d was acknowledged", n.name, have, least)
+					r.t.Errorf("stale read: %s returned %d after %d was acknowledged", n.name, have, least)
 				}
 			})
 		}
@@ -115,7 +115,7 @@ func (r *harness) checkLinearizable(rnd *rand.Rand) {
 	close(stop)
 	wg.Wait()
 	if reads.Load() < 20 || acked.Load() < 20 {
-		r.t.Errorf("only %d reads and %d writes", reads.Load(), acked.Load())
+		r.t.Errorf("only %d reads and %d writes succeeded, want at least 20 of each", reads.Load(), acked.Load())
 	}
 	r.awaitConvergence()
 }
@@ -148,13 +148,13 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		calls := []*proposal{{Request: req.Append(nil), Done: func(_ []resp.Value, err error) { got = append(got, err) }}}
 		n.await(n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0), old, nil, calls, nil)
 		if len(got) != 1 || !errors.Is(got[0], ErrNotLeader) {
-			t.Errorf("the request got the error %v", got)
+			t.Errorf("request outcomes = %v, want one ErrNotLeader", got)
 		}
 		if v := n.must("GET", "k"); v.Str != "1" {
-			t.Errorf("the void entry was applied: %+v", v)
+			t.Errorf("entry of an older term was applied: GET k = %+v", v)
 		}
 		if n.Clock()-clock > 1000 {
-			t.Errorf("the void entry moved the clock by %d ms", n.Clock()-clock)
+			t.Errorf("entry of an older term advanced the clock by %d ms", n.Clock()-clock)
 		}
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -168,22 +168,22 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 		defer cancel()
 		for to, want := range map[string]string{"l1": "is no voter", "nobody": "has no replica"} {
 			if err := n.TransferLeadership(ctx, to); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("transfer to %s: %v", to, err)
+				t.Errorf("TransferLeadership(%s) = %v, want a rejection", to, err)
 			}
 		}
 		if !n.IsLeader() {
-			t.Error("a refused transfer cost the lead")
+			t.Error("leader stepped down after a rejected transfer")
 		}
 		target := r.follower()
 		if err := n.TransferLeadership(ctx, target.name); err != nil {
 			t.Error(err)
 		}
 		if r.leader(n.name) != target {
-			t.Errorf("%s does not lead", target.name)
+			t.Errorf("transfer target %s is not the leader", target.name)
 		}
 		target.must("SET", "k", "v")
 		if _, err := n.do("SET", "k", "v"); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("the former leader says %v", err)
+			t.Errorf("SET on the former leader = %v, want ErrNotLeader", err)
 		}
 	}, "n1", "n2", "n3", "l1")
 }
@@ -199,24 +199,24 @@ func TestRequestsWaitOutFailingLeadershipTransfer(t *testing.T) {
 		began := time.Now()
 		transferred := make(chan error, 1)
 		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()
-		r.wait("the transfer", n.transferring.Load)
+		r.wait("the transfer to start", n.transferring.Load)
 		if err := n.TransferLeadership(context.Background(), target.name); !errors.Is(err, ErrTransferring) {
-			t.Errorf("a second transfer: %v", err)
+			t.Errorf("concurrent transfer = %v, want ErrTransferring", err)
 		}
 		if err := n.ChangeMembership(placement.Step{Action: placement.Add, Name: "n4"}); !errors.Is(err, ErrTransferring) {
-			t.Errorf("a change of the members during the transfer: %v", err)
+			t.Errorf("membership change during a transfer = %v, want ErrTransferring", err)
 		}
 		n.must("SET", "k", "3")
 		if err := <-transferred; err == nil || !n.IsLeader() {
-			t.Errorf("the leadership was handed over to a node in a partition: %v", err)
+			t.Errorf("transfer to a partitioned node = %v, want an error and no change of leader", err)
 		}
 		if took := time.Since(began); took > 2*n.cfg.Timing.Election+time.Second {
-			t.Errorf("a write waited for %v", took)
+			t.Errorf("write waited %v, longer than the transfer timeout", took)
 		}
 		r.net.HealAll()
-		r.wait("the heir to have all", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
+		r.wait("the transfer to succeed", func() bool { return n.TransferLeadership(context.Background(), target.name) == nil })
 		if v, err := r.leader(n.name).get("k"); err != nil || v.Str != "3" {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("GET k = %+v, %v; want 3", v, err)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -229,7 +229,7 @@ func TestLeaderAcceptsWritesAfterFailedTransfer(t *testing.T) {
 		r.crash(target.name)
 		n.must("SET", "k", "v")
 		if err := n.TransferLeadership(context.Background(), target.name); err == nil {
-			t.Error("the leadership was handed over to a node that is down")
+			t.Error("transfer to a crashed node succeeded")
 		}
 		n.must("SET", "k", "v")
 	}, "n1", "n2", "n3")
@@ -248,12 +248,12 @@ func TestTransferTargetCatchesUpBeforeCampaigning(t *testing.T) {
 			n.must("SET", "k", "1")
 		}
 		if have := target.raft.LastIndex(); have >= n.raft.LastIndex() {
-			t.Fatalf("the heir has all %d entries", have)
+			t.Fatalf("target already has all %d entries, but the test needs it to lag", have)
 		}
 		must(t, n.TransferLeadership(context.Background(), target.name))
-		r.wait("the heir to lead", target.IsLeader)
+		r.wait("the transfer target to lead", target.IsLeader)
 		if now := target.raft.CurrentTerm(); now != term+1 {
-			t.Errorf("the lead went from term %d to %d", term, now)
+			t.Errorf("term went from %d to %d, want a single election", term, now)
 		}
 	}, "n1", "n2", "n3")
 }
@@ -269,14 +269,14 @@ func TestReelectedLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
 		n.must("SET", "k", "2")
 		for range 3 {
 			if err := n.TransferLeadership(context.Background(), target.name); err == nil {
-				t.Error("the leadership was handed over to a node that does not answer")
+				t.Error("transfer to an unresponsive node succeeded")
 			}
 		}
 		r.net.Isolate(n.name)
 		r.net.Delay(target.name, n.name, 0)
 		r.leader(n.name).must("SET", "k", "3")
 		r.net.HealAll()
-		r.wait("the first to lead again", func() bool {
+		r.wait("the first leader to be re-elected", func() bool {
 			if n.IsLeader() {
 				return true
 			}
@@ -331,7 +331,7 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 				r.net.Crash(n.name)
 				time.Sleep(time.Minute)
 				if asked.Load() != answered.Load() {
-					t.Errorf("%d requests, %d answers", asked.Load(), answered.Load())
+					t.Errorf("%d requests got %d callbacks, want one each", asked.Load(), answered.Load())
 				}
 			}, "n1", "n2", "n3")
 		})

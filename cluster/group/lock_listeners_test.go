@@ -23,18 +23,18 @@ func TestLockEventWakesOnlyMatchingListeners(t *testing.T) {
 			defer n.locks.listeners.mu.Unlock()
 			for l := range n.locks.listeners.all {
 				if patterns = append(patterns, l.pattern); len(l.signal) != 0 {
-					t.Errorf("%s is woken for nothing", l.pattern)
+					t.Errorf("listener %s was woken without a matching event", l.pattern)
 				}
 			}
 			return patterns
 		}
 		if all := waiting(); len(all) != 4 {
-			t.Errorf("%q wait", all)
+			t.Errorf("listeners = %q, want 4", all)
 		}
 		time.Sleep(time.Second)
 		n.take("me", "60000")
 		if left := waiting(); !slices.Equal(left, []string{"other"}) {
-			t.Errorf("%q wait on", left)
+			t.Errorf("remaining listeners = %q, want [other]", left)
 		}
 		for range 4 {
 			<-done

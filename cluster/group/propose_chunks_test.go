@@ -52,15 +52,15 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 			}
 		}
 		if out := <-done; out.err != nil || between < 8 {
-			t.Errorf("%v, %d requests meanwhile", out.err, between)
+			t.Errorf("large request: error %v, with %d small requests interleaved; want nil and at least 8", out.err, between)
 		}
 		r.awaitConvergence()
 		f := r.follower()
 		if got := f.Read(oneCall("GET", "large"))[0].Str; got != large {
-			t.Errorf("a follower has %d bytes of %d", len(got), len(large))
+			t.Errorf("follower's value has %d bytes, want %d", len(got), len(large))
 		}
 		if most := f.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
-			t.Errorf("an entry has %d bytes", most)
+			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	}, "a", "b", "c")
 }
@@ -73,7 +73,7 @@ func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "large", large)
 		if most := n.longestEntry(); most < len(large) {
-			t.Errorf("the longest entry has %d bytes", most)
+			t.Errorf("largest entry has %d bytes, want the unchunked request", most)
 		}
 	}, "a")
 }
@@ -90,14 +90,14 @@ func TestChunkedRequestIsNotAppliedIfLeaderIsLostMidway(t *testing.T) {
 		req := old.request(call("SET", "large", large))
 		done := old.submit(req)
 		before := old.Status().Requests
-		r.wait("the first pieces", func() bool { return old.Status().Requests > before+4 })
+		r.wait("the first chunks", func() bool { return old.Status().Requests > before+4 })
 		r.net.Isolate(old.name)
 		if out := <-done; !errors.Is(out.err, ErrNotLeader) {
-			t.Errorf("%v, want %v", out.err, ErrNotLeader)
+			t.Errorf("large request = %v, want %v", out.err, ErrNotLeader)
 		}
 		next := r.leader(old.name)
 		if v, err := next.get("large"); err != nil || v.Str != "" {
-			t.Errorf("%d bytes, %v", len(v.Str), err)
+			t.Errorf("GET large = %d bytes, %v; want nil", len(v.Str), err)
 		}
 		r.net.HealAll()
 		if out := <-next.submit(req); out.err != nil {
@@ -105,7 +105,7 @@ func TestChunkedRequestIsNotAppliedIfLeaderIsLostMidway(t *testing.T) {
 		}
 		r.awaitConvergence()
 		if got := old.Read(oneCall("GET", "large"))[0].Str; got != large {
-			t.Errorf("the old leader has %d bytes of %d", len(got), len(large))
+			t.Errorf("old leader's value has %d bytes, want %d", len(got), len(large))
 		}
 	}, "a", "b", "c")
 }
@@ -125,12 +125,12 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 		before := n.Status().Requests
 		n.must("SET", "large", strings.Repeat(large, 12))
 		if pieces := n.Status().Requests - before; pieces > 65 {
-			t.Errorf("60 MiB were written in %d pieces", pieces)
+			t.Errorf("60 MiB were written in %d chunks, want at most 65", pieces)
 		}
 	}, "a", "b", "c")
 	for trip, want := range map[time.Duration]int64{0: chunkBytes, time.Millisecond: chunkBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
 		if got := chunkSizeFor(trip); got != want {
-			t.Errorf("%v: %d bytes, want %d", trip, got, want)
+			t.Errorf("chunkSizeFor(%v) = %d, want %d", trip, got, want)
 		}
 	}
 }
@@ -144,15 +144,15 @@ func TestLargeScriptEffectsAreChunked(t *testing.T) {
 			req := n.request(call("EVAL", text+"SET KEYS[1] "+large, "1", "large"))
 			req.Kind = fsm.Exec
 			if out := <-n.evaluate(req); out.err != nil || out.replies[0].IsError() {
-				t.Fatalf("%+v", out)
+				t.Fatalf("EVAL = %+v, want success", out)
 			}
 		}
 		r.awaitConvergence()
 		if got, err := n.get("large"); err != nil || got.Str != large {
-			t.Errorf("%d bytes of %d, %v", len(got.Str), len(large), err)
+			t.Errorf("GET large = %d bytes, want %d (error %v)", len(got.Str), len(large), err)
 		}
 		if most := n.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
-			t.Errorf("an entry has %d bytes", most)
+			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	})
 }

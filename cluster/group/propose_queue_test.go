@@ -24,31 +24,31 @@ func TestProposalQueueRejectsRequestsAboveByteLimit(t *testing.T) {
 		{1, ErrBusy},
 	} {
 		if err := q.addProposal(sized(step.size, &outcomes)); !errors.Is(err, step.want) {
-			t.Errorf("step %d: %v", i, err)
+			t.Errorf("step %d: unexpected addProposal result %v", i, err)
 		}
 	}
 	q.take()
 	for i, want := range []error{nil, nil, ErrBusy} {
 		if err := q.addProposal(sized(500, &outcomes)); !errors.Is(err, want) {
-			t.Errorf("request %d: %v", i, err)
+			t.Errorf("request %d: unexpected addProposal result %v", i, err)
 		}
 	}
 	if err := q.addRead(func(err error) { outcomes = append(outcomes, err) }); err != nil {
-		t.Errorf("a read: %v", err)
+		t.Errorf("addRead on a full queue: %v", err)
 	}
 	q.fail(ErrNotLeader)
 	if len(outcomes) != 3 {
-		t.Errorf("%d of 3 requests got the error", len(outcomes))
+		t.Errorf("%d requests were failed, want 3", len(outcomes))
 	}
 	if err := q.addProposal(sized(1000, &outcomes)); err != nil {
 		t.Errorf("failed requests still count as queued: %v", err)
 	}
 	q.close(ErrStopped)
 	if err := q.addProposal(sized(1, &outcomes)); !errors.Is(err, ErrStopped) {
-		t.Errorf("a closed queue says %v", err)
+		t.Errorf("addProposal on a closed queue = %v, want ErrStopped", err)
 	}
 	if len(outcomes) != 4 {
-		t.Errorf("%d requests got the error, want 4", len(outcomes))
+		t.Errorf("%d requests were failed, want 4", len(outcomes))
 	}
 }
 
@@ -74,16 +74,16 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 				select {
 				case <-q.wake:
 				default:
-					t.Fatalf("%d requests wait, and the proposer is not woken", left)
+					t.Fatalf("%d requests are queued, but the proposer was not woken", left)
 				}
 				calls, _, _ := q.take()
 				if first && len(calls) != tc.requests || len(calls) == 0 || len(calls) > tc.requests {
-					t.Fatalf("an entry has %d requests, at most %d belong in one", len(calls), tc.requests)
+					t.Fatalf("entry has %d requests, want %d", len(calls), tc.requests)
 				}
 				left -= len(calls)
 			}
 			if q.bytes != 0 {
-				t.Errorf("%d bytes are still counted", q.bytes)
+				t.Errorf("empty queue still counts %d bytes", q.bytes)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 			select {
 			case out := <-done:
 				if !errors.Is(out.err, ErrBusy) {
-					t.Errorf("a request above the limit got the error %v", out.err)
+					t.Errorf("request above the limit = %v, want ErrBusy", out.err)
 				}
 				rejected++
 			default:
@@ -113,16 +113,16 @@ func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 		}
 		// The queue holds at most 20 requests, and so does each of the two entries in flight.
 		if rejected < 40 || rejected > 85 {
-			t.Errorf("%d of 100 were refused", rejected)
+			t.Errorf("%d of 100 requests were rejected, want 40 to 85", rejected)
 		}
 		r.disks["v"].repair()
 		for _, done := range waiting {
 			if out := <-done; out.err != nil {
-				t.Errorf("an accepted request got the error %v", out.err)
+				t.Errorf("accepted request failed: %v", out.err)
 			}
 		}
 		if v := n.must("STRLEN", "k"); v.Int != int64(500*len(waiting)) {
-			t.Errorf("%d bytes were written by %d requests of 500", v.Int, len(waiting))
+			t.Errorf("STRLEN = %d, want 500 for each of the %d accepted requests", v.Int, len(waiting))
 		}
 	}, "v")
 }

@@ -22,7 +22,7 @@ func TestCommitWaitsForOneDiskWriteNotTwo(t *testing.T) {
 			began := time.Now()
 			n.must("INCR", "k")
 			if took := time.Since(began); took < each || took > each*3/2 {
-				t.Errorf("a commit took %v, a write to a disk %v", took, each)
+				t.Errorf("commit took %v, want about one disk write of %v", took, each)
 			}
 			r.awaitConvergence()
 		}
@@ -36,7 +36,7 @@ func (n *replica) stallLeaderWrite(followers ...*replica) (before uint64, outcom
 	before = n.raft.LastIndex()
 	n.harness.disks[n.name].stall()
 	outcome = n.submit(n.request(call("INCR", "k")))
-	n.harness.wait("the followers have the entry", func() bool {
+	n.harness.wait("the followers to have the entry", func() bool {
 		return !slices.ContainsFunc(followers, func(f *replica) bool { return f.raft.LastIndex() == before })
 	})
 	return before, outcome
@@ -53,17 +53,17 @@ func TestEntryIsReplicatedButNotAppliedDuringLeaderWrite(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, m := range r.running {
 			if index, _ := m.Digest(); index > before {
-				t.Errorf("%s has applied what is not on the leader's disk", m.name)
+				t.Errorf("%s applied an entry that is not on the leader's disk", m.name)
 			}
 		}
 		select {
 		case out := <-outcome:
-			t.Errorf("the request was answered before the leader had written it: %+v", out)
+			t.Errorf("request completed before the leader's write: %+v", out)
 		default:
 		}
 		r.disks[n.name].repair()
 		if out := <-outcome; out.err != nil || out.replies[0].Int != 2 {
-			t.Errorf("the outcome is %+v", out)
+			t.Errorf("INCR k = %+v, want 2", out)
 		}
 		r.awaitConvergence()
 	}, "n1", "n2", "n3")
@@ -91,7 +91,7 @@ func TestEntryNotOnLeaderDiskIsLostSafelyInCrash(t *testing.T) {
 		r.disks[n.name].failWrites()
 		r.crash(n.name)
 		if out := <-outcome; out.err == nil {
-			t.Errorf("the leader answered %+v", out)
+			t.Errorf("crashed leader acknowledged the write: %+v", out)
 		}
 		r.disks[n.name].repair()
 		r.net.HealAll()
@@ -101,7 +101,7 @@ func TestEntryNotOnLeaderDiskIsLostSafelyInCrash(t *testing.T) {
 		r.net.HealAll()
 		r.awaitConvergence()
 		if v := r.leader().must("GET", "k"); v.Str != "1" {
-			t.Errorf("the count is %s, though the majority never had the entry", v.Str)
+			t.Errorf("GET k = %s, want 1: the increment never reached a quorum", v.Str)
 		}
 	}, "n1", "n2", "n3")
 }

@@ -46,7 +46,7 @@ func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 			time.Sleep(2 * snapshotPoll) // adjustRetention has run
 			must(t, n.Snapshot())
 			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
-				t.Fatalf("the leader still has entry %d, which the replica lacks", first)
+				t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)
 			}
 			for range 3 { // install a snapshot, then restart from it
 				back := r.open(away.name)
@@ -57,7 +57,7 @@ func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 					t.Errorf("the replica was sent no snapshot (%v)", err)
 				}
 				if v := back.Read([]command.Call{call("DBSIZE")}); v[0].Int != more+1 {
-					t.Errorf("the replica has %+v", v)
+					t.Errorf("DBSIZE on the follower = %+v, want all keys", v)
 				}
 				r.crash(away.name)
 			}
@@ -69,7 +69,7 @@ func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 				r.awaitConvergence()
 			}
 			if v := r.leader().must("GET", "before"); v.Str != "7" {
-				t.Errorf("the count is %s", v.Str)
+				t.Errorf("GET before = %s, want 7", v.Str)
 			}
 		}, "n1", "n2", "n3")
 	})
@@ -104,14 +104,14 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 
 				n, err = r.tryOpen("v")
 				if (err == nil) != sound {
-					t.Fatalf("sound: %v, error: %v", sound, err)
+					t.Fatalf("snapshot intact = %v, but Open returned %v", sound, err)
 				}
 				if !sound {
 					s := openFiles(t, kind, dir)
 					first, _ := s.Logs.FirstIndex()
 					last, _ := s.Logs.LastIndex()
 					if first != 1 || last != 5 {
-						t.Errorf("what is left of the log is %d to %d", first, last)
+						t.Errorf("log spans %d to %d, want 1 to 5", first, last)
 					}
 					must(t, s.Closer.Close())
 					return
@@ -119,10 +119,10 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 				p := r.peer("a")
 				defer p.trans.Close()
 				if out := p.send(t, n, 2, 9, 11, 11); !out.Success {
-					t.Errorf("the next entries: %+v", out)
+					t.Errorf("AppendEntries after the snapshot failed: %+v", out)
 				}
 				if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != 10 {
-					t.Errorf("the log begins with entry %d", first)
+					t.Errorf("first index = %d, want 10", first)
 				}
 			}, "v", "a", "b")
 		}

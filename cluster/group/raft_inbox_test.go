@@ -49,39 +49,39 @@ func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T
 		defer p.trans.Close()
 		const term = 1 << 20 // a higher term than v reaches by itself
 		if out := p.send(t, n, term, 1, 40, 30); !out.Success {
-			t.Fatalf("the first entries: %+v", out)
+			t.Fatalf("initial AppendEntries failed: %+v", out)
 		}
-		r.wait("applied", func() bool { index, _ := n.Digest(); return index == 30 })
+		r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == 30 })
 		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		if first, _ := r.disks["v"].FirstIndex(); first < 25 {
-			t.Fatalf("the log begins with entry %d", first)
+			t.Fatalf("first index = %d, want at least 25", first)
 		}
 		for _, again := range [][2]uint64{{1, 40}, {5, 7}, {20, 35}, {29, 30}, {1, 50}} {
 			if out := p.send(t, n, term, again[0], again[1], 30); !out.Success {
-				t.Errorf("entries after %d to %d: %+v", again[0], again[1], out)
+				t.Errorf("resending the entries after %d up to %d failed: %+v", again[0], again[1], out)
 			}
 		}
 		if last, _ := r.disks["v"].LastIndex(); last != 50 {
-			t.Errorf("the last entry is %d", last)
+			t.Errorf("last index = %d, want 50", last)
 		}
 		if out := p.install(t, term, 20, bytes.NewBufferString("not looked at")); !out.Success || out.Term != term {
-			t.Errorf("an old snapshot: %+v", out)
+			t.Errorf("stale snapshot: got %+v, want success", out)
 		}
 		if out := p.install(t, term-1, 20, bytes.NewBufferString("not looked at")); out.Success || out.Term != term {
-			t.Errorf("an old snapshot of an old leader: %+v", out)
+			t.Errorf("stale snapshot from an older term: got %+v, want a rejection", out)
 		}
 		if out := p.install(t, term+1, 20, bytes.NewBufferString("not looked at")); !out.Success || out.Term != term+1 {
-			t.Errorf("an old snapshot of a new leader: %+v", out)
+			t.Errorf("stale snapshot from a newer term: got %+v, want success in that term", out)
 		}
 		if out := p.send(t, n, term+1, 0, 0, 0); !out.Success {
-			t.Errorf("a heartbeat: %+v", out)
+			t.Errorf("heartbeat failed: %+v", out)
 		}
 		if index, _ := n.Digest(); index != 30 {
-			t.Errorf("the state went from entry 30 to %d", index)
+			t.Errorf("applied index = %d, want 30", index)
 		}
 		if bad := n.failures(); len(bad) > 0 {
-			t.Errorf("Fatal was called: %v", bad)
+			t.Errorf("unexpected call of Fatal: %v", bad)
 		}
 	}, "v", "a", "b")
 }
@@ -122,12 +122,12 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		s.set(storage.SpaceOK, full.name)
 		freed := time.Now()
-		r.wait("the answer", func() bool { return len(wrote) > 0 })
+		r.wait("the write to complete", func() bool { return len(wrote) > 0 })
 		if out := <-wrote; out.err != nil {
 			t.Error(out.err)
 		}
 		if took := time.Since(freed); took > 15*time.Second {
-			t.Errorf("the write took %v", took)
+			t.Errorf("write took %v after space was freed, want at most 15s", took)
 		}
 		if taken := full.stats.restored.Load(); taken > 0 {
 			t.Error("the follower was sent a snapshot")
@@ -155,9 +155,9 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 						p := r.peer("a")
 						defer p.trans.Close()
 						if out := p.send(t, n, term, 1, last, committed); !out.Success {
-							t.Fatalf("the first entries: %+v", out)
+							t.Fatalf("initial AppendEntries failed: %+v", out)
 						}
-						r.wait("applied", func() bool { index, _ := n.Digest(); return index == committed })
+						r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == committed })
 						now := uint64(term)
 						if !tc.same {
 							now++
@@ -167,10 +167,10 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 							t.Fatal(err)
 						}
 						if out := p.install(t, now, tc.at, &state); !out.Success {
-							t.Fatalf("the snapshot: %+v", out)
+							t.Fatalf("InstallSnapshot failed: %+v", out)
 						}
 						if first, _ := n.cfg.Storage.Logs.FirstIndex(); first != tc.first {
-							t.Errorf("the log begins with entry %d", first)
+							t.Errorf("unexpected first index %d after the snapshot", first)
 						}
 						if restart {
 							r.crash("v")
@@ -178,12 +178,12 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 						}
 						for next := tc.at; next < last+20; next++ {
 							if out := p.send(t, n, now, next, next+1, next+1); !out.Success {
-								t.Fatalf("entry %d: %+v", next+1, out)
+								t.Fatalf("appending entry %d failed: %+v", next+1, out)
 							}
 						}
-						r.wait("applied", func() bool { index, _ := n.Digest(); return index == last+20 })
+						r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == last+20 })
 						if bad := n.failures(); len(bad) > 0 {
-							t.Errorf("Fatal was called: %v", bad)
+							t.Errorf("unexpected call of Fatal: %v", bad)
 						}
 					}, "v", "a", "b")
 				})
@@ -207,10 +207,10 @@ func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
 			var out raft.RequestPreVoteResponse
 			req := &raft.RequestPreVoteRequest{RPCHeader: p.header(), Term: 5, LastLogIndex: c.last, LastLogTerm: min(c.last, 4)}
 			if err := p.trans.RequestPreVote("v", "v", req, &out); err != nil || out.Granted != c.granted {
-				t.Errorf("a pre-vote for a log with %d entries: %+v, %v", c.last, out, err)
+				t.Errorf("pre-vote for a candidate with %d entries: unexpected response %+v, %v", c.last, out, err)
 			}
 			if granted := p.ask(t, 5, c.last, min(c.last, 4)); granted != c.granted {
-				t.Errorf("a vote for a log with %d entries: %v", c.last, granted)
+				t.Errorf("vote for a candidate with %d entries: granted = %v, want the opposite", c.last, granted)
 			}
 		}
 	}, "v", "a", "b")
@@ -233,7 +233,7 @@ func TestHeartbeatsAreNotDelayedBySlowFollowerDisks(t *testing.T) {
 			n.must("SET", "k", "large")
 		}
 		if !n.IsLeader() || n.raft.CurrentTerm() != term {
-			t.Errorf("the leader of term %d has lost the lead, the term is %d", term, n.raft.CurrentTerm())
+			t.Errorf("leader of term %d stepped down; the term is %d", term, n.raft.CurrentTerm())
 		}
 		for _, d := range r.disks {
 			d.setLatency(0)

@@ -56,7 +56,7 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 	}
 	var out raft.AppendEntriesResponse
 	if err := p.trans.AppendEntries("v", "v", req, &out); err != nil || !out.Success {
-		t.Fatalf("append: %v, %+v", err, out)
+		t.Fatalf("AppendEntries = %v, %+v; want success", err, out)
 	}
 }
 
@@ -75,14 +75,14 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 		}
 		r.open("v")
 		if !c.ask(t, 5, 1, 1) || a.ask(t, 5, 1, 1) {
-			t.Fatal("in term 5 the first to ask must have the vote, and nobody else")
+			t.Fatal("term 5: want the vote granted to the first candidate only")
 		}
 		a.lead(t, 6, 10)
 		r.crash("v")
 		before := r.disks["v"].writes()
 		reopen(r.disks["v"])
 		if !a.ask(t, 8, 10, 6) {
-			t.Fatal("in term 8 a good candidate is refused")
+			t.Fatal("term 8: an up-to-date candidate was rejected")
 		}
 		r.crash("v")
 		full := r.disks["v"]
@@ -92,14 +92,14 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 		for n := before; n <= full.writes(); n++ {
 			reopen(full.after(n))
 			if c.ask(t, 8, 1, 1) {
-				t.Errorf("after %d of the %d writes of a vote, another of the same term went to a log that is behind", n-before, full.writes()-before)
+				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.writes()-before)
 			}
 			// Once all writes are on disk, a has the vote, whether or not it received the response.
 			if granted := c.ask(t, 8, 10, 6); granted && n == full.writes() {
-				t.Error("a second vote in the same term")
+				t.Error("voted twice in one term")
 			}
 			if !a.ask(t, 9, 10, 6) {
-				t.Errorf("after %d writes v votes no more", n-before)
+				t.Errorf("crash after %d writes: replica does not vote in the next term", n-before)
 			}
 			r.crash("v")
 		}
@@ -139,10 +139,10 @@ func TestFailedDiskWriteStopsReplica(t *testing.T) {
 			t.Error("a write was acknowledged after the disk failed")
 		}
 		if _, err := n.get("k"); err == nil {
-			t.Error("a read was answered after the disk failed")
+			t.Error("a read was served after the disk failed")
 		}
 		if more := r.disks[n.name].writes() - writes; more > 0 || r.disks[n.name].rejected != 1 {
-			t.Errorf("after a failed write: %d tried, %d more done", r.disks[n.name].rejected, more)
+			t.Errorf("%d writes failed and %d followed the failure, want 1 and 0", r.disks[n.name].rejected, more)
 		}
 		wantFailure(t, n, errDisk, "writing the log in disk of the test failed")
 		r.crash(n.name)
@@ -152,7 +152,7 @@ func TestFailedDiskWriteStopsReplica(t *testing.T) {
 // wantFailure checks that the replica has reported exactly one failure, with the given text.
 func wantFailure(t *testing.T, n *replica, cause error, text string) {
 	t.Helper()
-	n.harness.wait("Fatal is called", func() bool { return len(n.failures()) > 0 })
+	n.harness.wait("a call of Fatal", func() bool { return len(n.failures()) > 0 })
 	all := n.failures()
 	if len(all) != 1 {
 		t.Errorf("Fatal was called %d times: %v", len(all), all)
@@ -161,7 +161,7 @@ func wantFailure(t *testing.T, n *replica, cause error, text string) {
 		t.Errorf("Fatal was called with %q, want the text %q and the cause %v", all[0], text, cause)
 	}
 	if n.IsLeader() {
-		t.Error("the replica leads although it has failed")
+		t.Error("a failed replica is still the leader")
 	}
 }
 
@@ -175,13 +175,13 @@ func TestHungDiskWriteStopsReplica(t *testing.T) {
 		outcome := n.submit(n.request(call("INCR", "k")))
 		wantFailure(t, n, nil, "has hung for 10s")
 		if after := time.Since(began); after < 10*time.Second || after > 11*time.Second {
-			t.Errorf("a hung write was noticed after %v", after)
+			t.Errorf("hung write was detected after %v, want 10s", after)
 		}
 		// Until the process ends, its raft sends heartbeats, so no other replica can be elected
 		// (hashicorp/raft#503).
 		r.net.Crash(n.name)
 		if v := r.leader(n.name).must("GET", "k"); v.Str != "2" { // the others have the entry
-			t.Errorf("the next leader has %+v", v)
+			t.Errorf("GET k on the next leader = %+v, want 2", v)
 		}
 		r.disks[n.name].repair() // the write completes, but too late
 		if out := <-outcome; out.err == nil {
@@ -240,10 +240,10 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 				})
 				wantFailure(t, n, tc.cause, tc.text)
 				if text := n.failures()[0].Error(); !strings.Contains(text, "disk of the test") || !strings.Contains(text, fmt.Sprint(at)) {
-					t.Errorf("%q does not say which entry of which file", text)
+					t.Errorf("error %q does not name the entry and the storage path", text)
 				}
 				if _, err := n.get("k"); err == nil {
-					t.Error("the replica answered")
+					t.Error("a read was served after a corrupt entry")
 				}
 				r.crash("v")
 			}, "v")
@@ -265,7 +265,7 @@ func TestOpenFailsOnUnreadableLog(t *testing.T) {
 				r.disks["v"].onRead(read)
 				_, err := r.tryOpen("v")
 				if err == nil || !strings.Contains(err.Error(), "disk of the test") || !strings.Contains(err.Error(), "last log at index") {
-					t.Errorf("Open says %v", err)
+					t.Errorf("Open = %v, want an error that names the storage and the entry", err)
 				}
 			}, "v")
 		})

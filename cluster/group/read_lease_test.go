@@ -28,7 +28,7 @@ func TestNoLeaderIsElectedBeforeLeaseGrantsExpire(t *testing.T) {
 				}
 				r.leader(lead.name)
 				if took := time.Since(died); took < lease*2/3 {
-					t.Errorf("another leader after %v, although the voters had promised not to elect one for %v", took, lease)
+					t.Errorf("new leader was elected after %v, despite lease grants of %v", took, lease)
 				}
 			}, "a", "b", "c")
 		})
@@ -43,7 +43,7 @@ func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
 		r.openAll()
 		lead := r.leader()
 		leased := func() bool { l := lead.lead.Load(); return l != nil && lead.leaseValid(l) }
-		r.wait("a lease", leased)
+		r.wait("the leader to get a lease", leased)
 		for _, name := range []string{"a", "b", "c"} {
 			if name != lead.name {
 				r.net.Cut(lead.name, name)
@@ -51,10 +51,10 @@ func TestLeaderLeaseExpiresDuringPartition(t *testing.T) {
 		}
 		time.Sleep(500 * time.Millisecond)
 		if leased() {
-			t.Error("the lease outlives the promises")
+			t.Error("lease is still valid after its grants expired")
 		}
 		r.net.HealAll()
-		r.wait("another lease", func() bool {
+		r.wait("a new lease", func() bool {
 			now := r.leader()
 			l := now.lead.Load()
 			return l != nil && now.leaseValid(l)

@@ -24,7 +24,7 @@ func TestLogEndReportsTimeOfUnappliedLastEntry(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 			if _, wall, err := r.open("b").LogEnd(); err != nil || wall < began.UnixMilli() || wall > ended.UnixMilli() {
-				t.Errorf("the last entry, of %d bytes, was made at %v, %v", size, time.UnixMilli(wall), err)
+				t.Errorf("value of %d bytes: LogEnd = %v, %v; want the time of the write", size, time.UnixMilli(wall), err)
 			}
 		}, "a", "b", "c")
 	}

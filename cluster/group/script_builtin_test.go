@@ -13,7 +13,7 @@ func TestWellKnownLockScriptRunsAsBuiltin(t *testing.T) {
 		n.must("RPUSH", "list", "x")
 		n.must("SET", "k", "me", "PX", "100000")
 		if out := <-n.evaluate(n.request(call("EVAL", release, "1", "k", "you"))); out.err != nil || out.replies[0].Int != 0 {
-			t.Fatalf("%+v", out) // stores the script for EVALSHA
+			t.Fatalf("unlock by another owner = %+v, want 0", out) // stores the script for EVALSHA
 		}
 		for _, step := range []struct {
 			key, owner string
@@ -23,17 +23,17 @@ func TestWellKnownLockScriptRunsAsBuiltin(t *testing.T) {
 			evaluated, index := n.stats.scripts.Load(), n.machine.Index()
 			out := <-n.evaluate(n.request(call("EVAL", release, "1", step.key, step.owner)))
 			if out.err != nil || out.replies[0].Int != step.want {
-				t.Errorf("%+v: %+v", step, out)
+				t.Errorf("%+v: unexpected EVAL result %+v", step, out)
 			}
 			if n.stats.scripts.Load() != evaluated {
-				t.Errorf("%+v: the script was evaluated", step)
+				t.Errorf("%+v: script was evaluated, want the built-in code", step)
 			}
 			if entries := n.machine.Index() - index; entries != step.entries {
-				t.Errorf("%+v: %d entries", step, entries)
+				t.Errorf("%+v: unexpectedly wrote %d entries", step, entries)
 			}
 		}
 		if out := <-n.evaluate(n.request(call("EVAL", release, "1", "list", "me"))); out.err != nil || !strings.HasPrefix(out.replies[0].Str, "WRONGTYPE") {
-			t.Errorf("a lock script on a list: %+v", out)
+			t.Errorf("lock script on a list = %+v, want WRONGTYPE", out)
 		}
 		r.awaitConvergence()
 	})
@@ -55,12 +55,12 @@ func TestConcurrentUnlockScriptsReleaseOnce(t *testing.T) {
 			for _, done := range all {
 				out := <-done
 				if out.err != nil || out.replies[0].IsError() {
-					t.Fatalf("%+v", out)
+					t.Fatalf("EVAL = %+v, want success", out)
 				}
 				released += out.replies[0].Int
 			}
 			if released != 1 {
-				t.Fatalf("the lock was released %d times", released)
+				t.Fatalf("lock was released %d times, want once", released)
 			}
 		}
 		r.awaitConvergence()

@@ -199,7 +199,7 @@ func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 		got := run(func(words []string) {
 			out := <-n.evaluate(n.request(call(append([]string{"EVAL", "call", "0"}, words...)...)))
 			if out.err != nil || out.replies[0].IsError() {
-				t.Fatalf("%q: %+v", words, out)
+				t.Fatalf("script calling %q failed: %+v", words, out)
 			}
 		})
 		for i := range want {
@@ -209,7 +209,7 @@ func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 		}
 		for _, spec := range table.Specs() {
 			if spec.Has(command.Write) && !spec.Has(command.NoScript) && !spec.Has(command.Internal) && !played[spec.Name] {
-				t.Errorf("%s is not played", spec.Name)
+				t.Errorf("write command %s is missing from writes", spec.Name)
 			}
 		}
 	}, "n1")

@@ -135,14 +135,14 @@ func TestConcurrentScriptsShareLogEntries(t *testing.T) {
 		}
 		for i, done := range all {
 			if out := <-done; out.err != nil || out.replies[0].Int != int64(i+1) {
-				t.Fatalf("script %d: %+v", i, out)
+				t.Fatalf("script %d = %+v, want its 1-based position", i, out)
 			}
 		}
 		if used := n.stats.entries.Load() - entries; used > 10 {
-			t.Errorf("%d entries for %d scripts", used, requests)
+			t.Errorf("wrote %d entries for %d scripts, want at most 10", used, requests)
 		}
 		if n.stats.scriptRetries.Load() != 0 {
-			t.Errorf("%d scripts were retried", n.stats.scriptRetries.Load())
+			t.Errorf("%d scripts were retried, want 0", n.stats.scriptRetries.Load())
 		}
 		r.awaitConvergence()
 	})
@@ -156,11 +156,11 @@ func TestScriptWithoutEffectsWritesNoLogEntry(t *testing.T) {
 		index, _ := n.Digest()
 		for range 10 {
 			if out := n.eval("SET KEYS[1] mine NX", "k"); out.err != nil || out.replies[0].Kind != resp.Nil {
-				t.Fatalf("%+v", out)
+				t.Fatalf("SET NX in a script = %+v, want nil", out)
 			}
 		}
 		if now, _ := n.Digest(); now != index {
-			t.Errorf("%d entries for scripts that changed nothing", now-index)
+			t.Errorf("wrote %d entries for scripts without effects, want 0", now-index)
 		}
 	})
 }
@@ -175,17 +175,17 @@ func TestSlowScriptDoesNotBlockOtherWrites(t *testing.T) {
 			n.must("SET", "other", fmt.Sprint(i))
 		}
 		if took := time.Since(began); took > 200*time.Millisecond {
-			t.Errorf("twenty commands took %v beside a slow script", took)
+			t.Errorf("20 writes took %v during a slow script, want at most 200ms", took)
 		}
 		n.must("SET", "k", "2") // conflicts with the script's read
 		if out := <-slow; out.err != nil || out.replies[0].Int != 3 {
-			t.Fatalf("%+v", out)
+			t.Fatalf("slow script = %+v, want 3", out)
 		}
 		if v := n.must("GET", "k"); v.Str != "2-2" {
-			t.Errorf("the script left %q", v.Str)
+			t.Errorf("GET k = %q, want 2-2", v.Str)
 		}
 		if n.stats.scriptRetries.Load() != 1 {
-			t.Errorf("the script was retried %d times", n.stats.scriptRetries.Load())
+			t.Errorf("script was retried %d times, want 1", n.stats.scriptRetries.Load())
 		}
 	})
 }
@@ -207,10 +207,10 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 		left := n.submit(n.request(call("PTTL", "held")))
 		n.must("SET", "short", "1", "PX", "100")
 		if from := n.nextDeadline.Load() - 100; from < now {
-			t.Errorf("a time to live began %d ms before its request", now-from)
+			t.Errorf("TTL started %d ms before its request arrived", now-from)
 		}
 		if out := <-left; out.err != nil || out.replies[0].Int > held-now {
-			t.Errorf("PTTL says %+v, where %d ms are left", out, held-now)
+			t.Errorf("PTTL = %+v, want at most %d", out, held-now)
 		}
 		if out := <-patient; out.err != nil {
 			t.Error(out.err)
@@ -232,13 +232,13 @@ func TestLowDiskRejectsOnlyFirstWriteOfScript(t *testing.T) {
 		n.must("SET", "k", "v")
 		s.all(storage.SpaceLow)
 		if out := n.eval("SET KEYS[1] w", "k"); out.err != nil || !strings.HasPrefix(out.replies[0].Str, "MISCONF") {
-			t.Errorf("a script that begins to write: %+v", out)
+			t.Errorf("script starting with SET = %+v, want MISCONF", out)
 		}
 		if out := n.eval("GETDEL KEYS[1]\nSET KEYS[1]-moved $", "k"); out.err != nil || out.replies[0].IsError() {
-			t.Errorf("a script that has written: %+v", out)
+			t.Errorf("SET after a script's first write = %+v, want success", out)
 		}
 		if v, err := n.get("k-moved"); err != nil || v.Str != "v" {
-			t.Errorf("half of a script was done: %+v, %v", v, err)
+			t.Errorf("GET k-moved = %+v, %v; want v", v, err)
 		}
 	}, "a", "b", "c")
 }
@@ -256,7 +256,7 @@ func TestProposerDoesNotSpinWhileScriptsWait(t *testing.T) {
 			}
 		}
 		write := n.submit(n.request(call("INCR", "k")))
-		r.wait("an entry is on its way", func() bool { return !n.queue.nothingInFlight() })
+		r.wait("an entry in flight", func() bool { return !n.queue.nothingInFlight() })
 		script := n.evaluate(n.request(call("EVAL", "INCR KEYS[1]", "1", "k")))
 		time.Sleep(3 * clockLogInterval)
 		for _, d := range r.disks {
@@ -299,15 +299,15 @@ func TestScriptInTransactionSeesEarlierWritesAndHonorsWatch(t *testing.T) {
 		req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: version}}
 		out := <-n.evaluate(req)
 		if out.err != nil || len(out.replies) != 3 || out.replies[2].Str != "2" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("EXEC = %+v, want 3 replies ending in 2", out)
 		}
 		again := n.request(call("EVAL", "SET copy no", "0"))
 		again.Kind, again.Reads = fsm.Exec, req.Reads
 		if out := <-n.evaluate(again); !errors.Is(out.err, ErrConflict) {
-			t.Fatalf("a watched key has changed: %+v", out)
+			t.Fatalf("EXEC after a watched key changed = %+v, want ErrConflict", out)
 		}
 		if v := n.must("GET", "copy"); v.Str != "2" {
-			t.Errorf("copy is %q", v.Str)
+			t.Errorf("GET copy = %q, want 2", v.Str)
 		}
 	})
 }
@@ -321,11 +321,11 @@ func TestSPopInScriptRemovesTheMemberItReturned(t *testing.T) {
 		for range 50 {
 			out := n.eval("SPOP KEYS[1]\nRPUSH drawn $\nGETSET last -\nSET last $", "k")
 			if out.err != nil || out.replies[0].IsError() {
-				t.Fatalf("%+v", out)
+				t.Fatalf("EVAL = %+v, want success", out)
 			}
 		}
 		if left := n.must("SCARD", "k").Int; left != 0 {
-			t.Errorf("%d members are left", left)
+			t.Errorf("SCARD = %d, want 0", left)
 		}
 		drawn := n.must("LRANGE", "drawn", "0", "-1").Elems
 		seen := map[string]bool{}
@@ -333,7 +333,7 @@ func TestSPopInScriptRemovesTheMemberItReturned(t *testing.T) {
 			seen[v.Str] = true
 		}
 		if len(drawn) != 50 || len(seen) != 50 {
-			t.Errorf("%d were drawn, %d of them different", len(drawn), len(seen))
+			t.Errorf("popped %d members, %d of them distinct; want 50 and 50", len(drawn), len(seen))
 		}
 		r.awaitConvergence()
 	})
@@ -352,10 +352,10 @@ func TestScriptRetriedOnNewLeaderRunsOnce(t *testing.T) {
 		done := make(chan result, 1)
 		next.submitScript(&evaluation{Request: req, Retry: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 		if out := <-done; out.err != nil || out.replies[0].Int != 1 {
-			t.Fatalf("the second answer is %+v", out)
+			t.Fatalf("retried script = %+v, want the first reply, 1", out)
 		}
 		if v := next.must("GET", "k"); v.Str != "1" {
-			t.Errorf("the script ran twice: %s", v.Str)
+			t.Errorf("GET k = %s, want 1: the script must run once", v.Str)
 		}
 	})
 }
@@ -400,7 +400,7 @@ func TestScriptRejectsForbiddenAndInvalidCommands(t *testing.T) {
 			t.Error(out.err)
 		}
 		if v := n.must("GET", "k"); v.Str != "v" {
-			t.Errorf("k is %q", v.Str)
+			t.Errorf("GET k = %q, want v", v.Str)
 		}
 	})
 }
@@ -410,14 +410,14 @@ func TestBlockedPopIsServedBetweenTwoScripts(t *testing.T) {
 		w := n.waitFor(1, "BLPOP", "k", "0")
 		push, pop := n.evaluate(n.request(call("EVAL", "RPUSH KEYS[1] a\nRPUSH KEYS[1] b", "1", "k"))), n.evaluate(n.request(call("EVAL", "LPOP KEYS[1]", "1", "k")))
 		if out := <-push; out.err != nil || out.replies[0].Int != 2 {
-			t.Fatalf("%+v", out)
+			t.Fatalf("push script = %+v, want 2", out)
 		}
 		if out := <-pop; out.err != nil || out.replies[0].Str != "b" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("pop script = %+v, want b", out)
 		}
 		w.want(t, "a")
 		if n.stats.scriptRetries.Load() != 0 {
-			t.Errorf("%d scripts were retried", n.stats.scriptRetries.Load())
+			t.Errorf("%d scripts were retried, want 0", n.stats.scriptRetries.Load())
 		}
 	})
 }
@@ -431,13 +431,13 @@ func TestClosingGroupAbortsRunningScript(t *testing.T) {
 		began := time.Now()
 		r.crash(n.name)
 		if took := time.Since(began); took > time.Minute {
-			t.Errorf("the group took %v to stop", took)
+			t.Errorf("Close took %v, want at most 1m", took)
 		}
 		if out := <-slow; out.err == nil {
-			t.Errorf("%+v", out)
+			t.Errorf("aborted script = %+v, want an error", out)
 		}
 		if v := r.leader().must("GET", "k"); v.Str != "1" {
-			t.Errorf("an aborted script left %q", v.Str)
+			t.Errorf("GET k = %q, want 1: an aborted script must have no effect", v.Str)
 		}
 	})
 }
@@ -447,23 +447,23 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "k", "1")
 		if killed := n.KillScripts(); killed != 0 {
-			t.Errorf("%d were killed", killed)
+			t.Errorf("KillScripts = %d with no script running, want 0", killed)
 		}
 		for _, kind := range []fsm.RequestKind{fsm.Run, fsm.Exec} {
 			req := n.request(call("INCR", "k"), call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), call("INCR", "k"))
 			req.Kind = kind
 			slow := n.evaluate(req)
-			r.wait("the script to run for long", func() bool { return n.KillScripts() > 0 })
+			r.wait("the script to become killable", func() bool { return n.KillScripts() > 0 })
 			out := <-slow
 			if out.err != nil || out.replies[1].Str != "ERR "+errKilled.Error() {
-				t.Fatalf("%+v", out)
+				t.Fatalf("killed script = %+v, want the SCRIPT KILL error", out)
 			}
 			if last := out.replies[2]; kind == fsm.Run && last.Kind != resp.None || kind == fsm.Exec && last.Int != 4 {
-				t.Errorf("the call after it: %+v", last)
+				t.Errorf("call after the killed script = %+v, want it executed only in a transaction", last)
 			}
 		}
 		if v := n.must("GET", "k"); v.Str != "4" {
-			t.Errorf("k is %q", v.Str)
+			t.Errorf("GET k = %q, want 4", v.Str)
 		}
 		r.awaitConvergence()
 	})
@@ -485,7 +485,7 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 				next := r.leader(n.name)
 				next.must("SET", "k", "2")
 				r.net.HealAll()
-				r.wait("the first to lead again", func() bool {
+				r.wait("the first leader to be re-elected", func() bool {
 					if next := r.leader(); next != n {
 						next.TransferLeadership(context.Background(), n.name)
 						time.Sleep(200 * time.Millisecond)
@@ -495,10 +495,10 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 				})
 			}
 			if out := <-slow; !errors.Is(out.err, ErrNotLeader) {
-				t.Errorf("%+v", out)
+				t.Errorf("script from a lost leadership = %+v, want ErrNotLeader", out)
 			}
 			if v := n.must("GET", "k"); v.Str != "2" {
-				t.Errorf("k is %q", v.Str)
+				t.Errorf("GET k = %q, want 2", v.Str)
 			}
 		})
 	}
@@ -520,11 +520,11 @@ func TestScriptRejectsVersionGatedCommandUntilAllNodesSupportIt(t *testing.T) {
 		r.leader()
 		n.must("SET", "other", "v") // registers the proposer, which a script needs
 		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Str != resp.ErrVersionGated.Str {
-			t.Errorf("before, PFADD answers %+v", out)
+			t.Errorf("PFADD before all nodes support it = %+v, want a feature level error", out)
 		}
 		all.Store(true)
 		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Int != 1 {
-			t.Errorf("afterwards, PFADD answers %+v", out)
+			t.Errorf("PFADD once all nodes support it = %+v, want 1", out)
 		}
 	}, "v")
 }
@@ -552,7 +552,7 @@ func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 		}
 		req := n.request(call("SET", "k", "no"), call("EVAL", "GET KEYS[1]", "1", "k"))
 		if out := <-n.evaluate(req); !errors.Is(out.err, ErrNoMemory) {
-			t.Errorf("%+v", out)
+			t.Errorf("SET next to a script at the memory limit = %+v, want ErrNoMemory", out)
 		}
 	}, "v")
 }
@@ -573,14 +573,14 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 				req.Kind = kind
 				out := <-n.evaluate(req)
 				if out.err != nil || out.replies[0].Str != want {
-					t.Errorf("%v, %.100s, want %s", out.err, out.replies[0].Str, want)
+					t.Errorf("oversized script = %v, %.100s; want %s", out.err, out.replies[0].Str, want)
 				}
 				if last := out.replies[1]; kind == fsm.Run && last.Kind != resp.None || kind == fsm.Exec && last.Int != before+1 {
-					t.Errorf("the call after it: %+v", last)
+					t.Errorf("call after the oversized script = %+v, want it executed only in a transaction", last)
 				}
 			}
 			if left := n.must("EXISTS", "other"); left.Int != 0 {
-				t.Errorf("a script that has ended with %q has left changes", want)
+				t.Errorf("script that failed with %q was not rolled back", want)
 			}
 		}
 		r.awaitConvergence()
@@ -590,7 +590,7 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 // The manual guarantees that one script can delete 400,000 keys.
 func TestScriptEffectLimitAllows400000Deletions(t *testing.T) {
 	if size := 400_000 * sizeOf(call("DEL", "session:1234567").Args); size > maxEffects {
-		t.Errorf("the changes take %d bytes, and may take %d", size, maxEffects)
+		t.Errorf("effects take %d bytes, want at most %d", size, maxEffects)
 	}
 }
 
@@ -614,14 +614,14 @@ func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 			}
 		}
 		if len(effects) != 5 || len(effects[0]) != 1 || len(effects[1]) != maxMergedDelKeys || len(effects[3]) != 20-2*maxMergedDelKeys || effects[4][0] != "last" {
-			t.Errorf("%q", effects)
+			t.Errorf("logged DELs = %q, want them merged within each script only", effects)
 		}
 		version := n.machine.StateVersion()
 		if out := n.eval(text, "k"); out.err != nil || out.replies[0].Int != 1 {
-			t.Fatalf("%+v", out)
+			t.Fatalf("EVAL = %+v, want 1", out)
 		}
 		if v := n.machine.StateVersion(); v != version+20 {
-			t.Errorf("20 keys were deleted in %d steps", v-version)
+			t.Errorf("deleting 20 keys advanced the state version by %d, want 20", v-version)
 		}
 		r.awaitConvergence()
 	})
@@ -642,7 +642,7 @@ func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
 		}
 		done := slices.IndexFunc(out.replies, func(v resp.Value) bool { return v.Kind == resp.None })
 		if done < 10 || n.must("GET", "n").Str != fmt.Sprint(done) {
-			t.Errorf("%d scripts have replies, and %s were executed", done, n.must("GET", "n").Str)
+			t.Errorf("%d scripts got replies and %s ran, want the same number, at least 10", done, n.must("GET", "n").Str)
 		}
 		r.awaitConvergence()
 	})
@@ -660,7 +660,7 @@ func TestScriptReadingUncommittedEffectsGoesThroughLog(t *testing.T) {
 		}
 		n.must("INCR", "k")
 		if out := <-second; out.err != nil || out.replies[0].Str == "" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("EVAL = %+v, want success", out)
 		}
 		r.awaitConvergence()
 	})
@@ -675,7 +675,7 @@ func TestSlowScriptAppliesConditionalExpireAsEvaluated(t *testing.T) {
 			t.Fatal(out.err)
 		}
 		if ttl := n.must("PTTL", "k").Int; ttl < 59_000 {
-			t.Errorf("%d ms are left of what the script was told it has set", ttl)
+			t.Errorf("PTTL = %d, want about the 59900 that the script set", ttl)
 		}
 	})
 }
@@ -688,10 +688,10 @@ func TestScriptAfterSwapDBInSameRequestDoesNotConflict(t *testing.T) {
 		there.DB = 1
 		out := <-n.evaluate(n.request(there, call("SWAPDB", "0", "1"), call("GET", "k"), call("EVAL", "SET copy KEYS[1]", "1", "k")))
 		if out.err != nil || out.replies[2].Str != "there" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("request = %+v, want GET to see the swapped database", out)
 		}
 		if again := n.stats.scriptRetries.Load(); again != 0 {
-			t.Errorf("the script was retried %d times", again)
+			t.Errorf("script was retried %d times, want 0", again)
 		}
 	})
 }

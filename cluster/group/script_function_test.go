@@ -53,11 +53,11 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 			{"FCALL GET_KEYS[1] 2 k", "ERR Number of keys can't be greater than number of args"},
 		} {
 			if out := <-n.evaluate(n.request(call(strings.Fields(tt.call)...))); out.err != nil || out.replies[0].Str != tt.want {
-				t.Errorf("%s: %+v", tt.call, out)
+				t.Errorf("%s: unexpected result %+v", tt.call, out)
 			}
 		}
 		if asked := fresh.Load(); asked != 2 {
-			t.Errorf("the node has asked %d times for functions, and lacked two", asked)
+			t.Errorf("functions were refreshed %d times, want 2", asked)
 		}
 		r.awaitConvergence()
 	}, "a", "b", "c")
@@ -72,14 +72,14 @@ func TestFunctionNamedAfterLockScriptSHAIsNotBuiltin(t *testing.T) {
 		c := n.request(call("EVAL", text, "1", "k", "x")).Calls[0]
 		sha, _, known := n.Script(c, true)
 		if !known {
-			t.Fatal("the script is unknown")
+			t.Fatal("loaded script is not in the cache")
 		}
 		f := n.request(call("FCALL", sha, "1", "k", "x"))
 		if out := <-n.evaluate(f); out.err != nil || out.replies[0].Str != errNoFunction.Str {
-			t.Errorf("%+v", out)
+			t.Errorf("FCALL with a script's SHA1 = %+v, want function not found", out)
 		}
 		if !fsm.IsSpeculative(f.Calls[0]) {
-			t.Error("the function would go into the log as a call")
+			t.Error("FCALL is not marked for evaluation")
 		}
 	})
 }
@@ -92,21 +92,21 @@ func TestRunningFunctionIsReportedAndCanBeKilled(t *testing.T) {
 		n := r.leader()
 		name := "SET_KEYS[1]_a;sleep_1h"
 		slow := n.evaluateAsOtherProposer(call("FCALL", name, "1", "k"))
-		r.wait("the function to run for long", func() bool { return n.RunningFunction() != nil })
+		r.wait("the function to become killable", func() bool { return n.RunningFunction() != nil })
 		if f := n.RunningFunction(); f.Name != name || !slices.Equal(f.Command, []string{"FCALL", name, "1", "k"}) {
-			t.Errorf("%+v runs", f)
+			t.Errorf("RunningFunction = %+v, want the submitted FCALL", f)
 		}
 		if killed := n.KillScripts(); killed != 1 {
-			t.Errorf("%d were killed", killed)
+			t.Errorf("KillScripts = %d, want 1", killed)
 		}
 		if out := <-slow; out.err != nil || out.replies[0].Str != "ERR "+errKilled.Error() {
-			t.Errorf("%+v", out)
+			t.Errorf("killed function = %+v, want the SCRIPT KILL error", out)
 		}
 		if f := n.RunningFunction(); f != nil {
-			t.Errorf("%+v runs after its end", f)
+			t.Errorf("RunningFunction = %+v after the kill, want nil", f)
 		}
 		if v := n.must("EXISTS", "k"); v.Int != 0 {
-			t.Error("a killed function has written")
+			t.Error("killed function was not rolled back")
 		}
 	}, "a", "b", "c")
 }

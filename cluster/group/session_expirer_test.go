@@ -45,26 +45,26 @@ func TestSessionKeepAlivesWriteNoLogEntries(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			for _, id := range ids {
 				if v, err := n.keepAlive(id); err != nil || v.Kind != resp.Array || v.Elems[0].Int != 10000 {
-					t.Fatalf("%s: %+v, %v", id, v, err)
+					t.Fatalf("keep-alive of %s = %+v, %v; want its TTL", id, v, err)
 				}
 			}
 		}
 		if now, _ := n.Digest(); now != index {
-			t.Errorf("%d entries to keep %d sessions for a minute", now-index, sessions)
+			t.Errorf("wrote %d entries to keep %d sessions alive, want 0", now-index, sessions)
 		}
 		time.Sleep(9900 * time.Millisecond)
 		if c := n.sessions(); c != sessions {
-			t.Fatalf("%d of %d sessions live shortly before their time is over", c, sessions)
+			t.Fatalf("%d sessions are alive just before their TTL, want %d", c, sessions)
 		}
 		time.Sleep(200 * time.Millisecond)
 		if c := n.sessions(); c != 0 {
-			t.Fatalf("%d sessions outlive their time", c)
+			t.Fatalf("%d sessions outlived their TTL", c)
 		}
 		if now, _ := n.Digest(); now-index != (sessions+maxSessionsPerEntry-1)/maxSessionsPerEntry {
-			t.Errorf("%d entries to end %d sessions", now-index, sessions)
+			t.Errorf("wrote %d entries to expire %d sessions, want full batches", now-index, sessions)
 		}
 		if v, err := n.keepAlive(ids[0]); err != nil || !v.IsError() {
-			t.Errorf("a session that has ended: %+v, %v", v, err)
+			t.Errorf("keep-alive of an expired session = %+v, %v; want an error reply", v, err)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 			index, _ := n.Digest()
 			time.Sleep(6 * time.Second)
 			if now, _ := n.Digest(); now-index != entries || n.sessions() != 0 || n.must("DBSIZE").Int != 0 {
-				t.Errorf("drains: %v; %d entries, %d sessions are left", drains, now-index, n.sessions())
+				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left", drains, now-index, n.sessions())
 			}
 		}, "a", "b", "c")
 	}
@@ -126,26 +126,26 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 		all := []*blockedCall{first, both, permit, elected}
 		for len(first.got) == 0 {
 			if time.Sleep(10 * time.Millisecond); time.Since(began) > time.Minute {
-				t.Fatal("the lock is not handed on")
+				t.Fatal("lock was not granted to the next waiter")
 			}
 		}
 		if since := time.Since(began); since < 5*time.Second || since > 5500*time.Millisecond {
-			t.Errorf("handed on after %v", since)
+			t.Errorf("lock was granted after %v, want 5s to 5.5s", since)
 		}
 		synctest.Wait()
 		if now, _ := n.Digest(); now > index+3 { // one each for the expiry, the expired session's waiter, and the next waiter
-			t.Errorf("%d entries", now-index)
+			t.Errorf("wrote %d entries, want at most 3", now-index)
 		}
 		for _, w := range all {
 			if len(w.got) != 1 {
-				t.Fatalf("wait %d has no answer", w.Seq)
+				t.Fatalf("waiter %d got no reply", w.Seq)
 			}
 		}
 		first.want(t, "60000")
 		both.want(t, "60000")
 		permit.want(t, "60000")
 		if out := <-elected.got; out.err != nil || len(out.replies[0].Elems) != 4 {
-			t.Errorf("nobody is elected: %+v", out)
+			t.Errorf("REF.WAITLAST = %+v, want the waiter to be elected", out)
 		}
 		dead.want(t, "NOSESSION the session is not known, or has ended")
 		last.want(t, "")
@@ -169,10 +169,10 @@ func TestSessionCloseAndNextLockGrantShareOneEntry(t *testing.T) {
 					n.must("SESSION.END", id, "")
 				}
 				if got := next.poll(); got != "60000" {
-					t.Errorf("got %q", got)
+					t.Errorf("next waiter got %q, want a grant of 60000 ms", got)
 				}
 				if now, _ := n.Digest(); now != index+1 {
-					t.Errorf("%d entries", now-index)
+					t.Errorf("wrote %d entries, want 1", now-index)
 				}
 			})
 		})
@@ -188,7 +188,7 @@ func TestSessionTTLRestartsAfterLeaderChange(t *testing.T) {
 		for range 4 {
 			time.Sleep(4 * time.Second)
 			if v, err := n.keepAlive(id); err != nil || v.IsError() {
-				t.Fatalf("%+v, %v", v, err)
+				t.Fatalf("keep-alive = %+v, %v; want success", v, err)
 			}
 		}
 		responses := time.Now()
@@ -200,13 +200,13 @@ func TestSessionTTLRestartsAfterLeaderChange(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if since := time.Since(responses); since < 5*time.Second {
-			t.Errorf("the session ended %v after the last keep-alive", since)
+			t.Errorf("session expired %v after its last keep-alive, want at least 5s", since)
 		}
 		if since := time.Since(led); since > 5*time.Second+500*time.Millisecond {
-			t.Errorf("the session ended %v after the new leader's start", since)
+			t.Errorf("session expired %v after the election, want at most 5.5s", since)
 		}
 		if v, err := next.get("k"); err != nil || v.Kind != resp.Null.Kind {
-			t.Errorf("the session's lock is held by %+v, %v", v, err)
+			t.Errorf("GET of the expired session's lock = %+v, %v; want nil", v, err)
 		}
 	})
 }
@@ -221,17 +221,17 @@ func TestPartitionedLeaderExpiresNoSessions(t *testing.T) {
 		for range 30 {
 			time.Sleep(500 * time.Millisecond)
 			if v, err := next.keepAlive(id); err != nil || v.IsError() {
-				t.Fatalf("%+v, %v", v, err)
+				t.Fatalf("keep-alive on the new leader = %+v, %v; want success", v, err)
 			}
 			if v, err := n.keepAlive(id); err == nil {
-				t.Fatalf("the deposed leader answers %+v", v)
+				t.Fatalf("deposed leader acknowledged a keep-alive: %+v", v)
 			}
 		}
 		r.net.HealAll()
 		for range 10 {
 			time.Sleep(500 * time.Millisecond)
 			if v, err := r.leader().keepAlive(id); err != nil || v.IsError() {
-				t.Fatalf("%+v, %v", v, err)
+				t.Fatalf("keep-alive after the partition healed = %+v, %v; want success", v, err)
 			}
 		}
 	})
@@ -251,23 +251,23 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		k.noteSuspension(29 * time.Second)
 		if _, ended, _ := k.next(); len(ended) != 0 {
-			t.Fatalf("%q end", ended)
+			t.Fatalf("sessions %q expired during a suspension", ended)
 		}
 		time.Sleep(4 * time.Second)
 		by, ended, sleep := k.next()
 		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || sleep != 0 {
-			t.Fatalf("%q end, then sleep for %v", ended, sleep)
+			t.Fatalf("next = %q, sleep %v; want s@eu, 0", ended, sleep)
 		}
 		if k.touch("s@eu") {
-			t.Error("a keep-alive is confirmed for a session that is being ended")
+			t.Error("keep-alive was accepted for an expiring session")
 		}
 		k.failed(ended)
 		if !k.touch("s@eu") {
-			t.Error("a session whose end has failed is not kept")
+			t.Error("keep-alive was rejected after the expiry failed")
 		}
 		k.end(lead)
 		if _, ended, sleep := k.next(); len(ended) != 0 || sleep != 0 {
-			t.Errorf("%q end, sleep for %v: the lead is lost", ended, sleep)
+			t.Errorf("next after losing the leadership = %q, sleep %v; want none, 0", ended, sleep)
 		}
 	})
 }

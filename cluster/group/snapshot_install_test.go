@@ -71,7 +71,7 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 		s := &slowSnapshots{part: time.Second}
 		slow[away] = s
 		back := r.open(away)
-		r.wait("a snapshot is installed", func() bool { return s.begun.Load() == 1 })
+		r.wait("the snapshot installation to start", func() bool { return s.begun.Load() == 1 })
 		test(r, n, back, s)
 	}, "n1", "n2", "n3")
 }
@@ -86,16 +86,16 @@ func TestFollowerNeedsOnlyOneSnapshotUnderLoad(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if taken := n.Status().Snapshots - before; taken < 5 {
-			t.Errorf("the leader took %d snapshots meanwhile: that is no load", taken)
+			t.Errorf("leader took %d snapshots, but the test needs at least 5", taken)
 		}
 		r.awaitConvergence()
 		if sent := s.begun.Load(); sent != 1 {
-			t.Errorf("the follower was sent %d snapshots", sent)
+			t.Errorf("follower was sent %d snapshots, want 1", sent)
 		}
 		time.Sleep(2 * snapshotPoll)
 		must(t, n.Snapshot())
 		if first, _ := r.disks[n.name].FirstIndex(); n.raft.LastIndex()-first > 50 {
-			t.Errorf("the leader keeps %d entries that nobody needs", n.raft.LastIndex()-first)
+			t.Errorf("leader still retains %d entries, want at most 50", n.raft.LastIndex()-first)
 		}
 	})
 }
@@ -109,10 +109,10 @@ func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
 				r.crash(name)
 			}
 		}
-		r.wait("the snapshot is installed", func() bool { return back.stats.restored.Load() > 0 })
+		r.wait("the snapshot to be installed", func() bool { return back.stats.restored.Load() > 0 })
 		n.must("SET", "k", "after")
 		if now := n.raft.CurrentTerm(); now != term {
-			t.Errorf("the leader of term %d leads in term %d", term, now)
+			t.Errorf("term changed from %d to %d", term, now)
 		}
 	})
 }
@@ -139,7 +139,7 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 					for name, n := range r.running {
 						if now := n.Status().Snapshots; now > taken[name] {
 							if pause := time.Since(last); pause < 10*time.Second {
-								t.Errorf("%s takes a snapshot %v after another replica", name, pause)
+								t.Errorf("%s took a snapshot %v after another replica, want at least 10s", name, pause)
 							}
 							taken[name], last = now, time.Now()
 						}
@@ -147,7 +147,7 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 				}
 				for name := range r.running {
 					if taken[name] < 4 || taken[name] > 6 {
-						t.Errorf("%s has taken %d snapshots in five minutes", name, taken[name])
+						t.Errorf("%s took %d snapshots in five minutes, want 4 to 6", name, taken[name])
 					}
 				}
 			}, "n1", "n2", "n3")
@@ -167,14 +167,14 @@ func TestCloseAbortsSnapshotInProgress(t *testing.T) {
 		}
 		taken := make(chan error, 1)
 		go func() { taken <- n.Snapshot() }()
-		r.wait("a snapshot is written", func() bool { return s.begun.Load() == 1 })
+		r.wait("the snapshot to start", func() bool { return s.begun.Load() == 1 })
 		began := time.Now()
 		r.crash("v")
 		if took := time.Since(began); took > 3*time.Second {
-			t.Errorf("the replica stopped after %v", took)
+			t.Errorf("Close took %v, want at most 3s", took)
 		}
 		if err := <-taken; err == nil {
-			t.Error("the snapshot is said to be taken")
+			t.Error("Snapshot succeeded although it was aborted")
 		}
 	}, "v")
 }
@@ -211,10 +211,10 @@ func TestCancelledOpenAbortsSnapshotRestore(t *testing.T) {
 		}
 		began := time.Now()
 		if _, err := r.tryOpen("v"); !errors.Is(err, ErrStopped) && (err == nil || !strings.Contains(err.Error(), "snapshot")) {
-			t.Errorf("Open says %v", err)
+			t.Errorf("Open = %v, want an aborted snapshot restore", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("Open took %v", took)
+			t.Errorf("Open took %v, want at most 10s", took)
 		}
 	}, "v")
 }

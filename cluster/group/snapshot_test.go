@@ -28,14 +28,14 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 		time.Sleep(2 * snapshotPoll) // adjustRetention has run
 		must(t, n.Snapshot())
 		if first, _ := r.disks[n.name].FirstIndex(); first <= had+1 {
-			t.Fatalf("the leader still has entry %d, which the replica lacks", first)
+			t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)
 		}
 		back := r.open(away)
 		r.awaitConvergence()
 		n.must("INCR", "before")
 		r.awaitConvergence()
 		if v := back.Read([]command.Call{call("GET", "before"), call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(DefaultLimits().TrailingEntries)+1 {
-			t.Errorf("the replica has %+v", v)
+			t.Errorf("GET before and DBSIZE on the follower = %+v, want the leader's state", v)
 		}
 		// The replica can also restart from the snapshot that it received.
 		r.crash(away)
@@ -57,7 +57,7 @@ func TestChangeLogRestartsAtRestoredSnapshot(t *testing.T) {
 		r.leader()
 		n.must("SET", "before", "1")
 		if changes.Len() != 1 || changes.Since() != 0 {
-			t.Fatalf("%d changes are known since %d", changes.Len(), changes.Since())
+			t.Fatalf("change log has %d changes since version %d, want 1 since 0", changes.Len(), changes.Since())
 		}
 		must(t, n.Snapshot())
 		n.must("SET", "after", "2")
@@ -67,10 +67,10 @@ func TestChangeLogRestartsAtRestoredSnapshot(t *testing.T) {
 		n.View(func(m *fsm.Machine) {
 			since, list := changes.Since(), changes.Take(10)
 			if since != 1 || len(list) != 1 || list[0].Key != "after" || list[0].Version != m.StateVersion() {
-				t.Errorf("known are %+v since %d, and there were %d", list, since, m.StateVersion())
+				t.Errorf("change log = %+v since version %d, want only the key after, at version %d", list, since, m.StateVersion())
 			}
 			if i, ok := m.Image(0, "after"); !ok || i.Version() != m.StateVersion() {
-				t.Errorf("the state has %v", ok)
+				t.Errorf("Image(after): found = %v, want the latest version", ok)
 			}
 		})
 	}, "v")
@@ -113,14 +113,14 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 				switch {
 				case tc.due > time.Hour:
 					if s.Snapshots != 0 {
-						t.Errorf("%d snapshots for nothing", s.Snapshots)
+						t.Errorf("took %d snapshots, want 0", s.Snapshots)
 					}
 				case s.Snapshots != 1:
-					t.Errorf("%d snapshots in ten minutes, of which nine were idle", s.Snapshots)
+					t.Errorf("took %d snapshots in ten mostly idle minutes, want 1", s.Snapshots)
 				case taken > tc.due+2*snapshotPoll || taken < tc.due-2*snapshotPoll:
-					t.Errorf("the snapshot came after %v, not %v", taken, tc.due)
+					t.Errorf("snapshot was taken after %v, want %v", taken, tc.due)
 				case s.SnapshotBytes == 0:
-					t.Error("the size of the snapshot is not known")
+					t.Error("SnapshotBytes = 0 after a snapshot")
 				}
 			}, "v")
 		})
@@ -154,11 +154,11 @@ func TestDivergedReplicaStops(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if now, _ := victim.Digest(); now != applied {
-			t.Errorf("the replica continued from entry %d to %d", applied, now)
+			t.Errorf("diverged replica kept applying entries, from %d to %d", applied, now)
 		}
 		for _, other := range r.running {
 			if other != victim && len(other.failures()) > 0 {
-				t.Errorf("%s stops as well: %v", other.name, other.failures())
+				t.Errorf("healthy replica %s failed too: %v", other.name, other.failures())
 			}
 		}
 	}, "n1", "n2", "n3")

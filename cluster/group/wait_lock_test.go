@@ -42,24 +42,24 @@ func TestLockIsGrantedToWaitersInFIFOOrder(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if now, _ := n.Digest(); now != index || n.Waiters() != 100 {
-			t.Fatalf("%d entries, %d wait", now-index, n.Waiters())
+			t.Fatalf("wrote %d entries with %d waiters, want 0 and 100", now-index, n.Waiters())
 		}
 		for i, w := range all {
 			n.must("LOCK.RELEASE", "k", token)
 			synctest.Wait()
 			if len(w.got) != 1 || n.Waiters() != 99-i {
-				t.Fatalf("waiter %d got %d answers, %d wait", i, len(w.got), n.Waiters())
+				t.Fatalf("waiter %d got %d replies and %d waiters remain, want one grant per release", i, len(w.got), n.Waiters())
 			}
 			out := <-w.got
 			token = strconv.FormatInt(out.replies[0].Elems[0].Int, 10)
 		}
 		// Each release is one entry, which also grants the lock to the next waiter.
 		if now, _ := n.Digest(); now-index != 100 {
-			t.Errorf("%d entries for 100 grants", now-index)
+			t.Errorf("wrote %d entries for 100 grants, want 100", now-index)
 		}
 		n.must("LOCK.RELEASE", "k", token)
 		if len(n.waiters.byID)+len(n.waiters.pops)+len(n.waiters.queued) != 0 {
-			t.Errorf("the table keeps %d waiters", len(n.waiters.byID))
+			t.Errorf("%d waiters remain in the table, want 0", len(n.waiters.byID))
 		}
 	})
 }
@@ -83,19 +83,19 @@ func TestLockWaitResentViaAnotherNodeKeepsQueuePosition(t *testing.T) {
 				n.must("LOCK.RELEASE", "k", token)
 				synctest.Wait()
 				if n.granted() != "owner" || len(again.got) != 1 || len(other.got) != 0 {
-					t.Fatalf("%s has the lock; answers: %d and %d", n.granted(), len(again.got), len(other.got))
+					t.Fatalf("lock holder = %s, resent call got %d replies, other waiter got %d; want owner, 1, 0", n.granted(), len(again.got), len(other.got))
 				}
 				token = n.holderToken(0)
 				if got := <-again.got; strconv.FormatInt(got.replies[0].Elems[0].Int, 10) != token {
-					t.Errorf("got %+v, not the token %s", got, token)
+					t.Errorf("resent call = %+v, want token %s", got, token)
 				}
 				if before == "the grant" && len(first.got) != 1 {
-					t.Error("the first request has no answer")
+					t.Error("the original call got no reply")
 				}
 				n.must("LOCK.RELEASE", "k", token)
 				synctest.Wait()
 				if len(other.got) != 1 || n.Waiters() != 0 {
-					t.Errorf("%d answers for the next, %d wait", len(other.got), n.Waiters())
+					t.Errorf("next waiter got %d replies and %d waiters remain, want 1 and 0", len(other.got), n.Waiters())
 				}
 			})
 		})
@@ -130,7 +130,7 @@ func TestLockWaitTimesOutOnlyAfterCompetingGrantIsVisible(t *testing.T) {
 		n.EndWait(late.Wait)
 		late.want(t, ErrCancelled.Error())
 		if holder != "first" {
-			t.Errorf("when the lock was refused, %q had it", holder)
+			t.Errorf("holder at the time of the timeout = %q, want first", holder)
 		}
 		first.want(t, "60000")
 	})
@@ -153,11 +153,11 @@ func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
 			n.must("LOCK.RELEASE", "k", token)
 			synctest.Wait()
 			if n.granted() != c.next {
-				t.Errorf("after %v the lock went to %s", c.away, n.granted())
+				t.Errorf("after a gap of %v, the lock went to the wrong waiter: %s", c.away, n.granted())
 			}
 			n.must("LOCK.RELEASE", "k", n.holderToken(0)) // so that the other call gets it
 			if time.Sleep(2 * positionGrace); len(n.waiters.positions) != 0 {
-				t.Errorf("%d places are kept", len(n.waiters.positions))
+				t.Errorf("%d queue positions remain, want 0", len(n.waiters.positions))
 			}
 		})
 	}
@@ -181,7 +181,7 @@ func TestLockExpiryAndNextGrantShareOneEntry(t *testing.T) {
 				time.Sleep(time.Second)
 				next.want(t, "60000")
 				if now, _ := n.Digest(); now != index+1 {
-					t.Errorf("%d entries", now-index)
+					t.Errorf("wrote %d entries, want 1", now-index)
 				}
 			})
 		})
@@ -203,7 +203,7 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 				token := n.take("first", ttl)
 				w := n.lockWait(1, "next", "60000")
 				if got := w.poll(); got != "" {
-					t.Fatalf("it got %q while another has it", got)
+					t.Fatalf("waiter got %q while the lock was held", got)
 				}
 				switch how {
 				case "EVAL DEL k":
@@ -221,7 +221,7 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 				}
 				w.want(t, "60000")
 				if n.granted() != "next" {
-					t.Errorf("%q has it", n.granted())
+					t.Errorf("lock holder = %q, want next", n.granted())
 				}
 			})
 		})
@@ -238,10 +238,10 @@ func TestNewCallsDoNotOvertakeLockWaiters(t *testing.T) {
 		r4 := n.lockWait(3, "r4", "60000", "SHARED")
 		last := n.lockWait(4, "w2", "60000")
 		if v := n.must("LOCK.ACQUIRE", "k", "r5", "60000", "SHARED"); len(v.Elems) != 0 {
-			t.Errorf("a reader overtook the writer that waits: %+v", v)
+			t.Errorf("a reader overtook a waiting writer: %+v", v)
 		}
 		if v := n.must("LOCK.ACQUIRE", "k", "r1", "60000", "SHARED"); len(v.Elems) == 0 {
-			t.Error("a holder that asked again was refused")
+			t.Error("a holder's repeated LOCK.ACQUIRE was rejected")
 		}
 		again := n.lockWait(5, "r2", "60000", "SHARED")
 		again.want(t, "60000")
@@ -266,7 +266,7 @@ func TestNewCallsDoNotOvertakeLockWaiters(t *testing.T) {
 		<-freed
 		waits.want(t, "60000")
 		if n.granted() != "next" {
-			t.Errorf("%q has it", n.granted())
+			t.Errorf("lock holder = %q, want next", n.granted())
 		}
 	})
 }
@@ -324,7 +324,7 @@ func TestWaitOnFreeLockIsGrantedImmediately(t *testing.T) {
 		index, _ := n.Digest()
 		n.lockWait(1, "me", "60000").want(t, "60000")
 		if now, _ := n.Digest(); now != index+1 {
-			t.Errorf("it took %d entries", now-index)
+			t.Errorf("wrote %d entries, want 1", now-index)
 		}
 		n.lockWait(2, "me", "x").want(t, "ERR value is not an integer or out of range")
 	})

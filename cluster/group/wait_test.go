@@ -27,7 +27,7 @@ func TestSwapDBMarksAwaitedKeysOfBothDatabases(t *testing.T) {
 	w.changed(2, "c")
 	w.swapped(0, 2)
 	if want := map[dbKey]struct{}{{0, "a"}: {}, {2, "c"}: {}}; !maps.Equal(w.marked, want) {
-		t.Fatalf("marked are %v, want %v", w.marked, want)
+		t.Fatalf("marked keys = %v, want %v", w.marked, want)
 	}
 }
 
@@ -94,7 +94,7 @@ func (w *blockedCall) eventually() string {
 func (w *blockedCall) want(t *testing.T, want string) {
 	t.Helper()
 	if got := w.eventually(); got != want {
-		t.Errorf("wait %d got %q, want %q", w.Seq, got, want)
+		t.Errorf("waiter %d got %q, want %q", w.Seq, got, want)
 	}
 }
 
@@ -118,17 +118,17 @@ func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if now, _ := n.Digest(); now != index || n.Waiters() != 1000 {
-			t.Fatalf("%d entries, %d wait", now-index, n.Waiters())
+			t.Fatalf("wrote %d entries with %d waiters, want 0 and 1000", now-index, n.Waiters())
 		}
 		for i := range 5 {
 			n.must("RPUSH", "k", fmt.Sprint(i))
 			all[i].want(t, fmt.Sprint(i))
 			if n.Waiters() != 999-i {
-				t.Fatalf("%d wait after push %d", n.Waiters(), i)
+				t.Fatalf("%d waiters remain after push %d, want one served per push", n.Waiters(), i)
 			}
 		}
 		if now, _ := n.Digest(); now != index+5 {
-			t.Errorf("%d entries for 5 pushes", now-index)
+			t.Errorf("wrote %d entries for 5 pushes, want 5", now-index)
 		}
 		var args []string
 		for i := range 995 {
@@ -139,10 +139,10 @@ func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
 			w.want(t, fmt.Sprint(i+5))
 		}
 		if now, _ := n.Digest(); now != index+6 {
-			t.Errorf("%d entries for 6 pushes", now-index)
+			t.Errorf("wrote %d entries for 6 pushes, want 6", now-index)
 		}
 		if len(n.waiters.byID)+len(n.waiters.pops) != 0 {
-			t.Errorf("the table has %d waiters and %d keys left", len(n.waiters.byID), len(n.waiters.pops))
+			t.Errorf("table still holds %d waiters and %d keys, want none", len(n.waiters.byID), len(n.waiters.pops))
 		}
 		r.awaitConvergence()
 	})
@@ -209,7 +209,7 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 				if tt.name == "blmpop" {
 					time.Sleep(time.Second)
 					if len(wait.got) != 1 {
-						t.Error("it got nothing")
+						t.Error("BLMPOP got no reply")
 					}
 					return
 				}
@@ -242,7 +242,7 @@ func TestBlockingPopFindsExistingOrInFlightElement(t *testing.T) {
 		w.want(t, "late")
 		n.waitFor(3, "BLPOP", "first", "0").want(t, resp.ErrWrongType.Str)
 		if n.Waiters() != 0 {
-			t.Errorf("%d wait", n.Waiters())
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
 }
@@ -275,14 +275,14 @@ func TestWaitersAreServedOnlyAfterWholeTransaction(t *testing.T) {
 		req := n.request(call("RPUSH", "k", "a"), call("RPUSH", "k", "b"), call("LPUSH", "k", "c"), call("RPOP", "k"))
 		req.Kind = fsm.Exec
 		if out := <-n.submit(req); out.err != nil || out.replies[3].Str != "b" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("EXEC = %+v, want RPOP to return b", out)
 		}
 		w.want(t, "c")
 		v.want(t, "a")
 		// In a pipeline, waiters are served after each command.
 		u := n.waitFor(3, "BLPOP", "k", "0")
 		if out := <-n.submit(n.request(call("RPUSH", "k", "a"), call("LLEN", "k"))); out.err != nil || out.replies[1].Int != 0 {
-			t.Fatalf("%+v", out)
+			t.Fatalf("pipeline = %+v, want LLEN to return 0", out)
 		}
 		u.want(t, "a")
 	})
@@ -300,7 +300,7 @@ func TestBLMoveChainIsServedInOneEntry(t *testing.T) {
 			w.want(t, "x")
 		}
 		if now, _ := n.Digest(); now != index+1 {
-			t.Errorf("%d entries", now-index)
+			t.Errorf("wrote %d entries, want 1", now-index)
 		}
 	})
 }
@@ -317,7 +317,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		// A call that is cancelled while in flight gets the outcome of its entry.
 		served, empty := n.waitFor(3, "BLPOP", "k", "0"), n.waitFor(4, "BLPOP", "j", "0")
 		pushed, deleted := n.submit(n.request(call("RPUSH", "k", "b"))), n.submit(n.request(call("DEL", "j")))
-		r.wait("the entry to be on its way", func() bool {
+		r.wait("the waiter's entry to be proposed", func() bool {
 			n.waiters.mu.Lock()
 			defer n.waiters.mu.Unlock()
 			found := n.waiters.byID[waitID{waitProposer, 3}]
@@ -330,7 +330,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		served.want(t, "b")
 		empty.want(t, ErrCancelled.Error())
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d wait, %d in the table", n.Waiters(), len(n.waiters.byID))
+			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
 		}
 	})
 }
@@ -350,7 +350,7 @@ func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 		cancelled.want(t, ErrCancelled.Error())
 		again.want(t, "b")
 		if v := n.must("LRANGE", "k", "0", "-1"); len(v.Elems) != 1 || n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d elements are left, %d wait, %d in the table", len(v.Elems), n.Waiters(), len(n.waiters.byID))
+			t.Errorf("%d elements remain, %d waiters are blocked and %d are in the table; want 1, 0, 0", len(v.Elems), n.Waiters(), len(n.waiters.byID))
 		}
 	})
 }
@@ -383,7 +383,7 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 			late.want(t, []string{"a", ErrCancelled.Error(), resp.ErrWrongType.Str}[i])
 		}
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
-			t.Errorf("%d wait, %d in the table", n.Waiters(), len(n.waiters.byID))
+			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
 		}
 	})
 }
@@ -403,24 +403,24 @@ func TestResentWaitGetsOutcomeOfEntryStillInFlight(t *testing.T) {
 		}
 		entries[0][0].Done(nil, ErrUnknownProposer)
 		if out := <-first.got; !errors.Is(out.err, ErrUnknownProposer) {
-			t.Fatalf("%+v", out)
+			t.Fatalf("first attempt = %+v, want ErrUnknownProposer", out)
 		}
 		again := newWait(1, "BLPOP", "k", "0")
 		if next := g.waiters.add(newWaiter(again.Wait), false, false); !next.known {
-			t.Fatal("it is forgotten while an entry has it")
+			t.Fatal("waiter left the table while its call was in flight")
 		}
 		if over {
 			g.CancelWait(again.Wait)
 		}
 		if len(again.got) > 0 {
-			t.Fatal("it is told before the entry is")
+			t.Fatal("waiter got a reply before its entry completed")
 		}
 		entries[1][0].Done(reply, nil)
 		if out := <-again.got; out.err != nil || out.replies[0].Elems[1].Str != "a" {
-			t.Fatalf("%+v", out)
+			t.Fatalf("resent call = %+v, want element a", out)
 		}
 		if len(g.waiters.byID)+len(g.waiters.pops) != 0 || g.Waiters() != 0 {
-			t.Errorf("%d are left in the table", len(g.waiters.byID))
+			t.Errorf("%d waiters remain in the table, want 0", len(g.waiters.byID))
 		}
 	}
 }
@@ -436,7 +436,7 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 		push := n.submit(n.request(call("RPUSH", "k", "lost"))) // the entry also contains the first waiters
 		time.Sleep(time.Minute)
 		if out := <-push; out.err == nil {
-			t.Fatal("a leader that nobody hears has executed a command")
+			t.Fatal("a partitioned leader acknowledged a write")
 		}
 		for _, w := range all {
 			w.want(t, ErrNotLeader.Error())
@@ -480,10 +480,10 @@ func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 				next.submitWait(again.Wait)
 				again.want(t, "x") // the same element, whether or not the first reply arrived
 				if got != "" && got != "x" && got != ErrNotLeader.Error() && got != ErrStopped.Error() {
-					t.Errorf("the first answer was %q", got)
+					t.Errorf("first attempt got %q, want x or a leadership error", got)
 				}
 				if left := next.must("LLEN", "k").Int; left != 0 {
-					t.Errorf("%d are left", left)
+					t.Errorf("LLEN = %d, want 0", left)
 				}
 			})
 		})
@@ -511,7 +511,7 @@ func TestFullDiskRejectsNewWaitsButKeepsQueuedOnes(t *testing.T) {
 		level.Store(uint32(storage.SpaceOK))
 		w.want(t, "")
 		if now, _ := n.Digest(); now != index+1 {
-			t.Errorf("%d entries when there is room again, want the one that offers", now-index)
+			t.Errorf("wrote %d entries after space was freed, want 1 for the ready key", now-index)
 		}
 		n.must("RPUSH", "k", "b")
 		w.want(t, "b")
@@ -532,16 +532,16 @@ func TestWaitersPerEntryAreBounded(t *testing.T) {
 		calls = append(calls, &proposal{Calls: oneCall("RPUSH", "k", "v")})
 	}
 	if got := g.waitersFor(calls, nil, nil); len(got) != maxWaitersPerEntry {
-		t.Errorf("%d are in an entry", len(got))
+		t.Errorf("entry has %d waiters, want maxWaitersPerEntry", len(got))
 	}
 	if got := g.waitersFor(calls[:3], nil, nil); len(got) != maxWaitersPerEntry {
-		t.Errorf("%d are in the next, which has to have those before", len(got))
+		t.Errorf("next entry has %d waiters, want all that are still in flight", len(got))
 	}
 	if got := g.waitersFor([]*proposal{{Calls: []command.Call{call("GET", "k"), call("RPUSH", "other", "v")}}}, nil, nil); len(got) != 0 {
-		t.Errorf("%d are in an entry that brings nothing", len(got))
+		t.Errorf("entry for unrelated keys has %d waiters, want 0", len(got))
 	}
 	if !slices.IsSortedFunc(g.waiters.pops[dbKey{0, "k"}], func(a, b *waiter) int { return a.wait.Since.Compare(b.wait.Since) }) {
-		t.Error("the line is not in order")
+		t.Error("queue is not ordered by age")
 	}
 }
 
@@ -569,7 +569,7 @@ func TestListFromOtherDatabaseServesWaiterBeforeNextCommand(t *testing.T) {
 				behind.DB = 1
 				out := <-n.submit(n.request(call(bring...), behind))
 				if out.err != nil || out.replies[1].Int != 0 {
-					t.Errorf("the next command finds %+v", out)
+					t.Errorf("request = %+v, want LLEN to return 0", out)
 				}
 				wait.want(t, "a")
 			})

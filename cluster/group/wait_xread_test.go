@@ -37,7 +37,7 @@ func (w *blockedCall) wantEntries(t *testing.T, want string) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	if got := w.entries(); got != want {
-		t.Errorf("wait %d got %q, want %q", w.Seq, got, want)
+		t.Errorf("waiter %d got %q, want %q", w.Seq, got, want)
 	}
 }
 
@@ -53,14 +53,14 @@ func TestOneXAddServesAllBlockedXReads(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if now, _ := n.Digest(); now != index || n.Waiters() != 500 {
-			t.Fatalf("%d entries, %d wait", now-index, n.Waiters())
+			t.Fatalf("wrote %d entries with %d waiters, want 0 and 500", now-index, n.Waiters())
 		}
 		n.must("XADD", "s", "2-2", "a", "b")
 		for _, w := range all {
 			w.wantEntries(t, "s 2-2 ")
 		}
 		if now, _ := n.Digest(); now != index+1 || n.Waiters() != 0 {
-			t.Errorf("%d entries for one that is new, %d still wait", now-index, n.Waiters())
+			t.Errorf("one XADD wrote %d entries and left %d waiters, want 1 and 0", now-index, n.Waiters())
 		}
 	})
 }
@@ -97,7 +97,7 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 		n.must("SET", "text", "v")
 		n.waitFor(4, "XREAD", "BLOCK", "0", "STREAMS", "text", "0").wantEntries(t, resp.ErrWrongType.Str)
 		if n.Waiters() != 0 {
-			t.Errorf("%d wait", n.Waiters())
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
 }
@@ -118,7 +118,7 @@ func TestXReadGroupServesOldestConsumerOfEachGroup(t *testing.T) {
 		late := n.waitFor(101, "XREADGROUP", "GROUP", "late", "c", "BLOCK", "0", "STREAMS", "s", ">")
 		time.Sleep(time.Second)
 		if now, _ := n.Digest(); now != index {
-			t.Fatalf("waiting took %d entries", now-index)
+			t.Fatalf("blocking wrote %d entries, want 0", now-index)
 		}
 		for i := range 3 {
 			n.must("XADD", "s", fmt.Sprint(i+1), "a", "b")
@@ -127,7 +127,7 @@ func TestXReadGroupServesOldestConsumerOfEachGroup(t *testing.T) {
 		}
 		late.wantEntries(t, "s 1-0 ")
 		if now, _ := n.Digest(); now != index+3 {
-			t.Errorf("%d entries for 3 new ones", now-index)
+			t.Errorf("wrote %d entries for 3 XADDs, want 3", now-index)
 		}
 		n.must("XGROUP", "DESTROY", "s", "")
 		all[3].wantEntries(t, "NOGROUP the consumer group this client was blocked on no longer exists")
@@ -137,7 +137,7 @@ func TestXReadGroupServesOldestConsumerOfEachGroup(t *testing.T) {
 		n.must("DEL", "s")
 		left.wantEntries(t, "UNBLOCKED the stream key no longer exists")
 		if n.Waiters() != 0 {
-			t.Errorf("%d wait", n.Waiters())
+			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
 }

@@ -14,7 +14,7 @@ func TestReplicaNameRoundTrips(t *testing.T) {
 		name   string
 	}{{"c", 0, "c"}, {"c", 7, "c#7"}, {"eu-1.a_b", 1 << 63, "eu-1.a_b#9223372036854775808"}} {
 		if got := ReplicaName(tt.node, tt.number); got != tt.name || ReplicaNode(got) != tt.node || ReplicaNumber(got) != tt.number {
-			t.Errorf("node %s, number %d: %s of node %s, want %s", tt.node, tt.number, got, ReplicaNode(got), tt.name)
+			t.Errorf("ReplicaName(%s, %d) = %s with node %s, want %s", tt.node, tt.number, got, ReplicaNode(got), tt.name)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 			s := NextStep(leader, members, voters, learners)
 			if s.Action == "" {
 				if calm && s.Blocker != "" {
-					t.Fatalf("seed %d: all are up, and the group waits: %s", seed, s.Blocker)
+					t.Fatalf("seed %d: blocked although all members are up: %s", seed, s.Blocker)
 				}
 				if calm {
 					break
@@ -112,10 +112,10 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 			}
 			members = take(members, s)
 			if before && !majorityUp(members) {
-				t.Fatalf("seed %d: no majority is up after %v of %+v", seed, s, members)
+				t.Fatalf("seed %d: step %v lost the quorum: %+v", seed, s, members)
 			}
 			if steps > 200 {
-				t.Fatalf("seed %d: no end", seed)
+				t.Fatalf("seed %d: membership did not converge", seed)
 			}
 		}
 		for _, m := range members {

@@ -161,7 +161,7 @@ func TestPlanRejectsInvalidInput(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Plan(tt.nodes, tt.regions, tt.goal)
 			if !errors.Is(err, tt.want) || !strings.Contains(err.Error(), tt.says) {
-				t.Errorf("got %v, want %v saying %q", err, tt.want, tt.says)
+				t.Errorf("Plan = %v, want %v containing %q", err, tt.want, tt.says)
 			}
 		})
 	}
@@ -179,7 +179,7 @@ func TestPlanRejectsUnachievableRegionGoal(t *testing.T) {
 		nodes, regions := parseTopology(t, topology)
 		_, err := Plan(nodes, regions, GoalRegion)
 		if !errors.Is(err, ErrImpossible) || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: got %v, want it to say %q", topology, err, says)
+			t.Errorf("%s: Plan = %v, want an error containing %q", topology, err, says)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestPlanInvariantsHoldForRandomClusters(t *testing.T) {
 				continue
 			}
 			if err != nil {
-				t.Fatalf("%v %v: %v", nodes, regions, err)
+				t.Fatalf("Plan(%v, %v): %v", nodes, regions, err)
 			}
 			planned[goal]++
 			if bad := violatedRule(p, nodes, regions); bad != "" {
@@ -223,7 +223,7 @@ func TestPlanInvariantsHoldForRandomClusters(t *testing.T) {
 		}
 	}
 	if planned[GoalNode] < 3000 || planned[GoalRegion] < 1000 {
-		t.Fatalf("too few clusters could be planned to mean anything: %v", planned)
+		t.Fatalf("too few random clusters could be planned: %v", planned)
 	}
 }
 
@@ -298,7 +298,7 @@ func TestPlanDoesNotDependOnTheOrderOfNodes(t *testing.T) {
 		r.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		got, err := Plan(nodes, regions, GoalNode)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("another order, another plan (%v):\n%+v\n%+v", err, got.Groups, want.Groups)
+			t.Fatalf("plan depends on the order of nodes (error %v):\n%+v\n%+v", err, got.Groups, want.Groups)
 		}
 	}
 }
@@ -322,7 +322,7 @@ func TestPlanBalancesReplicasAndLeaders(t *testing.T) {
 	}
 	for _, n := range nodes {
 		if s := replicas[n.ID]; s < 2 || s > 3 || leads[n.ID] > 1 {
-			t.Errorf("%s holds %d replicas and leads %d groups: %v %v", n.ID, s, leads[n.ID], replicas, leads)
+			t.Errorf("%s holds %d replicas and leads %d groups, want 2 or 3 and at most 1; replicas %v, leaders %v", n.ID, s, leads[n.ID], replicas, leads)
 		}
 	}
 }
@@ -353,7 +353,7 @@ func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 		}
 		for i := range want {
 			if !strings.Contains(got[i], want[i]) {
-				t.Errorf("%s: got %q, want it to say %q", topology, got[i], want[i])
+				t.Errorf("%s: warning %q does not contain %q", topology, got[i], want[i])
 			}
 		}
 	}
@@ -371,7 +371,7 @@ func TestMirrorAddedLaterWarnsOfSingleReplica(t *testing.T) {
 	got := Existing(nodes, regions, GoalNode, p.Groups).Warnings()
 	if len(got) != 2 || !strings.Contains(got[0], "the mirror of a: while a1 is away, it stands still for these groups: b") ||
 		!strings.Contains(got[1], "the mirror of b: while b3 is away, it stands still for these groups: a") {
-		t.Errorf("%q, with the groups %+v", got, p.Groups)
+		t.Errorf("warnings = %q, want one per mirror; groups: %+v", got, p.Groups)
 	}
 }
 
@@ -383,21 +383,21 @@ func TestSlotsAreSplitEvenlyAcrossRegions(t *testing.T) {
 		}
 		ranges := Slots(regions)
 		if len(ranges) != n {
-			t.Fatalf("%d regions: %d ranges", n, len(ranges))
+			t.Fatalf("%d regions got %d ranges, want one each", n, len(ranges))
 		}
 		next := 0
 		for i, r := range ranges {
 			size := int(r.Last) - int(r.First) + 1
 			if int(r.First) != next || r.Region != regions[i] || size < SlotCount/n || size > SlotCount/n+1 {
-				t.Fatalf("%d regions: range %d is %+v", n, i, r)
+				t.Fatalf("%d regions: range %d = %+v, want a contiguous, even share", n, i, r)
 			}
 			next = int(r.Last) + 1
 		}
 		if next != SlotCount {
-			t.Fatalf("%d regions: the ranges end at %d", n, next)
+			t.Fatalf("%d regions: ranges end at %d, want SlotCount", n, next)
 		}
 	}
 	if Slots(nil) != nil {
-		t.Error("no regions, yet somebody got slots")
+		t.Error("Slots(nil) is not nil")
 	}
 }

@@ -65,7 +65,7 @@ func TestBoltFileOpensWithAnyPageSize(t *testing.T) {
 		must(t, made.Close())
 		w := openBolt(t, dir)
 		if all := logOf(t, w); len(all) != 20 || all[0].Index != 1 {
-			t.Errorf("pages of %d bytes: there are %d entries, want 1 to 20", page, len(all))
+			t.Errorf("page size %d: got %d entries, want entries 1 to 20", page, len(all))
 		}
 		must(t, w.Closer.Close())
 
@@ -73,11 +73,11 @@ func TestBoltFileOpensWithAnyPageSize(t *testing.T) {
 		size, pages, err := boltSize(bytes.NewReader(b))
 		must(t, err)
 		if size != int64(page) {
-			t.Fatalf("pages of %d bytes are taken for %d", page, size)
+			t.Fatalf("page size %d was detected as %d", page, size)
 		}
 		must(t, os.Truncate(file, size*pages-1))
 		if s, err := OpenBolt(dir, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "is damaged") {
-			t.Errorf("pages of %d bytes, the last cut off: %v", page, err)
+			t.Errorf("page size %d: opening a truncated file = %v, want a corruption error", page, err)
 			if err == nil {
 				must(t, s.Closer.Close())
 			}
@@ -124,11 +124,11 @@ func TestBoltMetaPagesAreRewrittenAfterFailedSync(t *testing.T) {
 	must(t, os.Chtimes(file, old, old))
 	must(t, prepareBolt(file))
 	if info, err := os.Stat(file); err != nil || info.ModTime().Equal(old) {
-		t.Errorf("nothing was written before the file is opened: %v", err)
+		t.Errorf("prepareBolt did not rewrite the file (stat error: %v)", err)
 	}
 	w = openBolt(t, dir)
 	if got := logOf(t, w); !reflect.DeepEqual(got, want) {
-		t.Errorf("there are %d entries, and not the %d from before", len(got), len(want))
+		t.Errorf("reopened log has %d entries, want the same %d as before", len(got), len(want))
 	}
 	must(t, w.Closer.Close())
 }

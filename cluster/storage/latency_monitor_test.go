@@ -29,7 +29,7 @@ func TestSlowDiskDetectorIgnoresBriefLatencyChanges(t *testing.T) {
 					d.Observe(p.took.Seconds())
 				}
 				if d.Slow() != p.slow {
-					t.Errorf("%s, phase %d: slow is %v", name, i, d.Slow())
+					t.Errorf("%s, phase %d: Slow() = %v, want the opposite", name, i, d.Slow())
 				}
 			}
 		})

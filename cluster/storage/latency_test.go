@@ -28,7 +28,7 @@ func TestFasterVotersRequiresFastQuorum(t *testing.T) {
 		{"a single voter", 600 * ms, nil, nil},
 	} {
 		if got := slices.Sorted(maps.Keys(FasterVoters(tc.mine, tc.others))); !slices.Equal(got, tc.want) {
-			t.Errorf("%s: %v, not %v", tc.name, got, tc.want)
+			t.Errorf("%s: FasterVoters = %v, want %v", tc.name, got, tc.want)
 		}
 	}
 }
@@ -47,24 +47,24 @@ func TestDiskWaitsAccumulateAndDecay(t *testing.T) {
 		}
 		wait(10, 500*ms, 100*ms)
 		if got := w.Recent(); got < 4800*ms || got > 5*time.Second {
-			t.Errorf("%v after five seconds of waiting", got)
+			t.Errorf("Recent() = %v after 5s of waits, want about 5s", got)
 		}
 		time.Sleep(6 * time.Minute)
 		if got := w.Recent(); got != 0 {
-			t.Errorf("%v after minutes without waits", got)
+			t.Errorf("Recent() = %v after 6 idle minutes, want 0", got)
 		}
 		wait(20, 500*ms, time.Minute)
 		if got := w.Recent(); got > time.Second {
-			t.Errorf("%v after a short wait each minute", got)
+			t.Errorf("Recent() = %v with one short wait per minute, want at most 1s", got)
 		}
 		w.Begin()
 		time.Sleep(4 * time.Second)
 		if got := w.Recent(); got < 4*time.Second {
-			t.Errorf("%v in a wait that lasts for four seconds", got)
+			t.Errorf("Recent() = %v during a 4s wait, want at least 4s", got)
 		}
 		w.End()
 		if got := w.Total(); got != 19*time.Second {
-			t.Errorf("%v in all", got)
+			t.Errorf("Total() = %v, want 19s", got)
 		}
 	})
 }
@@ -80,29 +80,29 @@ func TestWriteLatencyIsMovingAverage(t *testing.T) {
 			}
 		}
 		if got := w.Recent(); got != 0 {
-			t.Errorf("%v without writes", got)
+			t.Errorf("Recent() = %v without writes, want 0", got)
 		}
 		write(1, 0)
 		if got := w.Recent(); got <= 0 || got > ms {
-			t.Errorf("%v after a write that took no time: 0 means that nothing is known", got)
+			t.Errorf("Recent() = %v after an instant write, want small but not 0", got)
 		}
 		write(10, 600*ms)
 		if got := w.Recent(); got < 500*ms || got > 600*ms {
-			t.Errorf("%v after writes of 600 ms", got)
+			t.Errorf("Recent() = %v after 600ms writes, want 500ms to 600ms", got)
 		}
 		write(20, ms)
 		if got := w.Recent(); got > 5*ms {
-			t.Errorf("%v after writes of 1 ms", got)
+			t.Errorf("Recent() = %v after 1ms writes, want at most 5ms", got)
 		}
 		w.Begin()
 		time.Sleep(3 * time.Second)
 		if got := w.Recent(); got != 3*time.Second {
-			t.Errorf("%v while a write hangs", got)
+			t.Errorf("Recent() = %v during a 3s write, want 3s", got)
 		}
 		w.End(0)
 		time.Sleep(time.Hour)
 		if got := w.Recent(); got != 0 {
-			t.Errorf("%v an hour after the last write", got)
+			t.Errorf("Recent() = %v an hour after the last write, want 0", got)
 		}
 	})
 }

@@ -21,10 +21,10 @@ func TestPreallocateFillsHolesInVoteFile(t *testing.T) {
 		}
 		info, err := os.Stat(file)
 		if err != nil || info.Size() != 1<<20 || info.Sys().(*syscall.Stat_t).Blocks*512 < info.Size() {
-			t.Errorf("%s: %d bytes, of which %d are taken (%v)", kind, info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512, err)
+			t.Errorf("%s: file has %d bytes but only %d are allocated (error %v)", kind, info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512, err)
 		}
 		if b, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(b), "votes") {
-			t.Errorf("%s: the file begins with %.9q (%v)", kind, b, err)
+			t.Errorf("%s: file starts with %.9q (error %v), want its original contents", kind, b, err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestRepeatedRaftErrorsAreLoggedOncePerMinute(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if n := strings.Count(text.String(), "peer=b"); n != 3 || strings.Count(text.String(), "\n") != 2*n {
-			t.Errorf("logged:\n%s", text.String())
+			t.Errorf("want 3 lines per peer, got:\n%s", text.String())
 		}
 	})
 }

@@ -21,7 +21,7 @@ func TestWALIgnoresCopiesOfSegmentFiles(t *testing.T) {
 	must(t, s.Close())
 	segments, err := filepath.Glob(filepath.Join(dir, walDir, "*.wal"))
 	if err != nil || len(segments) != 1 {
-		t.Fatalf("%v, %v", segments, err)
+		t.Fatalf("segment files = %v, %v; want one", segments, err)
 	}
 	text, err := os.ReadFile(segments[0])
 	must(t, err)
@@ -31,7 +31,7 @@ func TestWALIgnoresCopiesOfSegmentFiles(t *testing.T) {
 	}
 	s = open()
 	if last, err := s.Logs.LastIndex(); last != 3 || err != nil {
-		t.Errorf("the last entry is %d, %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 3", last, err)
 	}
 	must(t, s.Close())
 	for _, name := range copies {
@@ -40,6 +40,6 @@ func TestWALIgnoresCopiesOfSegmentFiles(t *testing.T) {
 		}
 	}
 	if err := CheckKind(KindBolt, dir); !errors.Is(err, ErrOtherStore) {
-		t.Errorf("the log is taken for one of %s: %v", KindBolt, err)
+		t.Errorf("CheckKind(%s) = %v, want ErrOtherStore", KindBolt, err)
 	}
 }

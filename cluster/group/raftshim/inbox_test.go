@@ -34,7 +34,7 @@ func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 			first, top = req.Entries[0].Index, req.Entries[n-1].Index
 		}
 		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst || top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
-			t.Errorf("%+v became %d of term %d, then %d to %d, commit %d",
+			t.Errorf("trimApplied(%+v): got prev index %d, prev term %d, entries %d to %d, commit %d",
 				tc, req.PrevLogEntry, req.PrevLogTerm, first, top, req.LeaderCommitIndex)
 		}
 	}

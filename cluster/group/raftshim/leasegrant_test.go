@@ -52,7 +52,7 @@ func TestVoteRequestIsRetriedAfterConnectionReset(t *testing.T) {
 	defer candidate.Close()
 	var response raft.RequestPreVoteResponse
 	if err := candidate.RequestPreVote("v", voter.LocalAddr(), &raft.RequestPreVoteRequest{}, &response); err != nil || !response.Granted {
-		t.Errorf("%+v, %v", response, err)
+		t.Errorf("RequestPreVote = %+v, %v; want granted", response, err)
 	}
 }
 
@@ -62,15 +62,15 @@ func TestLeaseGrantAndVoteAreMutuallyExclusive(t *testing.T) {
 	p := leaseGrants{uptime: func() time.Duration { return now }}
 	if !p.tryVote(func() {
 		if d := p.grant(time.Second); d != 0 {
-			t.Errorf("it promises %v while it votes", d)
+			t.Errorf("grant during a vote = %v, want 0", d)
 		}
 	}) {
-		t.Error("it may not vote without a promise")
+		t.Error("vote was blocked without a lease grant")
 	}
-	if d := p.grant(time.Second); d != time.Second || p.tryVote(func() { t.Error("it votes") }) || p.checkExpired() == nil {
-		t.Errorf("it promises %v, and may vote", d)
+	if d := p.grant(time.Second); d != time.Second || p.tryVote(func() { t.Error("voted while a lease grant was in force") }) || p.checkExpired() == nil {
+		t.Errorf("grant = %v, want 1s during which voting is blocked", d)
 	}
 	if now = time.Second; p.checkExpired() != nil || !p.tryVote(func() {}) {
-		t.Error("it may not vote after the promised time")
+		t.Error("vote was blocked after the lease grant expired")
 	}
 }

@@ -50,7 +50,7 @@ func TestLogCacheAndStubsMatchUnderlyingLog(t *testing.T) {
 			var got, want raft.Log
 			gotErr, wantErr := cache.GetLog(i, &got), store.GetLog(i, &want)
 			if len(got.Data) >= StubThreshold {
-				t.Fatalf("raft gets the data of entry %d, %d bytes", i, len(got.Data))
+				t.Fatalf("entry %d was returned with %d bytes of data, want a stub", i, len(got.Data))
 			}
 			if full, err := cache.expand(&got); err == nil {
 				got = *full
@@ -58,7 +58,7 @@ func TestLogCacheAndStubsMatchUnderlyingLog(t *testing.T) {
 				gotErr = err
 			}
 			if !errors.Is(gotErr, wantErr) || got.Index != want.Index || got.Term != want.Term || !bytes.Equal(got.Data, want.Data) {
-				t.Fatalf("entry %d is %v (%v), not %v (%v)", i, got, gotErr, want, wantErr)
+				t.Fatalf("GetLog(%d) = %v, %v; want %v, %v", i, got, gotErr, want, wantErr)
 			}
 		}
 	}
@@ -80,18 +80,18 @@ func TestLogCacheIsBoundedByCountAndBytes(t *testing.T) {
 			must(t, cache.StoreLog(&raft.Log{Index: uint64(i + 1), Data: data[:size:size]}))
 			n, bytes := kept()
 			if n > cachedEntries || bytes > cachedBytes || bytes != cache.bytes || uint64(n) != cache.end-cache.first {
-				t.Fatalf("with entries of %d bytes, %d of %d bytes are kept, by its own count %d of %d",
+				t.Fatalf("entry size %d: cache holds %d entries of %d bytes, and counts %d entries of %d bytes; want equal and within bounds",
 					size, n, bytes, cache.end-cache.first, cache.bytes)
 			}
 		}
 		if n, bytes := kept(); size <= 1<<20 && n < cachedEntries && bytes < cachedBytes-size {
-			t.Errorf("with entries of %d bytes only %d of %d bytes are kept", size, n, bytes)
+			t.Errorf("entry size %d: cache holds only %d entries of %d bytes, want it full", size, n, bytes)
 		}
 	}
 	failing := newDisk()
 	failing.writeErr = errDisk
 	cache := &logCache{LogStore: failing}
 	if err := cache.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, errDisk) || cache.end != 0 {
-		t.Errorf("an entry that was not written is cached: %v", err)
+		t.Errorf("failed write = %v, want errDisk and nothing cached", err)
 	}
 }

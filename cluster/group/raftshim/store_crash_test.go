@@ -137,7 +137,7 @@ func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 	}
 	for _, l := range entries(got.Last+1, 2, 99, 300) {
 		if err := w.StoreLog(l); err != nil {
-			t.Fatalf("%s: the next entry: %v", when, err)
+			t.Fatalf("%s: append after recovery: %v", when, err)
 		}
 		got.Last, got.Entries[l.Index] = l.Index, entryText(l)
 	}
@@ -319,7 +319,7 @@ func flipBits(t *testing.T, batches int) {
 	w := guarded(t)(reopen("wal", dir, nil))
 	files, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
 	if err != nil || len(files) != 1 {
-		t.Fatalf("the segments are %q (%v)", files, err)
+		t.Fatalf("segment files = %q, %v; want one", files, err)
 	}
 	var intact []byte
 	var after []contents // after each batch
@@ -349,7 +349,7 @@ func flipBits(t *testing.T, batches int) {
 			s, err := reopen("wal", dir, nil)
 			if err != nil {
 				if !strings.Contains(err.Error(), storage.DamageAdvice) {
-					t.Fatalf("bit %d of byte %d: %v", bit, at, err)
+					t.Fatalf("flipped bit %d of byte %d: error lacks advice: %v", bit, at, err)
 				}
 				if at >= last {
 					refused++
@@ -363,7 +363,7 @@ func flipBits(t *testing.T, batches int) {
 			case at >= last && reflect.DeepEqual(got, before):
 				taken++
 			case !reflect.DeepEqual(got, full):
-				t.Errorf("bit %d of byte %d, with batches up to %v: the log has the entries %d to %d", bit, at, ends, got.First, got.Last)
+				t.Errorf("flipped bit %d of byte %d (batches end at %v): log silently shrank to entries %d to %d", bit, at, ends, got.First, got.Last)
 			}
 		}
 	}
@@ -420,10 +420,10 @@ func TestSnapshotIsAtomicAtEveryCrashPoint(t *testing.T) {
 			list, err := w.snapshots.List()
 			must(t, err)
 			if len(list) == 0 && index > 0 || len(list) > 0 && list[0].Index != index {
-				t.Errorf("%s: the snapshots are %v, not of entry %d", when, list, index)
+				t.Errorf("%s: snapshots = %v, want the newest at index %d", when, list, index)
 			}
 			if left, _ := fs.Glob(os.DirFS(crashed), "snapshots/*.tmp"); len(left) > 0 {
-				t.Errorf("%s: %v is left", when, left)
+				t.Errorf("%s: temporary snapshots remain: %v", when, left)
 			}
 		}
 		var before uint64

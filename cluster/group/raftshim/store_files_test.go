@@ -74,7 +74,7 @@ func contentsOf(t *testing.T, w *guardedStore) contents {
 	if cand, err2 := w.Get([]byte(keyVoteCand)); err == nil && err2 == nil {
 		c.Vote = fmt.Sprintf("%d %s", term, cand)
 	} else if err == nil || err.Error() != "not found" || err2 == nil || err2.Error() != "not found" {
-		t.Fatalf("the vote reads %v, %v", err, err2)
+		t.Fatalf("read vote: term error %v, candidate error %v", err, err2)
 	}
 	must(t, errors.Join(errs[:]...))
 	return c
@@ -118,7 +118,7 @@ func TestOpeningStorageRemovesUnfinishedSnapshots(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(d, "state.bin"), []byte("x"), 0o600))
 		}
 		if storage.HasLog(dir) {
-			t.Error("an empty directory counts as one with a log")
+			t.Error("HasLog = true for a directory without a log")
 		}
 		s, err := open(dir)
 		must(t, err)
@@ -127,10 +127,10 @@ func TestOpeningStorageRemovesUnfinishedSnapshots(t *testing.T) {
 			t.Errorf("the half-written snapshot is still there (%v)", err)
 		}
 		if _, err := os.Stat(full); err != nil {
-			t.Error("a whole snapshot was removed")
+			t.Error("a complete snapshot was removed")
 		}
 		if !storage.HasLog(dir) {
-			t.Error("storage.Made does not see the log")
+			t.Error("HasLog = false after opening the storage")
 		}
 	})
 }
@@ -143,10 +143,10 @@ func TestStorageCannotBeOpenedTwice(t *testing.T) {
 		began := time.Now()
 		_, err = open(dir)
 		if err == nil || !strings.Contains(err.Error(), "is in use by another process") || !strings.Contains(err.Error(), dir) {
-			t.Errorf("a second Open says %v", err)
+			t.Errorf("second open = %v, want an error that the directory is in use", err)
 		}
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("the error took %v", took)
+			t.Errorf("second open took %v to fail, want at most 10s", took)
 		}
 		must(t, s.Closer.Close())
 		s, err = open(dir)
@@ -167,11 +167,11 @@ func TestStorageRejectsOtherLogStoreKind(t *testing.T) {
 		_, err := other.open(dir, log)
 		if !errors.Is(err, storage.ErrOtherStore) || !strings.Contains(err.Error(), dir) ||
 			!strings.Contains(err.Error(), "log_store is "+other.kind) || !strings.Contains(err.Error(), "set log_store: "+s.kind) {
-			t.Errorf("%s opened as %s: %v", s.kind, other.kind, err)
+			t.Errorf("opening %s storage as %s = %v, want ErrOtherStore with advice", s.kind, other.kind, err)
 		}
 		w = guarded(t)(s.open(dir, log))
 		if c := contentsOf(t, w); c.Vote != "3 n1" {
-			t.Errorf("after the refusal the vote is %q", c.Vote)
+			t.Errorf("vote after the rejected open = %q, want 3 n1", c.Vote)
 		}
 		must(t, w.close())
 	}
@@ -185,7 +185,7 @@ func TestVoteSurvivesReopeningStorage(t *testing.T) {
 		for i := range uint64(3) {
 			w := guarded(t)(open(dir))
 			if has, err := raft.HasExistingState(w, w, w.snapshots); err != nil || has != (i > 0) {
-				t.Errorf("raft finds state: %v (%v)", has, err)
+				t.Errorf("HasExistingState = %v, %v; want true only after the first vote", has, err)
 			}
 			if got := contentsOf(t, w); !reflect.DeepEqual(got, want) {
 				t.Errorf("the contents are %+v, want %+v", got, want)
@@ -267,7 +267,7 @@ func TestCorruptStorageFailsToOpen(t *testing.T) {
 			must(t, w.close())
 			files, err := filepath.Glob(filepath.Join(dir, tc.file))
 			if err != nil || len(files) != 1 {
-				t.Fatalf("%s is %q (%v)", tc.file, files, err)
+				t.Fatalf("files matching %s = %q, %v; want one", tc.file, files, err)
 			}
 			b, err := os.ReadFile(files[0])
 			must(t, err)
@@ -280,10 +280,10 @@ func TestCorruptStorageFailsToOpen(t *testing.T) {
 			}
 			s, err := reopen(tc.kind, dir, nil)
 			if err == nil {
-				t.Fatalf("the damaged storage is opened, with %+v", contentsOf(t, guarded(t)(s, err)))
+				t.Fatalf("corrupt storage was opened, with contents %+v", contentsOf(t, guarded(t)(s, err)))
 			}
 			if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), storage.DamageAdvice) {
-				t.Errorf("the error is: %v", err)
+				t.Errorf("error %q lacks the directory or the advice", err)
 			}
 		})
 	}

@@ -44,7 +44,7 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	}
 	now.Room = 49 << 20 // less than half of the initial free space
 	if _, err := failing.Write(block); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("a snapshot that takes too much: %v", err)
+		t.Fatalf("write beyond the log's reserve = %v, want ENOSPC", err)
 	}
 	// The library leaves such a directory when its last write hits a full disk.
 	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.TempSuffix)
@@ -53,11 +53,11 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 		t.Error(err)
 	}
 	if names := left(); len(names) != 1 || names[0] != other.ID()+storage.TempSuffix {
-		t.Errorf("left are %v, and another is being written: %s", names, other.ID())
+		t.Errorf("snapshot directories = %v, want only that of %s, which is still being written", names, other.ID())
 	}
 	now = storage.Space{Level: storage.SpaceFull}
 	if _, err := w.snapshots.Create(1, 7, 1, raft.Configuration{}, 1, nil); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("a snapshot is begun on a full disk: %v", err)
+		t.Errorf("Create on a full disk = %v, want ENOSPC", err)
 	}
 	now = storage.Space{Room: 100 << 20}
 	if _, err := io.WriteString(other, "state"); err != nil {
@@ -65,7 +65,7 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	}
 	must(t, other.Close())
 	if names := left(); len(names) != 1 || names[0] != other.ID() {
-		t.Errorf("left are %v", names)
+		t.Errorf("snapshot directories = %v, want only the completed one", names)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestSimultaneousSnapshotsGetDistinctIDs(t *testing.T) {
 			}
 		}
 		if sinks[0].ID() == sinks[1].ID() {
-			t.Fatalf("both are %s", sinks[0].ID())
+			t.Fatalf("both snapshots have the ID %s", sinks[0].ID())
 		}
 		for _, sink := range sinks {
 			if err := sink.Close(); err != nil {
@@ -105,10 +105,10 @@ func TestSnapshotNameCollisionIsNotFatal(t *testing.T) {
 	other := filepath.Join(dir, storage.SnapshotDir, sink.ID())
 	must(t, os.MkdirAll(filepath.Join(other, "state"), 0o700))
 	if err := sink.Close(); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("closing the second of a name: %v", err)
+		t.Errorf("Close with a name collision = %v, want ErrExist", err)
 	}
 	if left, err := filepath.Glob(filepath.Join(dir, storage.SnapshotDir, "*"+storage.TempSuffix)); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary snapshots = %v, %v; want none", left, err)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestLargeSnapshotIsSyncedIncrementally(t *testing.T) {
 		must(t, err)
 	}
 	if left := sink.(*guardedSink).dirty; left != len(part) {
-		t.Errorf("%d bytes are left to the end", left)
+		t.Errorf("%d bytes are unsynced, want only the last write", left)
 	}
 	must(t, sink.Close())
 }

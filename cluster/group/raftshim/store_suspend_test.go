@@ -44,7 +44,7 @@ func TestProcessSuspensionIsNotMistakenForHungDisk(t *testing.T) {
 	expect := func(want string) {
 		t.Helper()
 		if says.Scan(); says.Text() != want {
-			t.Errorf("the process says %q, not %q", says.Text(), want)
+			t.Errorf("child process printed %q, want %q", says.Text(), want)
 		}
 	}
 	expect("begun")

@@ -27,7 +27,7 @@ func TestDiskStallTimeoutScalesWithWriteSize(t *testing.T) {
 			d.delay = tc.takes
 			must(t, w.StoreLog(&raft.Log{Index: 1, Data: make([]byte, tc.bytes)}))
 			if fatal.Load() != tc.fatal {
-				t.Errorf("%d bytes in %v: the node ends itself: %v", tc.bytes, tc.takes, fatal.Load())
+				t.Errorf("writing %d bytes in %v: fatal = %v, want the opposite", tc.bytes, tc.takes, fatal.Load())
 			}
 		})
 	}
@@ -53,19 +53,19 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 			w := newGuardedStore(d.storage(), time.Second, storage.UnlimitedSpace, func(err error) { fatal += err.Error() })
 			err := w.GetLog(7, new(raft.Log))
 			if (err == nil) != (tc.read == nil) || fatal != tc.fatal {
-				t.Errorf("GetLog returns %v, Fatal was called with %q", err, fatal)
+				t.Errorf("before raft starts: unexpected GetLog result %v with fatal error %q", err, fatal)
 			}
 			w.raftRunning.Store(true)
 			l := &raft.Log{Data: []byte("left")}
 			err = w.GetLog(7, l)
 			switch {
 			case errors.Is(err, raft.ErrLogNotFound) != (tc.name == "not there"):
-				t.Errorf("GetLog returns %v while raft runs", err)
+				t.Errorf("while raft runs: unexpected GetLog error %v", err)
 			case tc.fatal != "" && (err != nil || l.Index != 7 || l.Type != raft.LogNoop || l.Data != nil):
-				t.Errorf("raft gets %+v, %v", l, err)
+				t.Errorf("GetLog of an unreadable entry = %+v, %v; want a no-op", l, err)
 			}
 			if err := w.StoreLog(&raft.Log{Index: 8}); (err != nil) != (fatal != "") {
-				t.Errorf("the next write says %v", err)
+				t.Errorf("next StoreLog = %v, want an error only after a fatal read", err)
 			}
 		})
 	}
@@ -79,14 +79,14 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 	has := func(want uint64) {
 		t.Helper()
 		if got, err := w.LastIndex(); err != nil || got != want {
-			t.Errorf("the log ends with %d, %v, not %d", got, err, want)
+			t.Errorf("LastIndex = %d, %v; want %d", got, err, want)
 		}
 	}
 	log := func(index uint64) *raft.Log { return &raft.Log{Index: index, Type: raft.LogCommand, Data: []byte("x")} }
 	must(t, w.StoreLogs([]*raft.Log{log(1), log(2), log(3), log(4)}))
 	now = storage.Space{Level: storage.SpaceFull}
 	if err := w.DeleteRange(3, 4); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("entries are deleted although no others can be written: %v", err)
+		t.Errorf("truncation on a full disk = %v, want ErrDiskFull", err)
 	}
 	has(4)
 	must(t, w.DeleteRange(1, 1))          // a snapshot covers entry 1
@@ -96,7 +96,7 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 		now = storage.Space{Level: storage.SpaceFull}
 		must(t, w.StoreLogs([]*raft.Log{log(from)})) // a failed write, which stops the node, is safer than a rejection
 		if err := w.StoreLog(log(from + 1)); !errors.Is(err, ErrDiskFull) {
-			t.Errorf("entries after the replacements: %v", err)
+			t.Errorf("StoreLog after the replacement entries = %v, want ErrDiskFull", err)
 		}
 		has(from)
 	}

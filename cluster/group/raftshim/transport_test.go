@@ -38,17 +38,17 @@ func TestAppendEntriesIsCutAtMaxMessageBytes(t *testing.T) {
 		bytes := 0
 		for _, l := range req.Entries {
 			if l.Index != next || l.Term != 7 || len(l.Data) != size {
-				t.Fatalf("entry %d is sent as entry %d of term %d with %d bytes", next, l.Index, l.Term, len(l.Data))
+				t.Fatalf("entry %d was sent with index %d, term %d and %d bytes", next, l.Index, l.Term, len(l.Data))
 			}
 			next++
 			bytes += size
 		}
 		if bytes >= MaxMessageBytes+size || bytes < MaxMessageBytes && next <= entries {
-			t.Errorf("a message has %d bytes", bytes)
+			t.Errorf("request has %d bytes, want it cut just past MaxMessageBytes", bytes)
 		}
 	}
 	if read > 2*entries*size {
-		t.Errorf("%d MiB were read to send %d", read>>20, entries*size>>20)
+		t.Errorf("read %d MiB to send %d MiB, want at most twice as much", read>>20, entries*size>>20)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
 		}}
 		if trans.withholdDemotion(c.to, args); len(args.Entries) != c.sent {
-			t.Errorf("%+v: %d entries are sent", c, len(args.Entries))
+			t.Errorf("%+v: unexpectedly sent %d entries", c, len(args.Entries))
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
 		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}
 	}}
 	if err := trans.InstallSnapshot("full", "full", nil, nil, nil); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("InstallSnapshot says %v", err)
+		t.Errorf("InstallSnapshot = %v, want ErrDiskFull", err)
 	}
 }
 

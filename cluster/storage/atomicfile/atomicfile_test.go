@@ -13,18 +13,18 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 	has := func(want string) {
 		t.Helper()
 		if got, err := Read(path); err != nil || string(got) != want {
-			t.Errorf("the file has %q, %v, not %q", got, err, want)
+			t.Errorf("Read = %q, %v; want %q", got, err, want)
 		}
 	}
 	if _, err := Read(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("Read of a missing file = %v, want ErrNotExist", err)
 	}
 	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
 	has("old")
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v: others may read the cluster's secret", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600, since files may hold secrets", info.Mode(), err)
 	}
 	// The process crashed before the new file replaced the old one.
 	if err := os.WriteFile(path+tempSuffix, []byte("longer than the new one"), 0o600); err != nil {
@@ -40,7 +40,7 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 	}
 	has("new")
 	if _, err := os.Stat(path + tempSuffix); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("something is left: %v", err)
+		t.Errorf("stat of the temporary file = %v, want ErrNotExist", err)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestFailedReplaceLeavesNoTempFile(t *testing.T) {
 		t.Error("a directory was replaced by a file")
 	}
 	if _, err := os.Stat(path + tempSuffix); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("something is left: %v", err)
+		t.Errorf("stat of the temporary file = %v, want ErrNotExist", err)
 	}
 }
 
@@ -69,9 +69,9 @@ func TestFailedReplaceKeepsOldFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Replace(path, []byte("new")); err == nil {
-		t.Error("what could not be written was not reported")
+		t.Error("Replace succeeded although the temporary file could not be written")
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != "old" {
-		t.Errorf("the file has %q, %v", got, err)
+		t.Errorf("file contents = %q, %v; want old", got, err)
 	}
 }

@@ -13,13 +13,13 @@ func TestRetryOpenReleasesSpareDescriptors(t *testing.T) {
 	refillSpares()
 	full := len(spare)
 	if full == 0 {
-		t.Fatal("no descriptor is held back")
+		t.Fatal("the descriptor reserve is empty")
 	}
 	for _, test := range []struct{ last, want error }{{nil, nil}, {fs.ErrNotExist, fs.ErrNotExist}} {
 		tries := 0
 		err := RetryOpen(func() error {
 			if free := full - len(spare); free != tries {
-				t.Errorf("try %d has %d descriptors more", tries, free)
+				t.Errorf("attempt %d: %d spare descriptors were released, want one per failed attempt", tries, free)
 			}
 			if tries++; tries <= 3 {
 				return &fs.PathError{Op: "open", Path: "x", Err: syscall.EMFILE}
@@ -27,15 +27,15 @@ func TestRetryOpenReleasesSpareDescriptors(t *testing.T) {
 			return test.last
 		})
 		if !errors.Is(err, test.want) || tries != 4 || len(spare) != full {
-			t.Errorf("%v after %d tries, %d of %d held back", err, tries, len(spare), full)
+			t.Errorf("RetryOpen = %v after %d attempts, with %d of %d spares; want 4 attempts and a full reserve", err, tries, len(spare), full)
 		}
 	}
 	if err := WithSpareDescriptors(func() error {
 		if len(spare) != full-releasedSpares {
-			t.Errorf("%d of %d are held back meanwhile", len(spare), full)
+			t.Errorf("reserve holds %d of %d descriptors during the call, want releasedSpares fewer", len(spare), full)
 		}
 		return nil
 	}); err != nil || len(spare) != full {
-		t.Errorf("%v, %d of %d held back", err, len(spare), full)
+		t.Errorf("WithSpareDescriptors = %v, with %d of %d spares; want a full reserve", err, len(spare), full)
 	}
 }
