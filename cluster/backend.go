@@ -20,7 +20,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// backend is what the server for clients needs of the node.
+// backend implements [redisproto.Backend] on top of a node.
 type backend struct{ n *Node }
 
 func (b backend) Specs() []*command.Spec { return dataCommands.Specs() }
@@ -32,8 +32,7 @@ func (b backend) Loading() (refusal resp.Value, loading bool) {
 	return b.n.loading(), true
 }
 
-// serving returns the running node, or the reply for clients while it does not execute commands on
-// data.
+// serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
 func (b backend) serving() (r *route.Router, refusal resp.Value) {
 	switch r = b.n.router.Load(); {
 	case r == nil:
@@ -44,7 +43,7 @@ func (b backend) serving() (r *route.Router, refusal resp.Value) {
 	return r, refusal
 }
 
-// BatchKey keeps calls apart that this node cannot send as one request, or that would make the others wait.
+// BatchKey separates calls that cannot be sent as one request, or that would delay the rest of their batch.
 func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	r, _ := b.serving()
 	if r == nil || slices.ContainsFunc(calls, b.n.near.WaitsForIntent) {
@@ -68,13 +67,13 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	return replies
 }
 
-// loading is the reply to commands before the node runs. Clients may retry: nothing was applied.
+// loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
 func (n *Node) loading() resp.Value {
 	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.ports.Load() {
-		return resp.Err(fmt.Sprintf("LOADING phonond waits for room on the disk of %s, which is full: %d bytes are free", n.cfg.Config.DataDir, s.Free))
+		return resp.Err(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
-		return resp.Err("LOADING phonond waits for a seat in its cluster: " + strings.Join(*waits, "; "))
+		return resp.Err("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
 	}
 	return resp.Err("LOADING phonond is starting and has not found its cluster yet")
 }
@@ -129,10 +128,11 @@ func (b backend) Track(ctx context.Context) resp.Value {
 	return refusal
 }
 
-var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the present release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
+var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
 	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
-// Replicas relies on Raft: a write is acknowledged when a majority of its group has it.
+// Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that every
+// acknowledged write is on at least that many.
 func (b backend) Replicas() int {
 	state := b.n.state.Load()
 	if state == nil {
@@ -150,8 +150,8 @@ func (b backend) Replicas() int {
 	return fewest
 }
 
-// Undo writes through the log, so it needs a leader. If it fails, the element is lost: the client that
-// it was for is disconnected.
+// Undo returns a popped element whose client has disconnected. It writes through the log, so without a leader
+// the element is lost.
 func (b backend) Undo(call command.Call, reply resp.Value) {
 	b.n.restoring.Enter()
 	defer b.n.restoring.Exit()
@@ -162,7 +162,7 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 	}
 	undo := command.Call{Spec: &dataCommands.Lookup(args).Spec, DB: call.DB, Args: args}
 	if reply := r.Undo(r.Detached(), undo); reply.IsError() {
-		b.n.log.Warn("could not undo a blocking command for a disconnected client: its element is lost", "command", call.Spec.Name, "error", reply.Str)
+		b.n.log.Warn("failed to undo a blocking command for a disconnected client; the popped element is lost", "command", call.Spec.Name, "error", reply.Str)
 	}
 }
 
@@ -174,8 +174,8 @@ func (b backend) QueryNodes(ctx context.Context, question [][]byte) []resp.Value
 	return b.n.broker.Query(ctx, question)
 }
 
-// refusesGrowth reports whether a call must be rejected because this node leads the group of its keys
-// and has no memory left. If another node leads the group, that node decides.
+// rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If
+// another node leads the group, that node decides.
 func (n *Node) refusesGrowth(c command.Call) bool {
 	if !n.memory.Full() {
 		return false
@@ -188,8 +188,8 @@ func (n *Node) refusesGrowth(c command.Call) bool {
 	return ok && n.Leads(group)
 }
 
-// refuseRecent returns the reply to a call that needs a higher feature level, from a client or a script. A node that starts does not know
-// yet which commands the others know, so it asks the client to try again.
+// checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
+// cluster's. A starting node does not have the level yet, so it asks the client to retry.
 func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 	switch {
 	case n.state.Supports(level):
@@ -202,10 +202,12 @@ func (n *Node) refuseRecent(level int) (refusal resp.Value) {
 	return resp.ErrVersionGated
 }
 
-// errHeldCommand is the reply to such a command while an operator holds the upgrade open.
-var errHeldCommand = resp.Err("ERR this command can be used when the upgrade has ended, which an operator holds open: phononctl upgrade finish")
+// errUpgradeHeld is the reply to a version-gated command while an operator holds the upgrade open. Clients
+// match on its first words.
+var errHeldCommand = resp.Err("ERR this command can be used when the upgrade is finished; an operator is holding it open: phononctl upgrade finish")
 
-// ChangeUsers changes the rules of the users in the system group, and waits for the nodes that can be reached.
+// ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
+// them.
 func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
 	if !b.n.isRunning() {
 		return metadata.ErrNotUp

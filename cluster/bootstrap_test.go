@@ -19,7 +19,7 @@ import (
 	"phonond/redisproto"
 )
 
-// unstarted returns a node that has its settings and nothing else.
+// unstarted returns a node that is configured but has opened no ports or replicas.
 func unstarted(t *testing.T, id, region string) *Node {
 	t.Helper()
 	conf := config.Default()
@@ -49,10 +49,10 @@ func unstarted(t *testing.T, id, region string) *Node {
 }
 
 func seat(id, region string) system.Node {
-	return system.Node{ID: id, Region: region, Identity: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
+	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
-// three are the nodes in the configuration of unstarted.
+// three holds the nodes that unstarted configures.
 var three = []system.Node{seat("e1", "east"), seat("e2", "east"), seat("w1", "west")}
 
 func TestMadeClusterIsWhole(t *testing.T) {
@@ -73,26 +73,26 @@ func TestMadeClusterIsWhole(t *testing.T) {
 		t.Error(err)
 	}
 	if got := n.table.Load().Region([]byte("eu:1")); got != "west" {
-		t.Errorf("the rule sends eu:1 to %s", got)
+		t.Errorf("region of eu:1 = %s, want west", got)
 	}
 	var names []string
 	for _, g := range a.State.Groups {
 		names = append(names, g.Name)
 		if len(g.Voters) != 3 || len(g.Leaders) == 0 {
-			t.Errorf("group %+v", g)
+			t.Errorf("group = %+v, want 3 voters and a preferred leader", g)
 		}
 	}
 	if !slices.Equal(names, []string{placement.System, "east", "west"}) {
-		t.Errorf("the groups are %v", names)
+		t.Errorf("groups = %v, want system, east, west", names)
 	}
 	n.cfg.Config.SurvivalGoal = placement.GoalRegion
 	if _, _, err := membership.Make(n.cfg.Config, three, nil); err == nil {
-		t.Error("a goal was accepted that two regions cannot meet")
+		t.Error("Bootstrap accepted survival goal region with only two regions")
 	}
 }
 
-// TestMirrorMakesReplicas: if a mirror is configured when the cluster is made, its region gets a second
-// replica. If it is configured later, there is a warning.
+// A region whose mirror is configured at bootstrap gets a second replica. A mirror that is configured later
+// only causes a warning.
 func TestMirrorMakesReplicas(t *testing.T) {
 	nodes := slices.Concat(three, []system.Node{seat("e3", "east"), seat("w2", "west")})
 	for _, early := range []bool{true, false} {
@@ -111,7 +111,7 @@ func TestMirrorMakesReplicas(t *testing.T) {
 		warnings := strings.Join(metadata.Warnings(&g.State, mirrors.Has), "\n")
 		if here := len(g.State.Group("east").Learners); early && (here != 2 || warnings != "") ||
 			!early && (here != 1 || !strings.Contains(warnings, "one replica for the mirror of west")) {
-			t.Errorf("mirror before the cluster: %v: %d replicas in west, warnings %q", early, here, warnings)
+			t.Errorf("mirror configured at bootstrap = %v: got %d learners in west and warnings %q", early, here, warnings)
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"phonond/redisproto"
 )
 
-// Ignored lists the settings that have no effect because the node's cluster was made with others. It
-// finds the cluster's settings in the data directory.
+// Ignored returns a warning for each setting that has no effect because the cluster was bootstrapped with
+// another value. It reads the cluster's values from the data directory.
 func Ignored(conf *config.Config) []string {
 	if s := membership.StateIn(conf.DataDir); s != nil {
 		return membership.IgnoredSettings(conf, s)
@@ -19,8 +19,8 @@ func Ignored(conf *config.Config) []string {
 	return nil
 }
 
-// CheckData returns what Ignored does, and an error if the node would not start because the directory is that of another node, or
-// because of log_store or of the users that a new cluster begins with.
+// CheckData returns the warnings of [Ignored]. It returns an error if the node would not start because the data
+// directory belongs to another node, log_store does not match it, or a new cluster's initial users are invalid.
 func CheckData(conf *config.Config) (warnings []string, err error) {
 	if err := membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region); err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func CheckData(conf *config.Config) (warnings []string, err error) {
 	return Ignored(conf), nil
 }
 
-// checkUsers returns an error if a new cluster cannot begin with the users in a configuration.
+// checkUsers returns an error if the configured users are invalid as the initial users of a new cluster.
 func checkUsers(conf *config.Config) error {
 	n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
 	server, err := redisproto.New(n.respConfig(), backend{n})

@@ -14,8 +14,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// oldCluster returns a cluster.json that release 64484a1 has written, and the configuration of "phonond
-// dev" in that release.
+// oldCluster returns a cluster.json written by release 64484a1, and that release's "phonond dev" configuration.
 func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/cluster-64484a1.json")
@@ -34,8 +33,8 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 	return g, conf
 }
 
-// TestClustersOf64484a1KeepSpreading: after an upgrade, all keys stay in their regions, and the state
-// has no new fields that older nodes would not understand.
+// After an upgrade from 64484a1, every key stays in its region, and the metadata gains no fields that older
+// nodes would not understand.
 func TestClustersOf64484a1KeepSpreading(t *testing.T) {
 	g, conf := oldCluster(t)
 	n := unstarted(t, "us-east-1-1", "us-east-1")
@@ -45,17 +44,17 @@ func TestClustersOf64484a1KeepSpreading(t *testing.T) {
 	}
 	for key, want := range map[string]string{"celery": "us-east-1", "unacked": "us-west-1", "queue:critical": "us-west-1", "queue:default": "us-east-1"} {
 		if got := n.table.Load().Region([]byte(key)); got != want {
-			t.Errorf("%s is in %s, not %s", key, got, want)
+			t.Errorf("region of %s = %s, want %s", key, got, want)
 		}
 	}
 	if by := metadata.DefaultPlacement(&g.State); by != placement.DefaultSpread {
-		t.Errorf("it says %s", by)
+		t.Errorf("default placement = %s, want spread", by)
 	}
 	if list := Ignored(conf); len(list) > 0 {
-		t.Errorf("a file without the new settings: %q", list)
+		t.Errorf("Ignored() = %q for a file without the new settings, want none", list)
 	}
 	if text := g.State.Encode(); strings.Contains(text, "spread") || !strings.Contains(text, `"features":1,`) {
-		t.Errorf("the state has become %s", text)
+		t.Errorf("metadata = %s, want feature level 1 and no new fields", text)
 	}
 }
 
@@ -64,40 +63,40 @@ func TestSettingsThatAClusterDoesNotGoBy(t *testing.T) {
 		change func(c *config.Config)
 		want   []string
 	}{
-		"nothing":       {func(*config.Config) {}, nil},
-		"new addresses": {func(c *config.Config) { c.Regions[0].Hosts = []string{"x", "y"} }, nil},
-		"what it has":   {func(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }, nil},
-		"the default": {func(c *config.Config) { c.DefaultPlacement = placement.DefaultPrimary },
-			[]string{"default_placement has no effect: it says primary, and this cluster has spread"}},
+		"nothing":        {func(*config.Config) {}, nil},
+		"new addresses":  {func(c *config.Config) { c.Regions[0].Hosts = []string{"x", "y"} }, nil},
+		"same placement": {func(c *config.Config) { c.DefaultPlacement = placement.DefaultSpread }, nil},
+		"other placement": {func(c *config.Config) { c.DefaultPlacement = placement.DefaultPrimary },
+			[]string{"default_placement has no effect: it says primary, but this cluster has spread"}},
 		"a rule": {func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "us-west-1"}} },
-			[]string{"placement_rules has no effect: it says eu:=us-west-1, and this cluster has nothing"}},
+			[]string{"placement_rules has no effect: it says eu:=us-west-1, but this cluster has nothing"}},
 		"the goal":           {func(c *config.Config) { c.SurvivalGoal = placement.GoalRegion }, []string{"survival_goal has no effect: it says region"}},
 		"other nodes":        {func(c *config.Config) { c.Regions[1].Hosts = []string{"c", "d", "e"} }, nil},
 		"a node that joined": {func(c *config.Config) { c.Regions = c.Regions[1:] }, nil},
 		"another first region": {func(c *config.Config) { c.Regions[0], c.Regions[1] = c.Regions[1], c.Regions[0] },
-			[]string{"the list of names in regions has no effect: it says us-west-1, us-east-1, and this cluster has us-east-1, us-west-1"}},
+			[]string{"the list of names in regions has no effect: it says us-west-1, us-east-1, but this cluster has us-east-1, us-west-1"}},
 		"one more region": {func(c *config.Config) { c.Regions = append(c.Regions, config.Region{Name: "eu", Hosts: []string{"e"}}) },
-			[]string{"the list of names in regions has no effect: it says us-east-1, us-west-1, eu, and"}},
+			[]string{"the list of names in regions has no effect: it says us-east-1, us-west-1, eu, but"}},
 		"a witness": {func(c *config.Config) { c.WitnessRegions = []string{"us-west-1"} },
-			[]string{"witness_regions has no effect: it says us-west-1, and this cluster has nothing"}},
+			[]string{"witness_regions has no effect: it says us-west-1, but this cluster has nothing"}},
 	} {
 		_, conf := oldCluster(t)
 		tt.change(conf)
 		got := Ignored(conf)
 		if len(got) != len(tt.want) {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: Ignored() = %q, want %q", name, got, tt.want)
 			continue
 		}
 		for i, want := range tt.want {
-			if !strings.HasPrefix(got[i], want) || !strings.Contains(got[i], "It is read only when a cluster is made; ") {
-				t.Errorf("%s: %q, not %q", name, got[i], want)
+			if !strings.HasPrefix(got[i], want) || !strings.Contains(got[i], "It applies only at bootstrap; ") {
+				t.Errorf("%s: warning = %q, want prefix %q", name, got[i], want)
 			}
 		}
 	}
 	conf := config.Default()
 	conf.DataDir = t.TempDir()
 	if list := Ignored(conf); list != nil {
-		t.Errorf("without a cluster: %q", list)
+		t.Errorf("Ignored() = %q without a cluster, want none", list)
 	}
 }
 
@@ -126,15 +125,15 @@ func TestWhatANewClusterIsMadeWith(t *testing.T) {
 			t.Fatal(err)
 		}
 		if g.State.Features != tt.features {
-			t.Errorf("%s: feature level %d", name, g.State.Features)
+			t.Errorf("%s: feature level = %d, want %d", name, g.State.Features, tt.features)
 		}
 		for key, want := range tt.where {
 			if got := n.table.Load().Region([]byte(key)); got != want {
-				t.Errorf("%s: %s is in %s, not %s", name, key, got, want)
+				t.Errorf("%s: region of %s = %s, want %s", name, key, got, want)
 			}
 		}
 		if list := membership.IgnoredSettings(n.cfg.Config, &g.State); len(list) > 0 {
-			t.Errorf("%s: %q", name, list)
+			t.Errorf("%s: ignored settings = %q, want none", name, list)
 		}
 	}
 }

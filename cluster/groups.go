@@ -42,7 +42,7 @@ func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	}
 }
 
-// limits returns the limits of a replica, which shares the disk with those of the other groups.
+// limits returns the limits of one replica, given how many groups share the disk.
 func (n *Node) limits(groups int) group.Limits {
 	snapshot, limits := n.cfg.Config.Snapshot, group.DefaultLimits()
 	limits.SnapshotInterval = snapshot.Interval
@@ -58,8 +58,7 @@ func (n *Node) limits(groups int) group.Limits {
 	return limits
 }
 
-// setElections sets the timeouts of elections, the clocks that a leader goes by, and how it asks the other voters. home is the home
-// region of the group.
+// setElections configures a group's clocks, its connections to the other replicas, and its failover order.
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
@@ -67,7 +66,7 @@ func (n *Node) setElections(conf *group.Config) {
 	conf.FailoverOrder = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
 }
 
-// setScripts configures how a leader runs scripts, and what they may do.
+// setScripts configures how a leader runs scripts and checks their commands.
 func (n *Node) setScripts(conf *group.Config) {
 	conf.Scripts, conf.Publish = n.scripts, n.broker.PublishFromScript
 	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().WrongGroup(conf.Name, c) }
@@ -77,7 +76,7 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.state.Supports(system.FeatureChunks) }
 }
 
-// timers measures the writes of a group for the metrics, and for the judgement on this node's disk.
+// timers returns the observers of a group's write latency: the metrics, the history, and slow-disk detection.
 func (n *Node) timers(name string) group.Timers {
 	t := n.metrics.Timers(name)
 	commits, syncs := n.hour.Timers(name)
@@ -85,7 +84,7 @@ func (n *Node) timers(name string) group.Timers {
 	return t
 }
 
-// observers get the same durations.
+// observers fans each duration out to several observers.
 type observers []group.Observer
 
 func (o observers) Observe(seconds float64) {

@@ -20,7 +20,7 @@ import (
 	"phonond/redisproto"
 )
 
-// openMux opens the port between nodes, and answers the hellos of nodes that have no cluster yet.
+// openMux opens the cluster port and starts serving hellos.
 func (n *Node) openMux() (err error) {
 	conf := n.cfg.Config
 	n.mux, err = transport.New(transport.Config{
@@ -37,19 +37,18 @@ func (n *Node) openMux() (err error) {
 	return nil
 }
 
-// maxCommand is the highest length of a command, whatever resp.max_bulk is. A request with such a
-// command still fits into an entry of 64 MiB: raft-wal can write longer entries, but cannot read them
-// back.
+// maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
+// entry. raft-wal can write larger entries but cannot read them back.
 const maxCommand = 63 << 20
 
-// commandFrame is the length that a command may have besides its longest argument.
+// commandOverhead is the size allowed for a command in addition to its longest argument.
 const commandFrame = 64 << 10
 
-// respConfig returns the configuration of the port for clients.
+// respConfig returns the configuration of the Redis server.
 func (n *Node) respConfig() redisproto.Config {
 	conf := n.cfg.Config
 	rc := redisproto.DefaultConfig()
-	rc.Protected = conf.RESP.TLS.ClientCA == "" // a certificate is as good as a password
+	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
 	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, n.log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
@@ -81,7 +80,7 @@ func (n *Node) respConfig() redisproto.Config {
 	return rc
 }
 
-// openResp opens the ports for clients and for probes.
+// openResp opens the client ports and the HTTP port.
 func (n *Node) openResp() error {
 	server, err := redisproto.New(n.respConfig(), backend{n})
 	if err != nil {
@@ -109,7 +108,7 @@ func (n *Node) openResp() error {
 	for _, ln := range listeners {
 		n.tasks.Go(func() {
 			if err := server.ServeTLS(ln, n.clientTLS()); err != nil {
-				n.log.Error("the port for clients is closed", "address", ln.Addr(), "error", err)
+				n.log.Error("client listener failed", "address", ln.Addr(), "error", err)
 			}
 		})
 	}
@@ -117,7 +116,7 @@ func (n *Node) openResp() error {
 	return nil
 }
 
-// openGossip starts to look for other nodes.
+// openGossip starts gossip.
 func (n *Node) openGossip() (err error) {
 	n.gossip, err = gossip.Start(n.gossipConfig())
 	return err
@@ -152,8 +151,8 @@ func (n *Node) seeds() []string {
 	return addrs
 }
 
-// openUsers sets the users before the first client connects: those that the cluster had when this node last ran, or else those
-// with which it begins.
+// loadUsers sets the ACL users before the first client connects: from the saved metadata if there is any,
+// otherwise from the configuration.
 func (n *Node) openUsers(server *redisproto.Server) error {
 	if s := membership.StateIn(n.cfg.Config.DataDir); s != nil {
 		server.SetUsers(s.Users)
@@ -168,7 +167,7 @@ func (n *Node) openUsers(server *redisproto.Server) error {
 	return nil
 }
 
-// firstUsers returns the users with which this node would begin a cluster, in the form that is stored.
+// initialUsers returns the configured users for a new cluster, in their stored form.
 func firstUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
 	rules, err := server.ParseUsers(conf.RESP.Users())
 	if err != nil {
@@ -177,7 +176,8 @@ func firstUsers(server *redisproto.Server, conf *config.Config) (map[string]stri
 	return rules, nil
 }
 
-// openHTTP opens the port for probes and metrics. A node works without it, so a port that is taken does not stop the node.
+// openHTTP opens the port for probes, metrics and the console. The node works without it, so failing to listen
+// is not fatal.
 func (n *Node) openHTTP() {
 	conf := n.cfg.Config
 	if conf.HTTP.Listen == config.Off {
@@ -185,7 +185,7 @@ func (n *Node) openHTTP() {
 	}
 	ln, err := n.cfg.Network.Listen(conf.HTTP.Listen)
 	if err != nil {
-		n.log.Error("there are no probes and metrics: choose another address for http.listen, or off", "error", err)
+		n.log.Error("probes and metrics are unavailable: set http.listen to another address, or to off", "error", err)
 		return
 	}
 	n.console = console.New(n.dialInside)
@@ -195,22 +195,24 @@ func (n *Node) openHTTP() {
 	})
 	n.tasks.Go(func() {
 		if err := n.web.Serve(ln); err != nil {
-			n.log.Error("the port for probes and metrics is closed", "error", err)
+			n.log.Error("HTTP listener failed", "error", err)
 		}
 	})
 }
 
-// dialInside connects to this node as a user, who needs no password. The user "" may do everything.
+// dialLocal opens an in-process connection as the given user, without a password. The user "" has all
+// permissions.
 func (n *Node) dialInside(user, addr string) (net.Conn, error) {
 	client, server := net.Pipe()
 	if !n.inside.Offer(redisproto.InProcess(server, user, addr)) {
 		client.Close()
-		return nil, errors.New("the node stops")
+		return nil, health.ErrStopping
 	}
 	return client, nil
 }
 
-// clientTLS returns the TLS configuration for the ports of clients. Each connection uses the latest certificate.
+// clientTLS returns the TLS configuration of the client and HTTP ports. Each new connection uses the latest
+// certificate.
 func (n *Node) clientTLS() *tls.Config {
 	if n.cfg.ClientTLS == nil {
 		return nil

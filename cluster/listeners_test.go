@@ -7,8 +7,8 @@ import (
 	"phonond/cluster/config"
 )
 
-// TestGossipAdvertisesWhatTheManualSays: if a node listens on all addresses and gossip.advertise is not
-// set, it advertises the host that other nodes dial.
+// If gossip listens on all interfaces and gossip.advertise is unset, the node advertises the host of
+// cluster.advertise.
 func TestGossipAdvertisesWhatTheManualSays(t *testing.T) {
 	for _, test := range []struct{ listen, advertise, want string }{
 		{"0.0.0.0:7946", "", "10.1.2.3:7946"},
@@ -25,14 +25,14 @@ func TestGossipAdvertisesWhatTheManualSays(t *testing.T) {
 	}
 }
 
-// TestCertificateReplacesPassword: clients on other machines need a password or a certificate.
+// Remote clients need either a password or a client certificate.
 func TestCertificateReplacesPassword(t *testing.T) {
 	for ca, protected := range map[string]bool{"": true, "clients-ca.crt": false} {
 		conf := config.Default()
 		conf.RESP.TLS.ClientCA = ca
 		n := &Node{cfg: Config{Config: conf}, log: slog.New(slog.DiscardHandler)}
 		if got := n.respConfig().Protected; got != protected {
-			t.Errorf("resp.tls.client_ca %q: protected mode is %v", ca, got)
+			t.Errorf("resp.tls.client_ca %q: protected mode = %v, want %v", ca, got, protected)
 		}
 	}
 }

@@ -12,10 +12,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// registerEvery is how often a node looks for a new state of the system group. Until that knows the node, it looks ten times as often.
+// metadataPollInterval is how often a node checks for new metadata. Until it has registered, it checks ten
+// times as often.
 const registerEvery = time.Second
 
-// followSystem follows the state of the system group, and first reports this node's addresses to that group.
+// followSystem registers this node's addresses with the system group, and applies metadata changes until the
+// node stops.
 func (n *Node) followSystem() {
 	done := false
 	var seen uint64
@@ -34,7 +36,7 @@ func (n *Node) followSystem() {
 	}
 }
 
-// follow applies a reply to SYS.STATE, unless this node has a later state.
+// follow applies a reply to SYS.STATE, unless this node already has newer metadata.
 func (n *Node) follow(text resp.Value) {
 	if text.Kind != resp.Bulk {
 		return
@@ -51,14 +53,14 @@ func (n *Node) follow(text resp.Value) {
 		}
 	}
 	if err != nil {
-		n.cfg.Fatal(err) // with an old state, this node would route commands to the wrong groups
+		n.cfg.Fatal(err) // with stale metadata, this node would route commands to the wrong groups
 	}
 	if err == nil && membership.Gone(s, n.self) {
 		n.cfg.Fatal(membership.ErrLeft)
 	}
 }
 
-// refreshState gets the present state of the system group. It gives up soon if that has no leader.
+// refreshState fetches and applies the latest metadata. It gives up quickly if the system group has no leader.
 func (n *Node) refreshState() {
 	if !n.isRunning() {
 		return
@@ -68,8 +70,8 @@ func (n *Node) refreshState() {
 	_, _ = n.state.Refresh(ctx)
 }
 
-// invalidateReplicas keeps READONLY connections from reading the present states of the replicas if a restore or a move begins or ends with
-// the given state.
+// invalidateReplicas stops READONLY connections from reading the replicas' current state if s starts or ends a
+// restore or a migration.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
 	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
@@ -77,8 +79,7 @@ func (n *Node) invalidateReplicas(s *system.State) {
 	}
 }
 
-// setState applies a state of the system group: where keys live, where nodes are, and the settings of
-// all nodes.
+// setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
 	table, err := rebalance.Table(s, n.table.Load())
 	if err != nil {
@@ -105,7 +106,8 @@ func (n *Node) setState(s *system.State) error {
 	return nil
 }
 
-// confirmUsers gets the present users. Until then, this node has those from before its start.
+// confirmUsers fetches the current ACL users, and reports whether it succeeded. Until then the node has only
+// the users saved by its previous run.
 func (n *Node) confirmUsers() bool {
 	if _, err := n.state.Refresh(n.ctx); err != nil {
 		return false

@@ -1,6 +1,7 @@
-// Package cluster is a node: one process of a phonond cluster. A [Node] opens its storage, finds or
-// makes its cluster, and opens its groups, the router to other nodes and the port for clients; it
-// closes them in reverse order. It has no global state, so a test can run ten nodes in one process.
+// Package cluster wires the subpackages into a [Node], one process of a phonond cluster. Command phonond and
+// the test harnesses call it. A node opens its data directory and ports, joins or bootstraps its cluster, opens
+// its replicas, and closes them all in reverse order. The package has no global state, so a test can run many
+// nodes in one process.
 package cluster
 
 import (
@@ -45,46 +46,47 @@ import (
 	"phonond/redisproto"
 )
 
-// Config is what a node is made from.
+// Config configures a [Node].
 type Config struct {
-	Config  *config.Config // the settings; not changed
-	Version string         // of the program
+	Config  *config.Config // the settings; never modified
+	Version string         // of the binary
 	Log     *slog.Logger
-	// LogLevel is the lowest level of the messages that Log writes. CONFIG SET changes it. Default: one that has no effect.
+	// LogLevel is the minimum level of Log, which CONFIG SET loglevel changes. If nil, that parameter has no
+	// effect.
 	LogLevel *slog.LevelVar
-	// Fatal is called when the node cannot go on; see [group.Config]. It should end the process.
+	// Fatal is called on an unrecoverable error; see [group.Config]. It should exit the process.
 	Fatal func(error)
-	// CheckConfig reads the configuration again, and returns an error if the node would not start with it. It may be nil.
+	// CheckConfig rereads the configuration files, and returns an error if the node would not start with them.
+	// It may be nil.
 	CheckConfig func() error
 
-	// ClusterTLS and ClientTLS protect the two ports. Nil means plain.
+	// ClusterTLS and ClientTLS secure the cluster port and the client port. Nil means plaintext.
 	ClusterTLS *tls.Config
 	ClientTLS  *tls.Config
 	GossipKeys [][]byte
 
 	// Network opens the listeners and connections. Default: TCP.
 	Network transport.Network
-	// Gossip replaces the sockets of gossip, and Lookup the resolver, in tests.
+	// Gossip replaces the gossip sockets, and Lookup the DNS resolver, in tests.
 	Gossip memberlist.Transport
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 	// Wall is the wall clock. Default: [time.Now].
 	Wall func() time.Time
-	// Storage opens the storage of a group. Default: files below the data directory.
+	// Storage opens the storage of a group. Default: files under the data directory.
 	Storage func(group string) (*storage.Storage, error)
-	// Limits changes the limits of a group after they were set from Config, in tests.
+	// Limits lets tests override a group's limits after they are derived from Config.
 	Limits func(*group.Limits)
-	// Space returns the free and the total bytes of the disk. Default: those of the data directory's
-	// file system. With Storage, the default is a disk that always has room.
+	// Space returns the free and total bytes of the disk. Default: the data directory's file system, or an
+	// unlimited disk if Storage is set.
 	Space func() (free, total uint64, err error)
-	// Memory returns the bytes of live heap, in tests. If it is nil or returns 0, the process is measured.
+	// Memory lets tests fake the size of the live heap. If it is nil or returns 0, the real heap is measured.
 	Memory func() int64
-	// Uptime is a clock that goes on while the machine sleeps. It is replaced in tests.
+	// Uptime is a monotonic clock that keeps running while the machine is suspended. Tests replace it.
 	Uptime func() time.Duration
-	// Settle is how long a voter of the home region must have been healthy before it gets the
-	// leadership back. Default: 30 s.
+	// Settle is how long a voter in a group's home region must stay healthy before leadership is transferred
+	// back to it. Default: 30 s.
 	Settle time.Duration
-	// Level is the highest feature level at which a new cluster starts. Tests that play an upgrade set a lower one.
-	// Default: [system.Features].
+	// Level caps the feature level of a new cluster. Upgrade tests lower it. Default: [system.Features].
 	Level int
 }
 
@@ -92,13 +94,13 @@ type Config struct {
 type Node struct {
 	cfg      Config
 	log      *slog.Logger
-	lock     *os.File // held while the node uses its data directory
+	lock     *os.File // the data directory lock
 	disk     *storage.SpaceMonitor
 	memory   health.Memory
 	replicas *replica.Manager
-	self     system.Node // use [Node.me] for the whole of it
-	// incarnation replaces that of self if the cluster has given the seat of a lost data directory to
-	// this node, else it is 0.
+	self     system.Node // its Incarnation may be stale: see [Node.me]
+	// incarnation overrides self.Incarnation once the cluster has admitted this node with an empty data
+	// directory. It is 0 otherwise.
 	incarnation atomic.Uint64
 	started     time.Time
 
@@ -123,10 +125,10 @@ type Node struct {
 	survey     health.Survey
 	lead       *rebalance.Lead
 	table      atomic.Pointer[route.Table]
-	router     atomic.Pointer[route.Router] // nil until the node has found its cluster and opened its groups
+	router     atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
 	fencing    metrics.FencingRejects
 	near       *localread.Reads
-	ports      atomic.Bool    // set when mux and gossip are open
+	ports      atomic.Bool    // set once the cluster port is open
 	target     *mirror.Target // this region's Redis; nil without a mirror
 	broker     *pubsub.Broker
 	scripts    scripting.Scripts
@@ -136,29 +138,28 @@ type Node struct {
 	moves      rebalance.Moves
 	backup     backup.Commands
 	inform     admin.InfoCommands
-	// restoring is set while a backup is restored: commands on data are rejected.
+	// restoreGate rejects data commands while a backup is restored into an empty cluster.
 	restoring *backup.Gate
 	probes    health.Probes
 
-	following sync.Mutex // held while a new state of the system group is applied
+	following sync.Mutex // serializes the application of new metadata
 
-	ctx    context.Context // ends when the node stops
+	ctx    context.Context // cancelled when the node stops
 	cancel context.CancelFunc
 	tasks  tasks.Tasks
-	// starting runs until the node has started or failed. A stop waits for it, because until then more
-	// may be opened.
+	// starting is done when startup has succeeded or failed. A stop waits for it, because startup may still
+	// open resources.
 	starting sync.WaitGroup
-	failed   chan error // has the reason if the start failed
+	failed   chan error // holds the error if startup failed
 }
 
-// The commands that the log of a group may contain: dataCommands in regions' groups, systemCommands in
-// the system group.
+// The commands that may appear in the log of a data group and of the system group.
 var (
 	dataCommands   = fsm.DataCommands()
 	systemCommands = system.Commands()
 )
 
-// me returns the description of this node.
+// me returns this node's current record.
 func (n *Node) me() system.Node {
 	self := n.self
 	self.Incarnation = cmp.Or(n.incarnation.Load(), self.Incarnation)
@@ -168,16 +169,16 @@ func (n *Node) me() system.Node {
 // ID returns the node's id.
 func (n *Node) ID() string { return n.self.ID }
 
-// RESPAddr returns the address for clients.
+// RESPAddr returns the address that clients connect to.
 func (n *Node) RESPAddr() string { return n.self.RESPAddr }
 
 // Clients returns how many clients are connected.
 func (n *Node) Clients() int { return n.resp.ClientCount() }
 
-// isRunning reports whether the node has found its cluster and opened its replicas.
+// isRunning reports whether the node has joined its cluster and opened its replicas.
 func (n *Node) isRunning() bool { return n.router.Load() != nil }
 
-// groupsHere returns the replicas on this node by the names of their groups: none until the node runs.
+// localGroups returns the local replicas by group name, or nil until the node is running.
 func (n *Node) groupsHere() map[string]*group.Group {
 	if n.isRunning() {
 		return n.replicas.Groups()
@@ -185,13 +186,13 @@ func (n *Node) groupsHere() map[string]*group.Group {
 	return nil
 }
 
-// Leads reports whether this node leads a group and serves it.
+// Leads reports whether this node is the leader of a group and is serving its requests.
 func (n *Node) Leads(name string) bool {
 	g := n.groupsHere()[name]
 	return g != nil && g.IsLeader()
 }
 
-// Statuses returns the state of each replica on this node, sorted by the names of the groups.
+// Statuses returns the status of each local replica, sorted by group name.
 func (n *Node) Statuses() []group.Status {
 	var all []group.Status
 	full, used := n.memory.Full(), n.memory.Used().Live
@@ -208,8 +209,8 @@ func (n *Node) Statuses() []group.Status {
 	return all
 }
 
-// Time returns the time of day in a group that this node leads. ok is false if it does not, or if the group has no time
-// yet.
+// Time returns the cluster wall time of a group. ok is false unless this node leads the group and its time has
+// been set.
 func (n *Node) Time(group string) (at time.Time, ok bool) {
 	g := n.groupsHere()[group]
 	if g == nil || !g.IsLeader() {

@@ -13,18 +13,17 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Alive checks that this process still works: it returns nil after a client was answered and the state
-// of each group was read. In a process that hangs, it does not return; the caller is a watchdog. The
-// client's connection is in memory, so it needs neither a file descriptor nor a password.
+// Alive is the liveness check: it returns nil once the server has answered a PING and every replica has
+// reported its status. If the process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory
+// connection, which needs neither a file descriptor nor a password.
 func (n *Node) Alive() error {
 	client, err := n.dialInside("", "")
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	go io.WriteString(client, "PING\r\n") // in the background: a server that rejects a client does not read from it
-	// Any reply proves that the server works, even the error that a password is needed or that there
-	// are too many clients.
+	go io.WriteString(client, "PING\r\n") // concurrently, because the server does not read from a client that it rejects
+	// Any reply proves that the server works, even NOAUTH or a max-clients error.
 	if _, err := bufio.NewReader(client).ReadString('\n'); err != nil {
 		return err
 	}
@@ -39,18 +38,18 @@ func (n *Node) Retire() { n.probes.Stop() }
 // instead returns nil if that group is readable and writable.
 func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.probes.Ready(ctx, name) }
 
-// rejectsClients returns why this node holds or rejects clients that another node would serve.
+// rejectsClients returns why this node pauses or rejects clients that another node would serve, or nil.
 func (n *Node) rejectsClients() error { return cmp.Or(n.resp.Paused(), n.resp.Saturated()) }
 
-// essentialGroups returns the groups without which this node is of no use to clients: that of the default placement, and that
-// of their sessions. If keys are spread, only the latter counts, or the loss of one region would take all nodes out of service.
+// essentialGroups returns the groups without which this node is useless to clients: the default owner of keys,
+// and the group for new sessions. If keys are spread, only the latter counts; otherwise losing one region would
+// take every node out of service.
 func (n *Node) essentialGroups() []string {
 	home := n.homeGroup()
 	return slices.Compact([]string{cmp.Or(n.table.Load().Primary(), home), home})
 }
 
-// Ready waits until every group has a leader that this node can reach. If the node could not start, it
-// returns the reason.
+// Ready blocks until this node can reach a leader of every group. If startup failed, it returns that error.
 func (n *Node) Ready(ctx context.Context) error {
 	for {
 		err := n.allLed(ctx)
@@ -77,7 +76,7 @@ func (n *Node) allLed(ctx context.Context) error {
 		return err
 	}
 	if text.Kind != resp.Bulk {
-		return metadata.ErrNotUp // the system group has a leader, but no state yet
+		return metadata.ErrNotUp // the system group has a leader but no metadata yet
 	}
 	for _, name := range n.regionNames() {
 		if err := n.state.Ping(ctx, name); err != nil {

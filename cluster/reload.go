@@ -10,11 +10,11 @@ import (
 	"phonond/cluster/metadata"
 )
 
-// errNeedsRestart is returned for a change that cannot be made while the node runs.
-var errNeedsRestart = errors.New("this takes effect only when the node is started again")
+// errNeedsRestart is returned for a configuration change that cannot be applied to a running node.
+var errNeedsRestart = errors.New("this change requires a restart")
 
-// Renew replaces certificates, passwords and keys by those of a configuration that was read again. Connections that are open
-// stay open. Other settings do not change. After an error, nothing has changed.
+// Renew loads the certificates, passwords and gossip keys of a reloaded configuration. Other settings and open
+// connections are unaffected. If it returns an error, nothing has changed.
 func (n *Node) Renew(conf *config.Config) error {
 	nodes, err := conf.ClusterTLS()
 	if err != nil {
@@ -65,7 +65,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	return nil
 }
 
-// watchCertificates logs once a day which certificates of this node should be replaced.
+// watchCertificates logs certificate expiry warnings once a day.
 func (n *Node) watchCertificates() {
 	for {
 		for _, text := range n.certWarnings() {

@@ -39,11 +39,11 @@ func (n *Node) newRouter() *route.Router {
 	return r
 }
 
-// drains reports whether the end of a session may be spread over several entries.
+// canDrainSessions reports whether closing a session may be spread over several log entries.
 func (n *Node) drains() bool { return n.state.Supports(system.FeatureMerge) }
 
-// homeGroup returns the group in which clients of this node open sessions: the group of this region, or
-// that of the first region that can have keys if this region can have none.
+// homeGroup returns the group in which this node's clients open sessions: the local region's group or, if that
+// cannot own keys, the first group that can.
 func (n *Node) homeGroup() string {
 	owners := n.table.Load().Owners(n.regionNames())
 	if slices.Contains(owners, n.self.Region) {
@@ -54,8 +54,8 @@ func (n *Node) homeGroup() string {
 
 func (n *Node) regionNames() []string { return n.state.Load().RegionNames() }
 
-// leaderCandidates returns the nodes to ask who leads a group. A node that leaves is asked, too, because it may
-// lead until others have its replicas.
+// leaderCandidates returns the nodes to query for a group's leader. It includes leaving nodes, which may lead
+// until their replicas have moved.
 func (n *Node) leaderCandidates(name string) []string {
 	s := n.state.Load()
 	g := s.Group(name)
@@ -85,7 +85,7 @@ func (n *Node) lifeOf(group string) uint64 {
 	return 0
 }
 
-// setTime sets the time of day in a group to that of the majority, and returns by how much it has changed.
+// setTime sets a group's wall time to the time that most nodes agree on, and returns the adjustment.
 func (n *Node) setTime(name string) (by time.Duration, err error) {
 	table := dataCommands
 	if name == placement.System {

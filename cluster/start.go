@@ -25,11 +25,10 @@ import (
 	"phonond/redisproto"
 )
 
-// Start starts a node. It returns once the ports are open. The node then looks for its cluster in the
-// background; until it has found it, clients get LOADING errors. [Node.Ready] waits for that.
+// Start starts a node and returns once its ports are open. The node then joins its cluster in the background,
+// and replies LOADING to clients until it has. [Node.Ready] waits for that.
 //
-// While the disk is full, only the port for clients is open. The node opens the rest when there is
-// room.
+// If the disk is full, only the client and HTTP ports are opened. Startup continues when space is freed.
 func Start(cfg Config) (_ *Node, err error) {
 	if cfg.Network == nil {
 		cfg.Network = transport.TCP()
@@ -92,7 +91,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// findMirror reads the configuration of this region's mirror, if there is one.
+// loadMirrorTarget reads the configuration of this region's mirror, if there is one.
 func (n *Node) findMirror() error {
 	m, tls, err := n.cfg.Config.OwnMirror()
 	if m == nil || err != nil {
@@ -105,8 +104,7 @@ func (n *Node) findMirror() error {
 	return nil
 }
 
-// openData locks the data directory, and reads this node's identity and the last addresses of the
-// others.
+// openData locks the data directory, and loads the node's identity and address book.
 func (n *Node) openData() error {
 	conf := n.cfg.Config
 	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
@@ -132,7 +130,7 @@ func (n *Node) openData() error {
 	}
 	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
 	if errors.Is(err, gossip.ErrInvalidAddressBook) {
-		return fmt.Errorf("%w: remove it: the node then finds the others by its configuration", err)
+		return fmt.Errorf("%w: delete the file; the node will then find its peers from its configuration", err)
 	}
 	if err != nil {
 		return err
@@ -164,13 +162,13 @@ func (n *Node) openMembership(id membership.Identity) error {
 	return err
 }
 
-// openPorts saves the count of starts, and opens the ports that are not open yet.
+// openPorts records this start in the identity file, and opens the ports that are not open yet.
 func (n *Node) openPorts() error {
 	steps := []func() error{func() error { return n.replicas.RecordStart(n.self.Incarnation) }}
 	if n.resp == nil {
 		steps = append(steps, n.openResp)
 	}
-	steps = append(steps, n.openMux) // after openResp, because answers to hellos name the first users
+	steps = append(steps, n.openMux) // after openResp, which loads the initial users that hellos carry
 	if membership.InCluster(n.cfg.Config.DataDir) {
 		steps = append(steps, n.openGossip)
 	}
@@ -188,8 +186,7 @@ func (n *Node) openPorts() error {
 	return nil
 }
 
-// comeUp finds the cluster and opens this node's part of it. err is the error of an earlier step of the
-// start, if there was one.
+// finishStart joins the cluster, unless err reports that an earlier step failed. Any failure is fatal.
 func (n *Node) comeUp(err error) {
 	if err == nil {
 		err = n.findAndJoin()
@@ -207,7 +204,7 @@ func (n *Node) findAndJoin() error {
 	}
 	state, err := membership.LastState(n.cfg.Config.DataDir, g)
 	if err != nil {
-		n.log.Warn("cannot use the last state of the system group, and begins with the first one", "error", err)
+		n.log.Warn("cannot load the saved cluster metadata; starting from the bootstrap metadata", "error", err)
 	}
 	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
 		n.log.Warn(text)
@@ -215,7 +212,7 @@ func (n *Node) findAndJoin() error {
 	if err := n.takeSeat(g); err != nil {
 		return err
 	}
-	if n.gossip == nil { // only now the number of starts is known, which gossip sends
+	if n.gossip == nil { // deferred until here, because gossip advertises the incarnation
 		if err := n.openGossip(); err != nil {
 			return err
 		}
@@ -232,9 +229,9 @@ func (n *Node) findAndJoin() error {
 	return nil
 }
 
-// takeSeat raises this node's count of starts to the one that the cluster's state has for it. An empty data
-// directory counts from the beginning, and the other nodes would keep the addresses from before the
-// directory was lost.
+// adoptIncarnation raises this node's incarnation to the one in the cluster metadata. An empty data directory
+// counts from 1, so other nodes would otherwise prefer the addresses that they learned before the old directory
+// was lost.
 func (n *Node) takeSeat(g *membership.Genesis) error {
 	seat := g.State.Node(n.self.ID)
 	if seat.Incarnation <= n.me().Incarnation {
@@ -247,10 +244,10 @@ func (n *Node) takeSeat(g *membership.Genesis) error {
 	return nil
 }
 
-// run opens the node for commands and for the links of other nodes, and starts the node's own tasks.
+// run starts serving clients and peers, and starts the background tasks.
 func (n *Node) run(r *route.Router) {
 	n.router.Store(r)
-	n.replicas.RetireOutdated(n.state.Load()) // before anybody uses a replica from the time before its group was recovered
+	n.replicas.RetireOutdated(n.state.Load()) // before anything uses a replica that predates its group's recovery
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){

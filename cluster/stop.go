@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// leaveTimeout is how long a node that stops tries to tell the others.
+// leaveTimeout bounds the gossip broadcast that announces a shutdown.
 const leaveTimeout = time.Second
 
-// Stop stops the node: it transfers the leadership of its groups, answers the commands that have
-// arrived, and closes everything. It returns when ctx ends at the latest. The node remains a member of
-// the cluster.
+// Stop shuts the node down gracefully: it transfers leadership of its groups, finishes the commands in
+// progress, and closes everything. It returns no later than when ctx is done. The node remains a member of the
+// cluster.
 func (n *Node) Stop(ctx context.Context) {
-	if !n.isRunning() { // it leads nothing
+	if !n.isRunning() { // no leadership to transfer
 		n.stop(ctx)
 		return
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if err := n.gossip.Leave(leaveTimeout); err != nil {
-			n.log.Debug("the other nodes have to find out that this one is down", "error", err)
+			n.log.Debug("failed to announce the shutdown by gossip", "error", err)
 		}
 	})
 	for _, g := range n.groupsHere() {
@@ -28,7 +28,7 @@ func (n *Node) Stop(ctx context.Context) {
 		if g.IsLeader() {
 			wg.Go(func() {
 				if err := n.lead.HandOver(ctx, g, ""); err != nil {
-					n.log.Warn("could not transfer the leadership", "group", g.Name(), "error", err)
+					n.log.Warn("failed to transfer leadership", "group", g.Name(), "error", err)
 				}
 			})
 		}
@@ -37,7 +37,7 @@ func (n *Node) Stop(ctx context.Context) {
 	n.stop(ctx)
 }
 
-// Kill stops the node at once, like a crash: it does not finish commands or entries in flight.
+// Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
 func (n *Node) Kill() {
 	if n.ports.Load() {
 		n.mux.Close()
@@ -47,9 +47,8 @@ func (n *Node) Kill() {
 	n.stop(ctx)
 }
 
-// stop closes all that the start has opened. The server for clients comes first, because its commands
-// need the rest. Raft comes after the connections between nodes, because its goroutines wait until
-// these are closed.
+// stop closes everything that Start opened. The Redis server goes first, because its commands use everything
+// else. Raft goes after the peer connections, because its goroutines block until those are closed.
 func (n *Node) stop(ctx context.Context) {
 	n.cancel()
 	n.starting.Wait()
@@ -85,11 +84,11 @@ func (n *Node) stop(ctx context.Context) {
 	}
 }
 
-// closingTime is the part of the time limit that is kept for the steps after the clients' commands.
+// closeReserve is the part of the shutdown deadline reserved for the steps after client commands have finished.
 const closingTime = time.Second
 
-// dismiss ends the clients' commands, including blocked ones. It waits for their outcome, so that no
-// element goes to a client that is disconnected.
+// stopClients ends all client commands, including blocked ones. It waits for their outcome, so that no element
+// is popped for a client that has been disconnected.
 func (n *Node) dismiss(ctx context.Context) {
 	if n.resp == nil {
 		return
@@ -105,9 +104,8 @@ func (n *Node) dismiss(ctx context.Context) {
 	n.resp.Shutdown(ctx)
 }
 
-// drain waits until no entry is in flight. An entry that no majority can store, as on full disks, fails
-// only when its leader steps down, and the leader steps down when the connections between nodes are
-// closed. So drain closes them when ctx ends.
+// drain waits until no entry is in flight. An entry that cannot reach a quorum (for example on full disks)
+// fails only when its leader steps down. So once ctx is done, drain closes the peer connections to force that.
 func (n *Node) drain(ctx context.Context) {
 	closed := make(chan struct{})
 	inTime := context.AfterFunc(ctx, func() {

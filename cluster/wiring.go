@@ -30,13 +30,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// commands returns the commands that this node answers by itself.
+// commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
 	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
 	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Command()}))
 }
 
-// afterStart makes commands reply with an error until the node runs, unless they have the flag Loading.
+// requireRunning wraps commands to reply LOADING until the node is running, except those with the Loading flag.
 func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 	for i := range list {
 		c := &list[i]
@@ -53,14 +53,15 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 	return list
 }
 
-// openCommands gives the packages whose commands this node answers what they need of it.
+// wireServices connects the node's services to each other.
 func (n *Node) openCommands() {
 	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoring.Err, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
 	n.state.Local = func() *group.Group { return n.groupsHere()[placement.System] }
-	// What follows a metadata change, such as FLUSHALL, must come after the requests of a restore that the change has ended,
-	// and after the client requests that a restore shuts out.
+	// Whatever follows a metadata change, such as the FLUSHALL of a cancelled restore, must wait for in-flight
+	// requests that the change forbids: loads of a stopped restore, and client requests after the restore gate
+	// has closed.
 	n.state.Busy = func(s *system.State) bool {
 		return n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoring.Drained()
 	}
@@ -102,8 +103,8 @@ func (n *Node) openCommands() {
 	}
 }
 
-// served returns how many commands of clients this node has answered, and how many requests its replicas
-// have applied.
+// requestsServed returns the number of client commands that this node has handled plus the requests that its
+// replicas have applied.
 func (n *Node) served() int64 {
 	total := n.resp.Stats().Commands.Load()
 	for _, s := range n.Statuses() {
@@ -128,7 +129,7 @@ func (n *Node) openPeers() {
 	})
 }
 
-// source returns what this node tells about itself.
+// metricsSource returns the accessors behind the metrics and INFO.
 func (n *Node) source() metrics.Source {
 	return metrics.Source{
 		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
@@ -155,7 +156,8 @@ func (n *Node) source() metrics.Source {
 	}
 }
 
-// silent returns the nodes that do not answer. The leader of the group system notes them.
+// unreachableNodes returns the nodes that do not respond. Only the system group's leader checks; ok is false on
+// other nodes.
 func (n *Node) silent() (nodes []string, mine bool) {
 	if !n.Leads(placement.System) {
 		return nil, false

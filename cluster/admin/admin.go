@@ -1,5 +1,7 @@
-// Package admin has the commands with which operators look at a cluster and change it. Every node answers them by itself. They
-// change only what the nodes have agreed on: the leader of each group then moves replicas, and the nodes move keys.
+// Package admin implements the commands that a node handles itself: the PHONON.* commands for operators
+// ([Commands]), INFO, CLUSTER, EVENTS and LOCK.TOP ([InfoCommands]), and the node's CONFIG parameters
+// ([ConfigParams]). Package cluster registers them with the Redis server. The commands never move replicas or
+// keys themselves: they change the cluster metadata, and packages rebalance and replica carry the change out.
 package admin
 
 import (
@@ -22,11 +24,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Commands are the commands for operators. The fields are what they need of the node. They are called only when the node runs.
+// Commands implements the PHONON.* commands. They are called only while the node is running.
 type Commands struct {
 	Config  *config.Config
 	Region  string // of this node
-	Version string // of the program
+	Version string // of the binary
 	Started time.Time
 	Log     *slog.Logger
 
@@ -40,14 +42,14 @@ type Commands struct {
 	Lead   *rebalance.Lead
 	Member *membership.Membership
 	Router func() *route.Router
-	// NearReads returns how many reads the replicas here have answered after READONLY, and how old the replies were together.
+	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
 	NearReads func() (calls int64, ages time.Duration)
-	// ReadsEverywhere returns how many reads they have answered for keys that are read in every region.
+	// EverywhereReads returns how many reads of everywhere keys the local replicas have served.
 	ReadsEverywhere func() int64
-	Mirror          func() *mirror.Mirror // nil if this region has none
+	Mirror          func() *mirror.Mirror // nil if this region has no mirror
 
 	Mirrors metadata.Mirrors
-	Heard   func() []gossip.Member // what gossip says of the nodes
+	Heard   func() []gossip.Member // the nodes as seen by gossip
 
 	// CertWarnings returns a warning for each local certificate that is due for replacement.
 	CertWarnings func() []string
@@ -55,60 +57,60 @@ type Commands struct {
 	CheckConfig func() error
 }
 
-// changeTimeout is how long a change of the cluster may take.
+// changeTimeout bounds a change of the cluster metadata.
 const changeTimeout = 10 * time.Second
 
-// Rows returns the commands for the server.
+// All returns the commands to register with the Redis server.
 func (c *Commands) Rows() []redisproto.Command {
 	row, container := redisproto.AdminCommand, redisproto.AdminContainer
 	withOption := func(n int) func([][]byte) bool { return func(args [][]byte) bool { return len(args) > n } }
 	return []redisproto.Command{
-		row("phonon.members", 1, "O(N)", "", "The nodes of the cluster and how this node sees them.", c.members).Unaudited(),
-		row("phonon.regions", 1, "O(N)", "", "The regions, their slots and who leads their groups.", c.regions).Unaudited(),
-		row("phonon.groups", 1, "O(N)", "", "The groups, with the state of every replica.", c.groups).Unaudited(),
-		row("phonon.status", 1, "O(N)", "", "The cluster at a glance, as seen from this node.", c.status).Unaudited(),
-		row("phonon.history", -1, "O(N)", "[SINCE unix-time]", "What each node has measured in the last hour, and what happened there.", c.history).Unaudited(),
-		row("phonon.recover", -2, "O(N)", "group [FROM replica]", "Recovers a group that has lost the majority of its voters. Without FROM, shows what is left of it.", c.recover).AuditIf(withOption(2)).ShowArgs(),
-		row("phonon.digest", -1, "O(N)", "[group]", "The digest of every replica after the last entry it has applied.", c.digests).Unaudited(),
-		row("phonon.transfer-leader", -2, "O(N)", "group [node]", "Makes a node the leader of a group, or else its most advanced voter.", c.transferLeader).ShowArgs(),
-		row("phonon.clock", -1, "O(N)", "[SET [DRYRUN]]", "How far the clocks of the nodes, and the time of day of the groups, differ from the time on which most clocks agree. SET corrects the groups.", c.clock).AuditIf(withOption(1)).ShowArgs(),
+		row("phonon.members", 1, "O(N)", "", "Lists the cluster's nodes and their status as seen from this node.", c.members).Unaudited(),
+		row("phonon.regions", 1, "O(N)", "", "Lists the regions with their slots and leaders.", c.regions).Unaudited(),
+		row("phonon.groups", 1, "O(N)", "", "Lists the Raft groups with the status of every replica.", c.groups).Unaudited(),
+		row("phonon.status", 1, "O(N)", "", "Returns a summary of the cluster's health, with warnings, as seen from this node.", c.status).Unaudited(),
+		row("phonon.history", -1, "O(N)", "[SINCE unix-time]", "Returns each node's metrics and events from the last hour.", c.history).Unaudited(),
+		row("phonon.recover", -2, "O(N)", "group [FROM replica]", "Recovers a group that has permanently lost quorum. Without FROM, lists its surviving replicas.", c.recover).AuditIf(withOption(2)).ShowArgs(),
+		row("phonon.digest", -1, "O(N)", "[group]", "Returns every replica's state digest as of its last applied entry.", c.digests).Unaudited(),
+		row("phonon.transfer-leader", -2, "O(N)", "group [node]", "Transfers a group's leadership to the given node, or to an up-to-date voter.", c.transferLeader).ShowArgs(),
+		row("phonon.clock", -1, "O(N)", "[SET [DRYRUN]]", "Returns the offset of each node's clock and each group's wall time from the time that most nodes agree on. SET corrects the groups.", c.clock).AuditIf(withOption(1)).ShowArgs(),
 		container("phonon.node", "Changes the nodes of the cluster.",
-			row("phonon.node|leave", -3, "O(N)", "node [FORCE] [DRYRUN]", "Moves the replicas of a node elsewhere, then removes it: what moves.", c.leaveNode).ShowArgs(),
-			row("phonon.node|stay", 3, "O(N)", "node", "Lets a node stay that was leaving: what moves back.", c.keepNode).ShowArgs(),
-			row("phonon.node|remove", -3, "O(N)", "node [FORCE] [DRYRUN]", "Removes a node that is down for good: what moves.", c.removeNode).ShowArgs(),
-			row("phonon.node|pause", 2, "O(N)", "", "Stops all changes of the groups' members.", c.set(metadata.MembersPaused, "yes")),
-			row("phonon.node|resume", 2, "O(N)", "", "Continues the changes of the groups' members.", c.set(metadata.MembersPaused, "")),
+			row("phonon.node|leave", -3, "O(N)", "node [FORCE] [DRYRUN]", "Moves a node's replicas elsewhere, then removes the node. Returns the planned changes.", c.leaveNode).ShowArgs(),
+			row("phonon.node|stay", 3, "O(N)", "node", "Cancels a node's leave. Returns the planned changes.", c.keepNode).ShowArgs(),
+			row("phonon.node|remove", -3, "O(N)", "node [FORCE] [DRYRUN]", "Removes a node that is permanently down. Returns the planned changes.", c.removeNode).ShowArgs(),
+			row("phonon.node|pause", 2, "O(N)", "", "Pauses all membership changes.", c.set(metadata.MembersPaused, "yes")),
+			row("phonon.node|resume", 2, "O(N)", "", "Resumes membership changes.", c.set(metadata.MembersPaused, "")),
 		),
-		container("phonon.region", "Changes the regions of the cluster, and what it survives.",
-			row("phonon.region|add", -3, "O(N)", "region [DRYRUN]", "Adds a region, so that nodes can join there: what moves.", c.addRegion).ShowArgs(),
-			row("phonon.region|remove", -3, "O(N)", "region [FORCE] [DRYRUN]", "Has the nodes of a region leave, and gives its keys another home: what moves.", c.removeRegion).ShowArgs(),
-			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the group system and of the keys that no rule places: what moves.", c.makeRegion(metadata.Primary)).ShowArgs(),
-			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region vote without being the home of any key: what moves.", c.makeRegion(metadata.Witness)).ShowArgs(),
-			row("phonon.region|survive", -3, "O(N)", "node|region [FORCE] [DRYRUN]", "Changes what may fail without stopping any group: what moves.", c.survive).ShowArgs(),
+		container("phonon.region", "Changes the cluster's regions and survival goal.",
+			row("phonon.region|add", -3, "O(N)", "region [DRYRUN]", "Adds a region that nodes can then join. Returns the planned changes.", c.addRegion).ShowArgs(),
+			row("phonon.region|remove", -3, "O(N)", "region [FORCE] [DRYRUN]", "Removes a region: its nodes leave, and its keys get another home region. Returns the planned changes.", c.removeRegion).ShowArgs(),
+			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the system group and of keys without a placement rule. Returns the planned changes.", c.makeRegion(metadata.Primary)).ShowArgs(),
+			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region a witness, which votes but is home to no keys. Returns the planned changes.", c.makeRegion(metadata.Witness)).ShowArgs(),
+			row("phonon.region|survive", -3, "O(N)", "node|region [FORCE] [DRYRUN]", "Sets whether the cluster must survive the loss of a node or of a region. Returns the planned changes.", c.survive).ShowArgs(),
 		),
-		container("phonon.place", "Changes where keys live.",
-			row("phonon.place|prefix", -4, "O(N)", "prefix region|spread|default|everywhere|home [DRYRUN]", "Moves the keys with a prefix to a region, or has them read in every region: what changes.", c.placePrefix).ShowArgs(),
-			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Moves the keys without a rule: what changes.", c.placeDefault).ShowArgs(),
-			row("phonon.place|list", 2, "O(N)", "", "The rules, and how far the present move of keys is.", c.listPlaces).Unaudited(),
-			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Stops the present move of keys, and moves those back that have moved: what will happen.", c.cancelMove).ShowArgs(),
-			row("phonon.place|pause", 2, "O(N)", "", "Stops the moves of keys.", c.set(metadata.MovesPaused, "yes")),
-			row("phonon.place|resume", 2, "O(N)", "", "Continues the moves of keys.", c.set(metadata.MovesPaused, "")),
+		container("phonon.place", "Changes the placement of keys.",
+			row("phonon.place|prefix", -4, "O(N)", "prefix region|spread|default|everywhere|home [DRYRUN]", "Migrates the keys with a prefix to a region, or makes them readable in every region. Returns the planned changes.", c.placePrefix).ShowArgs(),
+			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Changes the placement of keys without a rule, and migrates them. Returns the planned changes.", c.placeDefault).ShowArgs(),
+			row("phonon.place|list", 2, "O(N)", "", "Returns the placement rules and the progress of the current migration.", c.listPlaces).Unaudited(),
+			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Cancels the current migration and moves migrated keys back. Returns the planned changes.", c.cancelMove).ShowArgs(),
+			row("phonon.place|pause", 2, "O(N)", "", "Pauses key migration.", c.set(metadata.MovesPaused, "yes")),
+			row("phonon.place|resume", 2, "O(N)", "", "Resumes key migration.", c.set(metadata.MovesPaused, "")),
 		),
-		container("phonon.upgrade", "Says when nodes can no longer go back to their old release.",
-			row("phonon.upgrade|status", 2, "O(N)", "", "How far the upgrade of the cluster is, and which release all nodes could go back to.", c.upgradeStatus).Unaudited(),
-			row("phonon.upgrade|hold", 2, "O(N)", "", "Lets nodes go back to the old release until FINISH: how far the upgrade is.", c.holdUpgrade),
-			row("phonon.upgrade|finish", 2, "O(N)", "", "Lets the cluster use all that the new release knows: how far the upgrade is.", c.finishUpgrade),
+		container("phonon.upgrade", "Controls when an upgrade becomes irreversible.",
+			row("phonon.upgrade|status", 2, "O(N)", "", "Returns the progress of the upgrade, and the oldest release that nodes can roll back to.", c.upgradeStatus).Unaudited(),
+			row("phonon.upgrade|hold", 2, "O(N)", "", "Keeps rollback to the old release possible until FINISH. Returns the upgrade status.", c.holdUpgrade),
+			row("phonon.upgrade|finish", 2, "O(N)", "", "Enables all features of the new release, which rules out a rollback. Returns the upgrade status.", c.finishUpgrade),
 		),
-		container("phonon.import", "What phononctl import asks of the cluster.",
-			row("phonon.import|check", -2, "O(N)", "[key bytes ...]", "Replies OOM unless the nodes have memory and disk space for the groups of these keys to grow by so many bytes.", c.checkImport).Unaudited(),
+		container("phonon.import", "Commands used by phononctl import.",
+			row("phonon.import|check", -2, "O(N)", "[key bytes ...]", "Replies OOM unless the nodes have enough memory and disk space for each key's group to grow by the given bytes.", c.checkImport).Unaudited(),
 			row("phonon.import|begin", 4, "O(N)", "source arguments", "Records an import, so that PHONON.STATUS prints the command that continues it.", c.beginImport).ShowArgs(),
-			row("phonon.import|end", -2, "O(N)", "[source]", "Deletes the record of an import, or of all.", c.endImport).ShowArgs(),
+			row("phonon.import|end", -2, "O(N)", "[source]", "Deletes the record of one import, or of all imports.", c.endImport).ShowArgs(),
 		),
-		container("phonon.mirror", "The copies of payloads in the regions' Redis.",
-			row("phonon.mirror|status", -2, "O(N)", "[region]", "How each node copies each group into its region's Redis, or would.", c.showMirrors).Unaudited(),
-			row("phonon.mirror|resync", -2, "O(N)", "[region]", "Compares the whole Redis of the region, copies what is missing there, and replaces keys that other programs have written.", c.resyncMirrors).ShowArgs(),
-			row("phonon.mirror|verify", -2, "O(N)", "[region]", "Starts to compare the region's Redis with the cluster, key by key, unless that is going on.", c.verifyMirrors).ShowArgs(),
-			row("phonon.mirror|verified", -2, "O(N)", "[region]", "How far the last comparisons are, what differs, and which payloads the settings leave out.", c.showVerified).Unaudited(),
+		container("phonon.mirror", "Inspects and repairs the mirrors, which copy payloads to each region's Redis.",
+			row("phonon.mirror|status", -2, "O(N)", "[region]", "Returns the mirror role, state and lag of each group on each node.", c.showMirrors).Unaudited(),
+			row("phonon.mirror|resync", -2, "O(N)", "[region]", "Starts a full resync of the region's Redis, which copies missing keys and overwrites keys changed by other clients.", c.resyncMirrors).ShowArgs(),
+			row("phonon.mirror|verify", -2, "O(N)", "[region]", "Starts a key-by-key comparison of the region's Redis with the cluster, unless one is running.", c.verifyMirrors).ShowArgs(),
+			row("phonon.mirror|verified", -2, "O(N)", "[region]", "Returns the progress and differences of the last comparison, and the payloads that the settings exclude.", c.showVerified).Unaudited(),
 		),
 	}
 }
@@ -120,18 +122,18 @@ func (c *Commands) Answers() map[string]rpc.Handler {
 		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
 		// why this node would not start with its current files
 		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
-		// how many calls this node's clients have sent, by the groups that have their keys
+		// this node's client traffic, by group and key prefix
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
-		// the last hour of this node, or what came after a Unix time
+		// this node's history since a Unix time, for at most the last hour
 		"history": rpc.JSON(func(since int64) (metrics.History, error) { return c.Hour.Since(since), nil }),
-		// the round trips to those of the listed nodes that are in other regions
+		// the round-trip times to the listed nodes in other regions
 		"trips": rpc.JSON(func(nodes []string) (map[string]time.Duration, error) { return c.tripsTo(nodes), nil }),
-		// the state of this region's mirror, after a resync or verify if asked for
+		// the status of this region's mirror, optionally after starting a resync or verification
 		"mirror": rpc.JSON(func(q mirrorQuery) (mirrorAnswer, error) { return c.answerMirror(q), nil }),
 	}
 }
 
-// set returns a command that changes a setting of all nodes.
+// set returns a command handler that stores a cluster-wide setting.
 func (c *Commands) set(name, value string) func([][]byte) resp.Value {
 	return func([][]byte) resp.Value {
 		if _, err := c.State.Share(c.Peers.Ctx, name, value); err != nil {

@@ -15,7 +15,7 @@ import (
 
 // PHONON.CLOCK [SET [DRYRUN]]
 //
-// SET replies with the groups whose time was wrong.
+// SET replies with the groups whose wall time needed correcting.
 func (c *Commands) clock(args [][]byte) resp.Value {
 	set, dry := false, false
 	for i, a := range args[1:] {
@@ -50,7 +50,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 	return resp.List(done...)
 }
 
-// correct sets the time of a group, or only says what that would mean.
+// correctTime sets a group's wall time. With dry, it only reports the effect.
 func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 	expires, by := c.expiring(g.Name), -g.Ahead
 	if expires.IsError() {
@@ -62,25 +62,25 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 			return route.ErrorReply(err)
 		}
 		if (by + g.Ahead).Abs() > clock.MaxSkew {
-			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or the time was set a moment ago: look at it again", g.Name))
+			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or its time was just set: check phononctl clock again", g.Name))
 		}
-		c.Log.Info("an operator has set the time of day", "group", g.Name, "by", by)
+		c.Log.Info("an operator set the cluster wall time", "group", g.Name, "by", by)
 	}
 	return resp.Fields("group", g.Name, "moved_ms", by.Milliseconds(), "expiring_keys", expires.Int)
 }
 
-// maySetTime returns an error if the time of the groups cannot be set by the clocks of the nodes.
+// checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
 func (c *Commands) maySetTime(f *clock.Comparison) error {
 	if err := c.Survey.Supported(fsm.SetTime); err != nil {
 		return err
 	}
 	if !f.Agreed {
-		return errors.New("the clocks of the nodes differ, and it is not known which are right: correct them first, with NTP")
+		return errors.New("the nodes' clocks disagree and no majority agrees on the time: synchronize them with NTP first")
 	}
 	return nil
 }
 
-// expiring counts the keys of a group that have a deadline.
+// expiring counts a group's keys that have a TTL.
 func (c *Commands) expiring(group string) resp.Value {
 	if group == placement.System {
 		return resp.Int(0)
@@ -90,7 +90,7 @@ func (c *Commands) expiring(group string) resp.Value {
 		return reply
 	}
 	total := int64(0)
-	for _, db := range reply.Elems { // database, keys, keys with a deadline, mean time to live
+	for _, db := range reply.Elems { // database, keys, keys with a TTL, mean TTL
 		total += db.Elems[2].Int
 	}
 	return resp.Int64(total)

@@ -49,20 +49,20 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	for _, s := range list {
 		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
 	}
-	// The clock of the leader that wrote the last entry may have been ahead by clock.MaxSkew.
+	// The clock of the leader that wrote the last entry may have been ahead by up to clock.Limit.
 	since := max(0, list[0].Wall-clock.MaxSkew.Milliseconds())
 	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first,
 		"shortage", c.shortage(name, list[0].Replica, silent))
 }
 
-// shortage says which nodes lack the memory or the disk space for the replicas that a recovery gives them, "" if none does. That
-// is no reason to refuse it: the group serves from the nodes that have room.
+// shortage lists the nodes that lack memory or disk space for the replicas that a recovery would assign them,
+// or returns "". A shortage does not block the recovery: the group serves from the nodes that have capacity.
 func (c *Commands) shortage(name, from string, silent []string) string {
 	before := c.State.Load()
 	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(silent, id) })
 	after, err := system.Decode(before.Encode())
 	if err != nil || metadata.Recover(after, name, from, up, c.Mirrors) != nil {
-		return "" // the recovery itself reports this
+		return "" // the recovery itself reports this error
 	}
 	if err := c.Survey.CheckCopies(before, after); err != nil {
 		return err.Error()

@@ -25,7 +25,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 	for _, node := range c.Member.Nodes() {
 		h, answered := answers[node.ID]
 		if !answered {
-			continue // it does not run, or is of an older release
+			continue // it is down, or runs an older release
 		}
 		var series, events []resp.Value
 		for _, s := range h.Series {

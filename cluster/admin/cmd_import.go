@@ -16,13 +16,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// phononctl import writes keys as any client does. The cluster only keeps a record of each import that is not complete, so that
-// PHONON.STATUS can say that keys are missing, and how to continue.
+// phononctl import writes keys like any other client. The cluster only records each unfinished import, so that
+// PHONON.STATUS can warn that keys are missing and print the command that resumes it.
 
-// importSetting begins the names of the settings with these records. A value has the arguments of phononctl import.
+// importSetting prefixes the names of the settings that record imports. Each value holds the arguments of
+// phononctl import.
 const importSetting = "import:"
 
-// The limits leave room for the other settings.
+// These limits leave space for the other settings.
 const (
 	maxImports    = 16
 	maxImportArgs = 2048
@@ -33,7 +34,7 @@ func importName(source []byte) string {
 	return fmt.Sprintf("%s%x", importSetting, sum[:8])
 }
 
-// imports returns the names of the records.
+// imports returns the setting names of the recorded imports.
 func imports(s *system.State) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Settings)), func(name string) bool { return !strings.HasPrefix(name, importSetting) })
 }
@@ -45,7 +46,7 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 	}
 	table, growth := c.Table.Load(), map[string]int64{}
 	for pair := range slices.Chunk(args[2:], 2) {
-		bytes, err := strconv.ParseUint(string(pair[1]), 10, 44) // the sum cannot overflow
+		bytes, err := strconv.ParseUint(string(pair[1]), 10, 44) // 44 bits, so that the sum cannot overflow
 		if err != nil {
 			return resp.ErrSyntax
 		}
@@ -62,7 +63,7 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 func (c *Commands) beginImport(args [][]byte) resp.Value {
 	name, line := importName(args[2]), string(args[3])
 	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
-		return resp.Err(fmt.Sprintf("ERR the arguments of an import have to be one line of text, of at most %d bytes", maxImportArgs))
+		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
 	}
 	return c.changeImports(func(s *system.State) error {
 		if s.Settings[name] == "" && len(imports(s)) >= maxImports {
@@ -100,7 +101,7 @@ func (c *Commands) changeImports(change func(*system.State) error) resp.Value {
 	return resp.OK
 }
 
-// importWarnings says how to continue each import that is not complete.
+// importWarnings explains how to resume each unfinished import.
 func (c *Commands) importWarnings(state *system.State, groups []health.GroupView) (list []string) {
 	names := imports(state)
 	if len(names) == 0 {
@@ -114,7 +115,7 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 	if !allLed(groups) {
 		when = "when all groups have a leader"
 	} else if c.Survey.CheckCapacity(oneByte) != nil {
-		when = "when there is room"
+		when = "when there is enough capacity"
 	}
 	for _, name := range names {
 		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, state.Settings[name])

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file has the commands that only show something, besides PHONON.STATUS.
+// This file holds the read-only listing commands other than PHONON.STATUS.
 
 // PHONON.MEMBERS
 func (c *Commands) members([][]byte) resp.Value {
@@ -20,7 +20,7 @@ func (c *Commands) members([][]byte) resp.Value {
 	for _, m := range c.Heard() {
 		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
 	}
-	answers := c.Survey.Nodes() // because gossip may need minutes to find out that a node is down
+	answers := c.Survey.Nodes() // gossip may take minutes to detect that a node is down
 	var list []resp.Value
 	for _, node := range c.Member.Nodes() {
 		status := "unknown"

@@ -14,17 +14,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// mirrorQuery is a question to a node about its region's mirror.
+// mirrorRequest is the request of the "mirror" RPC.
 type mirrorQuery struct {
-	Do     string `json:"do"`     // "resync", "verify", or "" to do nothing
-	Region string `json:"region"` // the region whose nodes do it; "" for all
-	// Moved marks the resync at the end of a move. Only release b77a793 and older ones need it, and they do not know this field.
+	Do     string `json:"do"`     // "resync", "verify", or "" for status only
+	Region string `json:"region"` // the region whose nodes act; "" for all
+	// Moved marks the resync at the end of a migration. Current nodes skip that resync. Release b77a793 and
+	// older need it, and perform it because they ignore this field.
 	Moved bool `json:"moved,omitempty"`
 }
 
-// mirrorAnswer is a node's answer to a mirrorQuery.
+// mirrorReply is the reply of the "mirror" RPC.
 type mirrorAnswer struct {
-	Mirror   bool                `json:"mirror"` // whether the node's configuration has one
+	Mirror   bool                `json:"mirror"` // whether the node has a mirror configured
 	Copies   []mirror.Status     `json:"copies"`
 	Compared []mirror.Comparison `json:"compared"`
 }
@@ -37,7 +38,7 @@ func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
 	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
 		switch q.Do {
 		case "resync":
-			_ = m.Resync("") // it fails only if this node has no replica to copy from
+			_ = m.Resync("") // fails only if this node has no replica to copy from
 		case "verify":
 			m.Verify()
 		}
@@ -45,16 +46,17 @@ func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
 	return mirrorAnswer{true, m.Status(), m.Verified()}
 }
 
-// askMirrors asks all nodes. Nodes that do not answer, or are too old for the question, are missing
-// from the result.
+// queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
 func (c *Commands) askMirrors(q mirrorQuery) map[string]mirrorAnswer {
 	return rpc.CallAllJSON[mirrorAnswer](c.Peers, "mirror", q)
 }
 
-// AnnounceMove makes the nodes of older releases resync their mirrors after a move. Other nodes notice a move by themselves.
+// AnnounceMigration makes nodes of older releases resync their mirrors after a migration. Current nodes detect
+// migrations themselves.
 func (c *Commands) AnnounceMove() { c.askMirrors(mirrorQuery{Do: "resync", Moved: true}) }
 
-// askMirrored asks all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that the command is about.
+// queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
+// the command applies to.
 func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
 	q := mirrorQuery{Do: do}
 	switch len(args) {
@@ -68,7 +70,7 @@ func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mir
 	regions = c.mirrored(answers)
 	switch {
 	case regions == nil:
-		return nil, nil, resp.Err("ERR no region has a mirror: it is a setting of that name")
+		return nil, nil, resp.Err("ERR no region has a mirror: see the mirror setting")
 	case q.Region == "":
 		return answers, regions, refusal
 	case !slices.Contains(regions, q.Region):
@@ -77,8 +79,8 @@ func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mir
 	return answers, []string{q.Region}, refusal
 }
 
-// askComplete is askMirrored for the regions that are to have replicas of all groups. In the others, a retry would wait in vain for
-// a node that copies.
+// queryReplicatedRegions is like queryMirroredRegions, but keeps only regions that are assigned replicas of all
+// groups. Elsewhere, a retrying client would wait forever for a mirror writer.
 func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
 	answers, all, refusal := c.askMirrored(do, args)
 	if refusal.IsError() {
@@ -98,7 +100,7 @@ func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mir
 	return answers, regions, refusal
 }
 
-// withoutReplicas says why a region is not to have replicas of all groups. It returns "" if it is.
+// withoutReplicas returns why a region is not assigned replicas of all groups, or "" if it is.
 func withoutReplicas(s *system.State, region string) string {
 	switch {
 	case slices.Contains(s.Witnesses, region):
@@ -111,8 +113,8 @@ func withoutReplicas(s *system.State, region string) string {
 	return ""
 }
 
-// mirrored returns the regions that have a mirror. A region has one if its nodes say so; if none of them answers, this node's
-// configuration decides.
+// mirrored returns the regions that have a mirror, as reported by their nodes. If none of a region's nodes
+// responds, this node's configuration decides.
 func (c *Commands) mirrored(answers map[string]mirrorAnswer) (regions []string) {
 	state := c.State.Load()
 	for _, region := range state.RegionNames() {
@@ -151,7 +153,8 @@ func (c *Commands) showMirrors(args [][]byte) resp.Value {
 	return list
 }
 
-// mirrorRows returns the rows of a node in STATUS: its copies, or the reason why it has none.
+// mirrorRows returns a node's rows of PHONON.MIRROR STATUS: one per mirrored group, or one that explains why
+// there are none.
 func mirrorRows(node system.Node, a mirrorAnswer, answered bool) (rows []resp.Value) {
 	none := func(state, reason string) []resp.Value {
 		return []resp.Value{resp.Fields("region", node.Region, "node", node.ID, "group", "", "state", state, "error", reason)}
@@ -176,8 +179,8 @@ func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.haveMirror
 // PHONON.MIRROR VERIFY [region]
 func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.haveMirrors("verify", args) }
 
-// haveMirrors starts something on the node that copies to the region's mirror, or on all nodes of the
-// region if none copies.
+// startOnMirrors starts a resync or verification on each region's mirror writer, or on all nodes of a region
+// that has none.
 func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
 	answers, regions, refusal := c.askComplete(do, args)
 	if refusal.IsError() {
@@ -194,7 +197,7 @@ func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
 	for _, region := range regions {
 		for _, group := range c.State.Load().RegionNames() {
 			if !done[region+" "+group] {
-				return resp.Err(fmt.Sprintf("TRYAGAIN no node that answers copies group %s in region %s: another takes over within seconds", group, region))
+				return resp.Err(fmt.Sprintf("TRYAGAIN no reachable node is mirroring group %s in region %s: another node will take over within seconds", group, region))
 			}
 		}
 	}
@@ -216,7 +219,7 @@ func (c *Commands) showVerified(args [][]byte) resp.Value {
 	return list
 }
 
-// comparisons returns the rows of a region and a group in VERIFIED.
+// comparisons returns the rows of PHONON.MIRROR VERIFIED for one region and group.
 func (c *Commands) comparisons(region, group string, answers map[string]mirrorAnswer) (rows []resp.Value) {
 	for _, node := range c.Member.Nodes() {
 		for _, found := range answers[node.ID].Compared {
@@ -228,15 +231,15 @@ func (c *Commands) comparisons(region, group string, answers map[string]mirrorAn
 		}
 	}
 	if rows == nil {
-		rows = []resp.Value{resp.Fields("region", region, "node", "", "group", group, "running", false, "error", "no node that answers has compared it")}
+		rows = []resp.Value{resp.Fields("region", region, "node", "", "group", group, "running", false, "error", "no reachable node has verified it")}
 	}
 	return rows
 }
 
-// lateMirror is the lag from which on an operator is warned.
+// maxMirrorLag is the mirror lag above which PHONON.STATUS warns.
 const lateMirror = time.Minute
 
-// urgency ranks the state of a copy: 0 needs no attention, 3 needs it most.
+// urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
 func urgency(s mirror.Status) int {
 	switch {
 	case s.State == mirror.Refused:
@@ -249,7 +252,7 @@ func urgency(s mirror.Status) int {
 	return 0
 }
 
-// mirrorWarnings lists the nodes whose copy fails or is late, with the most urgent problem of each.
+// mirrorWarnings returns the most urgent problem of each node whose mirror is failing or lagging.
 func mirrorWarnings(answers map[string]mirrorAnswer) (list []string) {
 	for _, id := range slices.Sorted(maps.Keys(answers)) {
 		if len(answers[id].Copies) == 0 {
@@ -261,15 +264,15 @@ func mirrorWarnings(answers map[string]mirrorAnswer) (list []string) {
 		text := ""
 		switch urgency(worst) {
 		case 3:
-			text = fmt.Sprintf("node %s: the mirror refuses it", id)
+			text = fmt.Sprintf("node %s: the mirror's Redis rejects this node", id)
 		case 2:
 			text = fmt.Sprintf("node %s: the mirror is %v behind, state %s", id, (time.Duration(worst.LagMs) * time.Millisecond).Round(time.Second), worst.State)
 		case 1:
-			text = fmt.Sprintf("node %s: the mirror has the state %s", id, worst.State)
+			text = fmt.Sprintf("node %s: the mirror is in state %s", id, worst.State)
 		default:
 			continue
 		}
-		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in the states OK and Resync, the error is an old one
+		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in those two states, Error is left over from an earlier failure
 			text += ": " + worst.Error
 		}
 		list = append(list, text)

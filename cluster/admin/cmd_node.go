@@ -26,20 +26,22 @@ func (c *Commands) leaveNode(args [][]byte) resp.Value {
 	})
 }
 
-// mustAnswer returns an error if a node is down that has to move its replicas.
+// requireReachable returns an error if a node that must hand off its replicas is down.
 func (c *Commands) mustAnswer(id string) error {
 	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
-		return fmt.Errorf("%w: node %s does not answer: start it again, or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRefused, id, id)
+		return fmt.Errorf("%w: node %s does not answer: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRefused, id, id)
 	}
 	return nil
 }
 
-// PHONON.NODE STAY node. It is forced, because the way back must not be refused.
+// PHONON.NODE STAY node
+//
+// It implies FORCE, because undoing a leave must never be rejected.
 func (c *Commands) keepNode(args [][]byte) resp.Value {
 	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.Stay(s, id, c.Mirrors) })
 }
 
-// membersOf returns the replicas that the groups with a leader have.
+// membersOf returns the current Raft configuration of each group that has a leader.
 func membersOf(groups []health.GroupView) map[string]metadata.Members {
 	members := map[string]metadata.Members{}
 	for _, g := range groups {
@@ -64,20 +66,20 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // PHONON.NODE REMOVE node [FORCE] [DRYRUN]
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // perhaps only because of the node that is removed
+	if c.State.Load().Features < system.FeatureMembers { // possibly only because of the node being removed
 		level = c.Member.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
 	node := c.State.Load().Node(string(args[2]))
-	leaving := node != nil && node.Leaving // the operator has accepted the cluster without it
+	leaving := node != nil && node.Leaving // the operator has already accepted losing it
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
-			return fmt.Errorf("%w: node %s is up; have it leave, so that its replicas move before they are missing: phononctl node leave %s", metadata.ErrRefused, id, id)
+			return fmt.Errorf("%w: node %s is up; let it leave instead, so that its replicas move first: phononctl node leave %s", metadata.ErrRefused, id, id)
 		}
 		if node := s.Node(id); node != nil && !forced(args) {
 			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 			defer cancel()
 			if group := c.Member.Needing(ctx, s, node); group != "" {
-				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to get one. --force removes the node all the same", metadata.ErrRefused, group, id)
+				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRefused, group, id)
 			}
 		}
 		metadata.RaiseFeatureLevel(s, level)
@@ -85,12 +87,13 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 	})
 }
 
-// forced reports whether the arguments of a command have the word FORCE.
+// forced reports whether a command's options include FORCE.
 func forced(args [][]byte) bool {
 	return slices.ContainsFunc(args[3:], func(a []byte) bool { return strings.EqualFold(string(a), "FORCE") })
 }
 
-// onlyTried reports whether the options of a command have the word DRYRUN. ok is false if there is an unknown option.
+// parseChangeOptions reports whether the options include DRYRUN. ok is false if any option is neither that nor
+// FORCE.
 func onlyTried(options [][]byte) (dry, ok bool) {
 	for _, o := range options {
 		switch strings.ToUpper(string(o)) {
@@ -104,8 +107,9 @@ func onlyTried(options [][]byte) (dry, ok bool) {
 	return dry, true
 }
 
-// changeNodes changes the nodes or regions of the cluster, and replies which replicas move. The change gets the third
-// argument. Unless it is forced, a change is refused if it makes the cluster weaker, or if nodes cannot take their new replicas.
+// changeNodes applies change to the cluster's nodes or regions, passing it args[2], and replies with the
+// resulting replica moves. Unless force is set, it rejects a change that reduces fault tolerance or that
+// assigns replicas to nodes which cannot take them.
 func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
 	dry, ok := onlyTried(args[3:])
 	if !ok {
@@ -116,7 +120,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	objection := ""
 	groups := c.Survey.Groups()
 	for _, g := range groups {
-		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // waiting would not help
+		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // fail fast: no leader can be elected
 			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + whyNoLeader(c.State.Load(), groups, &g))
 		}
 	}
@@ -144,13 +148,13 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	return resp.Strs(moves...)
 }
 
-// objection returns why a change of the nodes needs FORCE, "" if it does not.
+// objection returns why a node change requires FORCE, or "" if it does not.
 func (c *Commands) objection(before, after *system.State) string {
 	var reasons []string
 	if weaker := metadata.Weaker(before, after, c.Mirrors); len(weaker) > 0 {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
-	if len(after.Nodes) >= len(before.Nodes) { // the replicas of a removed node are lost already, and waiting would not save them
+	if len(after.Nodes) >= len(before.Nodes) { // a removed node's replicas are already lost, so waiting would not save them
 		if err := c.Survey.CheckCopies(before, after); err != nil {
 			reasons = append(reasons, err.Error())
 		}
@@ -158,5 +162,5 @@ func (c *Commands) objection(before, after *system.State) string {
 	if len(reasons) == 0 {
 		return ""
 	}
-	return strings.Join(reasons, "; ") + ". --force does it all the same"
+	return strings.Join(reasons, "; ") + ". Use --force to proceed anyway"
 }

@@ -25,7 +25,7 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 		return resp.Err("ERR " + trap)
 	}
 	if len(prefix) > int(c.Config.RESP.MaxKey) {
-		return resp.Err(fmt.Sprintf("ERR no key is as long as this prefix: the limit is %d bytes", c.Config.RESP.MaxKey))
+		return resp.Err(fmt.Sprintf("ERR the prefix is longer than any key can be: the limit is %d bytes", c.Config.RESP.MaxKey))
 	}
 	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool { return strings.EqualFold(r, word) }) {
 		return c.readIn(args[4:], prefix, word)
@@ -47,12 +47,12 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	where := placement.Default(strings.ToLower(string(args[2])))
 	if where != placement.DefaultPrimary && where != placement.DefaultSpread {
-		return resp.Err(fmt.Sprintf("ERR the keys without a rule live in one region or in all: write %s or %s", placement.DefaultPrimary, placement.DefaultSpread))
+		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s", placement.DefaultPrimary, placement.DefaultSpread))
 	}
 	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.Mirrors) })
 }
 
-// readIn changes whether the keys with a prefix are read in every region, and says what that means for writes.
+// setReadScope turns reading a prefix everywhere on or off, and replies with the effect on write latency.
 func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
 	dry, ok := dryRun(options)
 	if !ok {
@@ -87,7 +87,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
-		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not know the commands of the check
+		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not support the commands that the check sends
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -102,12 +102,12 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		lines = append(lines, partedBy(after))
 	}
 	if after.Settings[metadata.MovesPaused] != "" {
-		lines = append(lines, "the moves of keys are paused: phononctl place --resume goes on with them")
+		lines = append(lines, "key migration is paused: phononctl place --resume resumes it")
 	}
 	return resp.Strs(lines...)
 }
 
-// partedBy says what a change of where keys live means for commands with several keys.
+// multiKeyNote explains how a placement change affects transactions and scripts.
 func partedBy(after *system.State) string {
 	var regions []string
 	for _, r := range slices.Concat(after.Migration.Slots, after.Migration.Spread) {
@@ -121,18 +121,18 @@ func partedBy(after *system.State) string {
 	if !slices.ContainsFunc(regions, func(r string) bool { return r != regions[0] }) {
 		return "afterwards, all keys are in one region, so a transaction or script can use any of them"
 	}
-	return "afterwards, a transaction or script can use the keys that move only together with keys of the same region"
+	return "afterwards, a transaction or script can combine the migrated keys only with keys in the same region"
 }
 
 // PHONON.PLACE LIST
 func (c *Commands) listPlaces([][]byte) resp.Value {
-	s := c.latest() // a backup relies on it: on a node that has not heard of a move, no key would be on its way
+	s := c.latest() // backups rely on fresh metadata: a node unaware of a migration would report no keys in transit
 	paused := s.Settings[metadata.MovesPaused] != ""
 	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Still: true}
 	if s.Migration != nil {
 		at = c.Moves.Progress(s.Migration.Number)
 		places, percent, at.Still = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
-		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these
+		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these steps
 			percent, at.Still = 0, false
 		}
 	}
@@ -140,7 +140,7 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
 }
 
-// latest returns the latest state of the group system, or the one that this node uses if that has no leader.
+// latest returns the latest metadata, or the cached metadata if the system group has no leader.
 func (c *Commands) latest() *system.State {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 	defer cancel()
@@ -150,7 +150,7 @@ func (c *Commands) latest() *system.State {
 	return c.State.Load()
 }
 
-// listRules returns the rules, and where the keys without a rule live as the rule for an empty prefix.
+// listRules returns the placement rules, followed by the default placement as a rule with an empty prefix.
 func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 	home := func(name string) string {
 		if g := s.Group(name); g != nil {

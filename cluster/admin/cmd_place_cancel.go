@@ -28,26 +28,27 @@ func (c *Commands) cancelMove(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	lines := append(metadata.Moves(before, after), "the earlier rules apply again, and the keys that have moved go back")
+	lines := append(metadata.Moves(before, after), "the previous rules apply again, and keys that have already moved will move back")
 	if before.Settings[metadata.MovesPaused] != "" {
-		lines = append(lines, "this ends the pause of moves")
+		lines = append(lines, "this also resumes the paused migration")
 	}
 	groups := c.Survey.Groups()
 	if why := blockingGroups(groups); why != "" {
-		lines = append(lines, "the keys go back only when all groups can be written, or were recovered: "+why+". "+whileBlocked)
+		lines = append(lines, "the keys move back only once all groups are writable or recovered: "+why+". "+whileBlocked)
 	}
 	for _, g := range groups {
 		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r health.ReplicaView) bool { return r.Region == g.Home })
 		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r health.ReplicaView) bool { return r.Answered }) {
-			lines = append(lines, fmt.Sprintf("keys that go back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
+			lines = append(lines, fmt.Sprintf("keys that move back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
 		}
 	}
 	return resp.Strs(lines...)
 }
 
-const whileBlocked = "Until then each key is served by the group that has it, except those that were in transit"
+const whileBlocked = "Until then, each key is served by its current group, except keys that were in transit"
 
-// blockingGroups says which groups cannot log the steps of a move, "" if all can. A low disk or full memory does not keep them from it.
+// blockingGroups lists the groups that cannot commit migration steps, or returns "". A low disk or full memory
+// does not block them.
 func blockingGroups(groups []health.GroupView) string {
 	var reasons []string
 	for _, g := range groups {
@@ -68,33 +69,33 @@ func blockingGroups(groups []health.GroupView) string {
 	return strings.Join(reasons, ", ")
 }
 
-// moveWarnings says what holds up the present move of keys, and how to go on or back.
+// migrationWarnings reports what is holding up the current migration, and how to resume or cancel it.
 func (c *Commands) moveWarnings(state *system.State, groups []health.GroupView) []string {
 	if state.Migration == nil {
 		return nil
 	}
-	what, back := "the move of keys", ""
+	what, back := "the key migration", ""
 	switch {
 	case state.Migration.Rollback != nil:
-		what = "the rollback of the cancelled move of keys"
+		what = "the rollback of the cancelled key migration"
 	case state.Features >= system.FeatureMerge:
 		back = `; "phononctl place --cancel" moves the keys back`
 	}
 	if why := blockingGroups(groups); why != "" {
-		return []string{fmt.Sprintf("%s waits until all groups can be written, or were recovered: %s. %s", what, why, whileBlocked)}
+		return []string{fmt.Sprintf("%s is waiting until all groups are writable or recovered: %s. %s", what, why, whileBlocked)}
 	}
 	if state.Settings[metadata.MovesPaused] != "" {
-		return []string{what + ` is paused; "phononctl place --resume" goes on with it` + back}
+		return []string{what + ` is paused; "phononctl place --resume" resumes it` + back}
 	}
 	var leaders []string
 	for _, g := range groups {
 		leaders = append(leaders, g.Leader)
 	}
 	if reasons := c.Moves.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
-		return []string{fmt.Sprintf("%s is stalled: %s. It goes on by itself when that is fixed%s", what, strings.Join(reasons, "; "), back)}
+		return []string{fmt.Sprintf("%s is stalled: %s. It resumes automatically once that is fixed%s", what, strings.Join(reasons, "; "), back)}
 	}
 	if state.Migration.Rollback != nil {
-		return []string{"the keys of a cancelled move are being moved back; phononctl place --list says how far they are"}
+		return []string{"the keys of a cancelled migration are being moved back; phononctl place --list shows the progress"}
 	}
-	return []string{"keys are being moved to other regions; phononctl place --list says how far they are"}
+	return []string{"keys are being moved to other regions; phononctl place --list shows the progress"}
 }

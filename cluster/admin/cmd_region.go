@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// changeRegion changes a region. Its name may have other upper and lower case letters than that of the region.
+// changeRegion is like changeNodes for a region, whose name it matches case-insensitively.
 func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
 	return c.changeNodes(args, force, func(s *system.State, name string) error {
 		for _, known := range append(s.RegionNames(), s.Witnesses...) {
@@ -27,7 +27,7 @@ func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system
 	})
 }
 
-// makeRegion returns a command that changes what a region is to the cluster.
+// regionRoleCommand returns a command handler that changes a region's role.
 func (c *Commands) makeRegion(change func(s *system.State, name string, mirrors metadata.Mirrors) error) func([][]byte) resp.Value {
 	return func(args [][]byte) resp.Value {
 		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.Mirrors) })
@@ -43,15 +43,15 @@ func (c *Commands) survive(args [][]byte) resp.Value {
 func (c *Commands) addRegion(args [][]byte) resp.Value {
 	up := slices.Collect(maps.Keys(c.Survey.Nodes()))
 	added := ""
-	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // forced, because a new region has no node, and there is a warning about that
+	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // forced, because a new region has no nodes and always adds a warning
 		if metadata.Reserved(name) {
-			return fmt.Errorf("%w: phononctl place has another use for the word %s: choose another name", metadata.ErrRefused, strings.ToLower(name))
+			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRefused, strings.ToLower(name))
 		}
 		added = name
 		return metadata.AddRegion(s, name, up, c.Mirrors)
 	})
 	if !reply.IsError() && c.State.Load().Group(added) != nil {
-		_ = c.State.Ping(c.Peers.Ctx, added) // wait until its group has a leader, so that PHONON.STATUS has nothing to say
+		_ = c.State.Ping(c.Peers.Ctx, added) // wait for the new group's leader, so that PHONON.STATUS does not warn about it
 	}
 	return reply
 }
@@ -59,7 +59,7 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 // PHONON.REGION REMOVE region [FORCE] [DRYRUN]
 func (c *Commands) removeRegion(args [][]byte) resp.Value {
 	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool { return strings.EqualFold(node.Region, string(args[2])) })
-	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // without nodes, nothing gets weaker
+	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // removing an empty region cannot reduce fault tolerance
 		for _, node := range s.Nodes {
 			if node.Region != name {
 				continue

@@ -36,7 +36,7 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 		_, err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
 	}
 	if err == nil {
-		if err = check(); err != nil { // the level was raised meanwhile. The setting would hold the next upgrade
+		if err = check(); err != nil { // the feature level was raised meanwhile; the leftover setting would hold the next upgrade
 			_, undone := c.State.Share(ctx, metadata.UpgradeHeldSetting, "")
 			err = errors.Join(err, undone)
 		}
@@ -47,8 +47,10 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	return c.upgradeStatus(nil)
 }
 
-// PHONON.UPGRADE FINISH. If some nodes are not upgraded yet, the cluster waits for them, as it does without HOLD. So a node that
-// has lost its disk, and cannot get its seat while the upgrade is held, does not prevent the end.
+// PHONON.UPGRADE FINISH
+//
+// If some nodes are not upgraded yet, it still lifts the hold, and the cluster waits for them as usual.
+// Otherwise a node that has lost its disk, and cannot rejoin during a hold, would block the upgrade forever.
 func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()

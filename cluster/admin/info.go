@@ -21,7 +21,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// section is a part of INFO.
+// section is a section of INFO.
 type section struct {
 	name   string
 	extra  bool // only in "all" and "everything"
@@ -76,7 +76,7 @@ func field[T int | int64 | uint64 | string](name string, v T) redisproto.Field {
 	return redisproto.Field{Name: name, Value: fmt.Sprint(v)}
 }
 
-// Mode returns whether a node presents itself as a single Redis or as a Redis Cluster, in the words of INFO and HELLO.
+// Mode returns the server mode that INFO and HELLO report: "cluster" or "standalone".
 func Mode(conf *config.Config) string {
 	if conf.RESP.ClusterEnabled {
 		return "cluster"
@@ -98,7 +98,7 @@ func (c *InfoCommands) infoServer() []redisproto.Field {
 	}
 }
 
-// infoMemory reports the memory of the whole process. The data are only a part of it.
+// infoMemory reports the memory of the whole process, not only of the dataset.
 func (c *InfoCommands) infoMemory() []redisproto.Field {
 	m, peak, limit := c.Process()
 	u := readUsage()
@@ -107,7 +107,7 @@ func (c *InfoCommands) infoMemory() []redisproto.Field {
 	}
 	data, scripts := int64(0), 0
 	for _, s := range c.Survey.Here() {
-		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group has the scripts that were used with its keys
+		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
 	list := slices.Concat(amount("used_memory", m.Heap), amount("used_memory_rss", u.resident), amount("used_memory_peak", peak))
 	list = append(list, field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
@@ -120,7 +120,7 @@ func (c *InfoCommands) infoMemory() []redisproto.Field {
 		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
 }
 
-// amount returns a number of bytes twice, as Redis does: as a number, and in a form for people.
+// sizeFields returns a byte count as Redis does: as a number, and as a name_human field.
 func amount(name string, n int64) []redisproto.Field {
 	text, units := fmt.Sprintf("%dB", n), "KMGT"
 	for size := float64(n); size >= 1024 && units != ""; units = units[1:] {
@@ -130,8 +130,8 @@ func amount(name string, n int64) []redisproto.Field {
 	return []redisproto.Field{field(name, n), field(name+"_human", text)}
 }
 
-// infoStats adds the counters of this node's replicas to those of the server. Fields for things that
-// phonond does not do, such as forks, are 0.
+// infoStats adds the counters of the local replicas to those of the server. Fields that do not apply to
+// phonond, such as forks, are 0.
 func (c *InfoCommands) infoStats() []redisproto.Field {
 	expired := int64(0)
 	for _, s := range c.Survey.Here() {
@@ -154,8 +154,8 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	if c.Router() == nil || c.Closed() != nil {
 		loading = 1
 	}
-	// An acknowledged write is on the disks of a majority. Redis has no field for that, so tools look
-	// at the time of the last save, and at the fields of the append-only file.
+	// An acknowledged write is on disk on a quorum. Redis has no field for that, so report a current save and a
+	// healthy AOF, which is what monitoring tools check.
 	disk, watched := c.Disk()
 	status := "ok"
 	if disk.Level == storage.SpaceFull {
@@ -173,8 +173,8 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	return list
 }
 
-// infoReplication always reports a master without replicas, because every node accepts writes. Tools
-// that ask look for replicas of Redis's kind.
+// infoReplication always reports a master without replicas, because every node accepts writes. Tools read this
+// section to discover Redis replicas, which nodes are not.
 func (c *InfoCommands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
 		field("role", "master"), field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
@@ -210,8 +210,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	if router == nil {
 		return nil
 	}
-	// Clients ask for this when they connect: a quick reply that lacks a group is better than a late
-	// one.
+	// Clients send INFO when they connect, so a quick reply that omits a group is better than a late one.
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
 	var sizes [fsm.Databases]struct{ keys, expires, ttls int64 }
@@ -225,7 +224,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			for _, db := range replies[0].Elems { // database, keys, keys with a deadline, mean time to live
+			for _, db := range replies[0].Elems { // database, keys, keys with a TTL, mean TTL
 				size := &sizes[db.Elems[0].Int]
 				size.keys += db.Elems[1].Int
 				size.expires += db.Elems[2].Int
@@ -246,7 +245,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 // infoTimeout is how long INFO waits for the groups.
 const infoTimeout = 500 * time.Millisecond
 
-// infoMirror returns the worst values of all copies, and a field for each copy.
+// infoMirror returns aggregate values for the worst-off group, followed by one field per mirrored group.
 func (c *InfoCommands) infoMirror() []redisproto.Field {
 	list := c.Mirrors()
 	if list == nil {

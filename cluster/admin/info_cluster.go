@@ -18,11 +18,12 @@ import (
 
 var errNoCluster = resp.Err("ERR This instance has cluster support disabled")
 
-// guessing has the names that rueidis and valkey-go give themselves. By default, they ask every server for its slots. If it has some,
-// they take it for a Redis Cluster, and then panic at commands with keys in different slots.
+// autoDetecting holds the library names of rueidis and valkey-go. By default they send CLUSTER SLOTS to every
+// server, treat one that replies as a Redis Cluster, and then panic on cross-slot commands.
 var guessing = map[string]bool{"rueidis": true, "valkey": true}
 
-// unlessGuessed makes a subcommand of CLUSTER answer such libraries as a single Redis does, unless resp.cluster_enabled is set.
+// hideFromAutoDetect makes a CLUSTER subcommand reply to those libraries like a standalone Redis, unless
+// resp.cluster_enabled is set.
 func (c *InfoCommands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
 		if !c.Config.RESP.ClusterEnabled && guessing[client.Library()] {
@@ -32,13 +33,13 @@ func (c *InfoCommands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp
 	}
 }
 
-// shard is a region's group as Redis Cluster shows it.
+// shard presents a data group as a Redis Cluster shard.
 type shard struct {
 	health.GroupView
 	slots []system.Slots
 }
 
-// shards returns the groups of the regions, in the order of the regions.
+// shards returns the data groups in region order.
 func (c *InfoCommands) shards() []shard {
 	state := c.State.Load()
 	groups := c.Survey.Groups()
@@ -81,7 +82,7 @@ func redisID(node string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// endpoint returns the address of a node for clients.
+// endpoint returns a node's client address.
 func (c *InfoCommands) endpoint(id string) (host string, port int) {
 	for _, node := range c.Nodes() {
 		if node.ID == id {
@@ -130,7 +131,7 @@ func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
 	})
 }
 
-// fieldLines returns fields in the form of INFO: one line for each.
+// fieldLines formats fields as INFO does, one per line.
 func fieldLines(fields []redisproto.Field) resp.Value {
 	var b strings.Builder
 	for _, f := range fields {
@@ -181,7 +182,7 @@ func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
 		if s.Leader == "" {
-			continue // like Redis, which leaves out slots without a node that serves them
+			continue // like Redis, omit slots that no node serves
 		}
 		for _, r := range s.slots {
 			entry := []resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}

@@ -13,11 +13,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// eventsQuery has the arguments of an EVENTS command, and the events found so far.
+// eventsQuery holds the arguments of an EVENTS command and the events found so far.
 type eventsQuery struct {
 	db      int
 	pattern string
-	cursor  map[string]string // by group: the index of the last event, or "$" for the latest
+	cursor  map[string]string // by group: the index of the last event read, or "$" for the newest
 	count   int
 	block   time.Duration // -1: do not wait; 0: no limit
 	events  []resp.Value
@@ -26,13 +26,13 @@ type eventsQuery struct {
 const (
 	defaultEvents = 100
 	maxEventsRead = 10_000
-	// eventsStep is how long one request to a group waits for events. A replica that has lost the
-	// leadership gets no events, and notices the loss only at the next request.
+	// eventsPollTimeout bounds how long one request waits for events. A deposed leader receives no more events,
+	// and only the next request finds the new leader.
 	eventsStep = time.Second
 )
 
-// parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest
-// event that is kept, $ for events from now on, or the cursor of the last reply.
+// parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest retained
+// event, $ for new events only, or the cursor of the previous reply.
 func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault resp.Value) {
 	q = eventsQuery{db: db, pattern: string(args[1]), cursor: map[string]string{}, count: defaultEvents, block: -1}
 	if !strings.EqualFold(string(args[2]), "FROM") || len(args)%2 != 0 {
@@ -44,7 +44,7 @@ func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault 
 		case name != "COUNT" && name != "BLOCK":
 			return q, resp.ErrSyntax
 		case err != nil || v < 0 || name == "COUNT" && (v < 1 || v > maxEventsRead):
-			return q, resp.Err("ERR COUNT is a number from 1 to " + strconv.Itoa(maxEventsRead) + ", BLOCK one of milliseconds, 0 for ever")
+			return q, resp.Err("ERR COUNT must be a number from 1 to " + strconv.Itoa(maxEventsRead) + ", and BLOCK a number of milliseconds (0 blocks forever)")
 		case name == "COUNT":
 			q.count = int(v)
 		default:
@@ -58,7 +58,7 @@ func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault 
 	return q, q.start(string(args[3]), groups)
 }
 
-// start sets the cursor for the groups that are asked.
+// start initializes the cursor of each queried group.
 func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
 	first := "0"
 	if from == "$" {
@@ -73,7 +73,7 @@ func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
 	for _, part := range strings.Split(from, ",") {
 		g, index, ok := strings.Cut(part, ":")
 		if _, err := strconv.ParseUint(index, 10, 63); !ok || err != nil {
-			return resp.Err("ERR FROM is 0, $, or the cursor of a reply")
+			return resp.Err("ERR invalid cursor: FROM must be 0, $, or the cursor of an earlier reply")
 		}
 		if _, known := q.cursor[g]; known {
 			q.cursor[g] = index
@@ -82,7 +82,7 @@ func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
 	return fault
 }
 
-// eventsPattern returns the prefix in a call of EVENTS, if it has one instead of a key.
+// eventsPattern returns the pattern argument of an EVENTS command, or nil if it names a single key.
 func eventsPattern(args [][]byte) [][]byte {
 	if !bytes.HasSuffix(args[1], []byte("*")) {
 		return nil
@@ -106,7 +106,7 @@ func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp
 	if fault.IsError() {
 		return fault
 	}
-	reply := c.readOnce(client.Context(), &q, 0) // events that exist, and the index that "$" stands for
+	reply := c.readOnce(client.Context(), &q, 0) // reads existing events, and resolves "$" to an index
 	if q.block < 0 || len(q.events) > 0 || reply.IsError() {
 		return reply
 	}
@@ -124,8 +124,8 @@ func (q *eventsQuery) reply() resp.Value {
 	return resp.List(resp.Str(q.String()), resp.List(q.events...))
 }
 
-// readOnce asks the groups in parallel and moves the cursor. When one group has events, it does not
-// wait for the others.
+// readOnce queries the groups concurrently and advances the cursor. When blocking, it returns as soon as one
+// group has events.
 func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.Duration) resp.Value {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -154,7 +154,7 @@ func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.D
 	return q.reply()
 }
 
-// told asks one group for its events.
+// groupEvents reads the events of one group.
 func (c *InfoCommands) told(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
 	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
 }

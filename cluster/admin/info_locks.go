@@ -58,7 +58,7 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 	return resp.List(all[:min(count, len(all))]...)
 }
 
-// infoLocks sums up the locks, permits and references of the groups that this node leads or has led.
+// infoLocks sums the lock, permit and reference counters of the groups that this node leads or has led.
 func (c *InfoCommands) infoLocks() []redisproto.Field {
 	var t group.LockStats
 	waiting, sessions := 0, 0
@@ -76,8 +76,7 @@ func (c *InfoCommands) infoLocks() []redisproto.Field {
 	return append(list, histogram("lock_hold", t.Hold)...)
 }
 
-// histogram returns a distribution in Prometheus's form: for each bound, how many durations were not
-// longer.
+// histogram formats h with cumulative buckets, as Prometheus does.
 func histogram(name string, h group.Histogram) []redisproto.Field {
 	var b strings.Builder
 	total := int64(0)

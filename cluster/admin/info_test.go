@@ -17,13 +17,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// idle is a backend of a node without data.
+// emptyBackend is a backend without data commands.
 type idle struct{ redisproto.Backend }
 
 func (idle) Specs() []*command.Spec      { return nil }
 func (idle) Loading() (resp.Value, bool) { return resp.Value{}, false }
 
-// say sends lines to a node, and returns the last of as many lines of replies.
+// lastReply sends inline commands to a server, reads one reply line for each, and returns the last.
 func say(t *testing.T, conf *config.Config, lines ...string) string {
 	t.Helper()
 	c := &InfoCommands{Config: conf}
@@ -57,7 +57,7 @@ func say(t *testing.T, conf *config.Config, lines ...string) string {
 	return last
 }
 
-// TestLibrariesThatGuessSeeOneRedis: rueidis and valkey-go take a server for a Redis Cluster if CLUSTER SLOTS answers.
+// rueidis and valkey-go treat a server as a Redis Cluster if it answers CLUSTER SLOTS.
 func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
 	const refused, slot = "-ERR This instance has cluster support disabled\r\n", ":12182\r\n"
 	for _, tt := range []struct {
@@ -70,12 +70,12 @@ func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
 		conf := config.Default()
 		conf.RESP.ClusterEnabled = tt.enabled
 		if got := say(t, conf, "CLIENT SETINFO LIB-NAME "+tt.library, "CLUSTER KEYSLOT foo"); got != tt.want {
-			t.Errorf("%s, %v: %q", tt.library, tt.enabled, got)
+			t.Errorf("library %s, cluster_enabled %v: CLUSTER KEYSLOT = %q, want %q", tt.library, tt.enabled, got, tt.want)
 		}
 	}
 }
 
-// TestLastSaveIsRecent: alerts fire if the last save was long ago.
+// Monitoring tools alert on an old rdb_last_save_time.
 func TestLastSaveIsRecent(t *testing.T) {
 	now := time.Now()
 	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
@@ -85,5 +85,5 @@ func TestLastSaveIsRecent(t *testing.T) {
 			return
 		}
 	}
-	t.Error("the last save was long ago")
+	t.Error("rdb_last_save_time is missing or in the past")
 }

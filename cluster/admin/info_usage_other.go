@@ -4,7 +4,7 @@ package admin
 
 import "time"
 
-// processUsage is what the process uses of its machine.
+// processUsage holds the process's memory and CPU usage.
 type processUsage struct {
 	resident, machine int64 // bytes; 0 if unknown
 	system, user      time.Duration

@@ -15,21 +15,20 @@ import (
 	"phonond/fsm/system"
 )
 
-// This file measures the round trips between regions. They say what a write costs that has to reach the nodes of
-// another region.
+// This file measures round-trip times between regions, to estimate the latency of cross-region writes.
 
 const (
-	speakers = 2 // how many nodes of each region measure
-	attempts = 3 // of each measurement; the shortest counts, because the first one may have to connect
+	speakers = 2 // nodes per region that take measurements
+	attempts = 3 // per measurement; the fastest counts, because the first may include connecting
 )
 
-// trips are the round trips between regions.
+// roundTrips maps pairs of regions to their round-trip time.
 type trips map[[2]string]time.Duration
 
 func between(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
 
-// measureTrips has nodes of each region measure the round trips to the other regions. Pairs of regions that cannot
-// reach each other are missing.
+// measureRoundTrips has nodes in each region measure the round-trip time to the other regions. Pairs of regions
+// that cannot reach each other are omitted.
 func (c *Commands) measureTrips() trips {
 	state := c.State.Load()
 	asked := map[string][]string{} // by region
@@ -60,7 +59,7 @@ func (c *Commands) measureTrips() trips {
 	return t
 }
 
-// tripsTo measures the round trips to those of the nodes that are in other regions.
+// roundTripsTo measures the round-trip time to each of the given nodes that is in another region.
 func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
 	state := c.State.Load()
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout/2)
@@ -90,7 +89,7 @@ func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
 	return to
 }
 
-// of describes the round trips from a region, such as "us-west-1=70ms,eu-west-1=81ms".
+// format lists the round-trip times from a region, as in "us-west-1=70ms,eu-west-1=81ms".
 func (t trips) of(region string, others []string) string {
 	var list []string
 	for _, other := range others {
@@ -101,8 +100,8 @@ func (t trips) of(region string, others []string) string {
 	return strings.Join(list, ",")
 }
 
-// write returns how long a write in a group waits for other regions. The leader needs the answers of half of the other
-// voters. ok is false if a round trip is not known.
+// writeLatency returns how long a write in a group waits for other regions to form a quorum. ok is false if a
+// round-trip time is unknown.
 func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok bool) {
 	if len(g.Leaders) == 0 {
 		return 0, false
@@ -122,7 +121,8 @@ func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok b
 	return waits[len(waits)/2], true
 }
 
-// farthest returns the longest round trip from the home of a group to another region with a replica. ok is false if it is not known.
+// farthest returns the longest round-trip time from a group's home region to any region with a replica. ok is
+// false if one is unknown.
 func (t trips) farthest(s *system.State, g *system.Group) (longest time.Duration, ok bool) {
 	for _, id := range g.Replicas() {
 		if region := s.Node(id).Region; region != g.Home {
@@ -136,11 +136,11 @@ func (t trips) farthest(s *system.State, g *system.Group) (longest time.Duration
 	return longest, true
 }
 
-// writesEverywhere says how long writes of keys with a prefix take while these are read in every region, or after that has ended, a line
-// for each group that has such keys.
+// everywhereLatency describes, with one line per owning group, how the write latency of a prefix changes when
+// reading it everywhere is turned on or off.
 func (c *Commands) writesEverywhere(s *system.State, prefix string, everywhere bool) (list []string) {
 	owners := map[string]bool{}
-	for i := range placement.MaxRegions * 4 { // if keys are spread, those with the same prefix are in many groups
+	for i := range placement.MaxRegions * 4 { // sample several keys, because a spread prefix spans many groups
 		owners[c.Table.Load().Region([]byte(prefix+strconv.Itoa(i)))] = true
 	}
 	t := c.measureTrips()
@@ -158,13 +158,13 @@ func (c *Commands) writesEverywhere(s *system.State, prefix string, everywhere b
 		if ok && known {
 			list = append(list, fmt.Sprintf("group %s: a write of these keys will wait %v for other regions, instead of %v", name, after.Round(time.Millisecond), before.Round(time.Millisecond)))
 		} else {
-			list = append(list, fmt.Sprintf("group %s: how long a write of these keys will wait is not known, because a region cannot be reached", name))
+			list = append(list, fmt.Sprintf("group %s: the write latency of these keys is unknown, because a region is unreachable", name))
 		}
 	}
 	return list
 }
 
-// costs says what a change of the replicas changes for writes, a line for each group.
+// latencyChanges describes, with one line per group, how a change of replicas affects write latency.
 func (c *Commands) costs(before, after *system.State) (list []string) {
 	regions := func(s *system.State, g *system.Group) (list []string) {
 		for _, id := range g.Voters {

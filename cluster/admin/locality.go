@@ -12,21 +12,22 @@ import (
 	"phonond/fsm/system"
 )
 
-// locality says from which regions the keys are used.
+// locality records which regions use which keys.
 type locality struct {
 	state *system.State
-	// calls and samples count calls by where they come from: by the group that has the keys, and by the prefix of the keys.
+	// calls counts commands by owning group, and samples by key prefix. Both are then keyed by the client's
+	// region.
 	calls, samples map[string]map[string]int64
-	written        map[string]map[string]int64 // how many of the samples write
-	near           map[string]usage            // the reads that replicas near the clients have answered, by region
+	written        map[string]map[string]int64 // the samples that were writes
+	near           map[string]usage            // local reads, by region
 }
 
-// usage is what the clients of a node have used.
+// usage holds the traffic counters of one node's clients.
 type usage struct {
 	route.Usage
 	NearReads int64         `json:"near_reads,omitempty"`
-	NearAges  time.Duration `json:"near_ages,omitempty"` // together
-	// Everywhere counts the reads of keys that are read in every region.
+	NearAges  time.Duration `json:"near_ages,omitempty"` // total staleness of those reads
+	// Everywhere counts local reads of everywhere keys.
 	Everywhere int64 `json:"everywhere,omitempty"`
 }
 
@@ -60,7 +61,7 @@ func (c *Commands) locality() locality {
 	return l
 }
 
-// nearAge returns how old the replies were on average that replicas in a region have given to its clients, "" without such replies.
+// meanStaleness returns the mean staleness of a region's local reads, or "" if there were none.
 func (l *locality) nearAge(region string) string {
 	if n := l.near[region]; n.NearReads > 0 {
 		return (n.NearAges / time.Duration(n.NearReads)).Round(time.Millisecond).String()
@@ -68,7 +69,8 @@ func (l *locality) nearAge(region string) string {
 	return ""
 }
 
-// afar returns the share of the calls for a group that come from other regions than its home, "" if there are none.
+// remoteShare returns the percentage of a group's commands that come from outside its home region, or "" if it
+// had no commands.
 func (l *locality) afar(group string) string {
 	all, near := int64(0), int64(0)
 	for region, count := range l.calls[group] {
@@ -84,15 +86,17 @@ func (l *locality) afar(group string) string {
 }
 
 const (
-	// A prefix is worth a rule if so many samples of it were taken, and so many percent of them came from one region.
+	// A placement rule is suggested for a prefix with at least minSamples samples, of which at least
+	// minLocalPercent came from one region.
 	enoughSamples = 20
 	mostSamples   = 80
-	maxWanted     = 10 // prefixes for each region
-	// A prefix is worth reading everywhere if other regions read its keys so many times as often as anybody writes them.
+	maxWanted     = 10 // prefixes per region
+	// Reading a prefix everywhere is suggested if its reads from other regions outnumber all its writes by this
+	// factor.
 	readsPerWrite = 20
 )
 
-// wanted returns the prefixes whose keys are used mostly from a region, and are at home in another one.
+// suggestedPrefixes returns the prefixes that are used mostly from region but are homed elsewhere.
 func (l *locality) wanted(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {
@@ -108,7 +112,8 @@ func (l *locality) wanted(region string, table *route.Table) string {
 	return strings.Join(list, " ")
 }
 
-// wantedEverywhere returns the prefixes whose keys are at home in a region, and are read from others far more often than written.
+// suggestedEverywhere returns the prefixes homed in region that other regions read far more often than they are
+// written.
 func (l *locality) wantedEverywhere(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {

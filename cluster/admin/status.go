@@ -30,7 +30,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	asked.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	asked.Wait()
-	for _, bad := range badConfigs { // any group can say that a node must not stop
+	for _, bad := range badConfigs { // listing the node under any one group marks it as unsafe to stop
 		files = append(files, bad.Why)
 		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
 	}
@@ -60,7 +60,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	)
 }
 
-// placesAfter returns a state in which keys live where they will when the present move is done.
+// afterMigration returns the metadata as it will be once the current migration has finished.
 func placesAfter(state *system.State) *system.State {
 	if state.Migration == nil {
 		return state
@@ -70,7 +70,7 @@ func placesAfter(state *system.State) *system.State {
 	return &moved
 }
 
-// rulesAtHome returns the placement rules as text. They name the homes of the groups instead of the groups.
+// rulesAtHome formats the placement rules, naming each group by its home region.
 func rulesAtHome(state *system.State) string {
 	rules := config.Rules(metadata.Rules(state))
 	for i := range rules {
@@ -81,7 +81,7 @@ func rulesAtHome(state *system.State) string {
 	return rules.Sorted().String()
 }
 
-// healthList returns the judgement on each group.
+// healthList encodes the health of each group.
 func healthList(groups []health.GroupView) resp.Value {
 	var list []resp.Value
 	for _, g := range groups {
@@ -98,7 +98,7 @@ func healthList(groups []health.GroupView) resp.Value {
 	return resp.List(list...)
 }
 
-// certificateWarnings returns a warning for each certificate of any node that should be replaced.
+// certificateWarnings returns a warning for each certificate in the cluster that is due for replacement.
 func (c *Commands) certificateWarnings() (list []string) {
 	answers := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
@@ -109,7 +109,7 @@ func (c *Commands) certificateWarnings() (list []string) {
 	return list
 }
 
-// configProblem returns why this node would not start again with its files, on one line, or "".
+// configProblem returns, on one line, why this node would fail to restart with its current files, or "".
 func (c *Commands) configProblem() string {
 	if c.CheckConfig == nil {
 		return ""
@@ -120,7 +120,7 @@ func (c *Commands) configProblem() string {
 	return ""
 }
 
-// badConfigs returns the nodes that would not start again. Nodes of older releases do not answer.
+// badConfigs returns the nodes that would fail to restart with their current files. Older releases are not checked.
 func (c *Commands) badConfigs() (list []health.Need) {
 	if c.CheckConfig == nil { // the nodes run in one process, and have no files
 		return nil
@@ -128,7 +128,7 @@ func (c *Commands) badConfigs() (list []health.Need) {
 	answers := rpc.CallAllJSON[string](c.Peers, "config", nil)
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		if problem := answers[node]; problem != "" {
-			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may not start again: %s", node, problem)})
+			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem)})
 		}
 	}
 	return list

@@ -14,7 +14,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// This file has the warnings of PHONON.STATUS: the problems that an operator should look at, each with what helps.
+// This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
 func (c *Commands) warnings(state *system.State, groups []health.GroupView) (list []string) {
 	if backup.Active(state.Settings) {
@@ -28,7 +28,7 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		}
 	}
 	if state.Settings[metadata.MembersPaused] != "" {
-		list = append(list, `changes of members are paused; "phononctl node resume" continues them`)
+		list = append(list, `membership changes are paused; "phononctl node resume" resumes them`)
 	}
 	for _, g := range groups {
 		list = append(list, replicaWarnings(state, &g)...)
@@ -36,14 +36,14 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 	}
 	if refusals := c.Member.Refusals.Load(); refusals != nil {
 		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
-			list = append(list, fmt.Sprintf("regions lists %s, but the node there refuses this one: %s", addr, (*refusals)[addr]))
+			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*refusals)[addr]))
 		}
 	}
 	list = append(list, c.moveWarnings(state, groups)...)
 	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.Warnings(state, c.Mirrors))
 }
 
-// silentNodes returns the nodes that do not answer, with the groups of which they have replicas. A node may have none.
+// unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
 func silentNodes(groups []health.GroupView) map[string][]string {
 	silent := map[string][]string{}
 	for _, g := range groups {
@@ -61,7 +61,7 @@ func silentNodes(groups []health.GroupView) map[string][]string {
 	return silent
 }
 
-// replicaWarnings says that the members of a group are being changed, and that its leader has no lease.
+// replicaWarnings reports a membership change in progress, and a leader that lacks its lease.
 func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 	for _, r := range g.Replicas {
 		if r.Node != g.Leader {
@@ -75,32 +75,32 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 			list = append(list, fmt.Sprintf("group %s: its replicas are being moved", g.Name))
 		}
 		if r.Leases && !r.Leased && len(r.Voters) > 1 {
-			list = append(list, fmt.Sprintf("group %s: its leader has the setting reads: lease, but asks the other voters before each read, because %s", g.Name, g.WhyNoLease()))
+			list = append(list, fmt.Sprintf("group %s: its leader is configured with reads: lease, but contacts a quorum for every read, because %s", g.Name, g.WhyNoLease()))
 		}
 	}
 	return list
 }
 
-// leaderWarnings says that a group has no leader, or one away from home.
+// leaderWarnings reports a group that has no leader, or whose leader is outside its home region.
 func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
 	switch leader := state.Node(g.Leader); {
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, whyNoLeader(state, groups, g))}
 	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
-		return []string{fmt.Sprintf("group %s is led from region %s, its home is %s: the lead moves there by itself when a voter there has been well for half a minute", g.Name, leader.Region, g.Home)}
+		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s: leadership returns automatically once a voter there has been healthy for 30 seconds", g.Name, leader.Region, g.Home)}
 	}
 	return nil
 }
 
-// healthWarnings says which groups cannot be written, which ones could not after one more failure, and which replicas lack
-// entries.
+// healthWarnings reports unwritable groups, lagging replicas, and groups that one more failure would make
+// unwritable.
 func healthWarnings(groups []health.GroupView) (list []string) {
 	var tight []string
 	for _, g := range groups {
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
-		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // with fewer voters, metadata.Warnings says so
+		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // smaller groups are covered by metadata.ResilienceWarnings
 			tight = append(tight, g.Name)
 		}
 		for _, r := range g.Health.Replicas {
@@ -110,31 +110,31 @@ func healthWarnings(groups []health.GroupView) (list []string) {
 		}
 	}
 	if len(tight) > 0 {
-		list = append(list, "these groups cannot spare one more voter: "+strings.Join(tight, ", ")+"; phononctl node may-restart says which nodes may be restarted")
+		list = append(list, "degraded: one more failure loses quorum or stalls writes in "+strings.Join(tight, ", ")+"; phononctl node may-restart shows which nodes are safe to restart")
 	}
 	return list
 }
 
-// silenceWarnings says what to do about each node that does not answer.
+// unreachableWarnings explains what to do about each unreachable node.
 func (c *Commands) silenceWarnings(state *system.State, groups []health.GroupView, silent map[string][]string) (list []string) {
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
 	for _, id := range slices.Sorted(maps.Keys(silent)) {
-		what := fmt.Sprintf("node %s does not answer, which has replicas of %s", id, strings.Join(silent[id], ", "))
+		what := fmt.Sprintf("node %s does not answer (it has replicas of %s)", id, strings.Join(silent[id], ", "))
 		if len(silent[id]) == 0 { // its groups were recovered without it
-			what = fmt.Sprintf("node %s does not answer, and gets replicas again when it is up", id)
+			what = fmt.Sprintf("node %s does not answer (it will get new replicas when it is back)", id)
 		}
 		switch node := state.Node(id); {
-		case node == nil: // it was removed a moment ago, and is about to leave its groups
+		case node == nil: // just removed, and about to leave its groups
 		case node.Leaving && allLed(groups):
-			list = append(list, fmt.Sprintf("node %s is leaving, and does not answer: it has left, or, if this stays here, %s", id, c.removeAdvice(state, groups, node)))
+			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
 		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.Hears(id) }):
-			list = append(list, fmt.Sprintf("node %s does not answer node %s, but has answered others a moment ago: if this stays, check the network between the two", id, c.Peers.Self))
+			list = append(list, fmt.Sprintf("node %s does not answer node %s, but recently answered other nodes: if this persists, check the network between the two", id, c.Peers.Self))
 		case slices.ContainsFunc(silent[id], leaderless):
-			list = append(list, what+": start it again, with its data directory; if it runs, check the network between it and node "+c.Peers.Self)
+			list = append(list, what+": restart it with its data directory; if it is running, check the network between it and node "+c.Peers.Self)
 		default:
-			list = append(list, fmt.Sprintf("%s: start it again, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
+			list = append(list, fmt.Sprintf("%s: restart it, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
 		}
 	}
 	return list
@@ -156,7 +156,7 @@ func fullDisks(groups []health.GroupView) (list []string) {
 	return list
 }
 
-// slowDisks returns a warning for each node whose disk was slow lately.
+// slowDisks returns a warning for each node whose disk was recently slow.
 func slowDisks(groups []health.GroupView) (warnings []string) {
 	slow, tooSlow := map[string]time.Duration{}, map[string]bool{}
 	for _, g := range groups {
@@ -167,20 +167,20 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(slow)) {
-		so := "its groups get another leader where that is faster"
+		so := "its groups transfer leadership to a faster node where possible"
 		if tooSlow[id] {
-			so = "no group should depend on it: look for other programs that use this disk, or replace it"
+			so = "no group should depend on it: look for other processes that use this disk, or replace it"
 		}
 		is := "is slow"
 		if slow[id] < storage.SlowWrite {
-			is = "was slow in the last minutes"
+			is = "was recently slow"
 		}
-		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write takes %v at the moment; %s", id, is, slow[id].Round(time.Millisecond), so))
+		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write currently takes %v; %s", id, is, slow[id].Round(time.Millisecond), so))
 	}
 	return warnings
 }
 
-// clockWarnings returns what is wrong with clocks and with the time of day of groups.
+// clockWarnings reports skew of the nodes' clocks and of the groups' wall time.
 func (c *Commands) clockWarnings() (list []string) {
 	faults := c.Clock.Clocks.Comparison().Warnings()
 	for _, of := range slices.Sorted(maps.Keys(faults)) {
@@ -189,9 +189,9 @@ func (c *Commands) clockWarnings() (list []string) {
 	return list
 }
 
-// upgradeWarnings says which nodes the upgrade of the cluster waits for.
+// upgradeWarnings reports the nodes that an upgrade is waiting for.
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Features < system.Features && systemLed(groups) { // without a leader, nothing can end the upgrade
+	if state.Features < system.Features && systemLed(groups) { // without a leader, the upgrade cannot be finished anyway
 		if text := c.Member.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}

@@ -8,30 +8,29 @@ import (
 	"phonond/redisproto"
 )
 
-// memoryFresh is how long a measurement of the memory is used. While the memory is full, a garbage collection begins when collectEvery
-// has passed since the last one, or when the garbage may take more than 1/collectPart of the limit.
+// A heap measurement is cached for memoryCacheTTL. While the heap exceeds the limit, a garbage collection is
+// forced every forcedGCInterval, or sooner if garbage may exceed 1/garbageFraction of the limit.
 const (
 	memoryFresh  = 100 * time.Millisecond
 	collectEvery = time.Second
 	collectPart  = 8
 )
 
-// Memory measures the memory of the process. The zero value has no limit.
+// Memory checks the process's heap against max_memory. The zero value has no limit.
 type Memory struct {
-	Measure func() int64 // [Config.Memory]
+	Measure func() int64 // fakes the live heap size in tests; may be nil
 
-	Limit atomic.Int64 // bytes; 0 for none
-	Peak  atomic.Int64 // the highest measured value
+	Limit atomic.Int64 // in bytes; 0 means no limit
+	Peak  atomic.Int64 // the largest heap measured so far
 
-	seen       atomic.Int64 // the time of the last measurement, unix ns
+	seen       atomic.Int64 // time of the last measurement, in Unix ns
 	over       atomic.Bool
 	collecting atomic.Bool
-	collected  atomic.Int64 // the end of the last garbage collection that a full memory has started, unix ns
+	collected  atomic.Int64 // end of the last forced collection, in Unix ns
 }
 
-// Full reports whether the process uses more than it may. Garbage does not count: what the last collection has left does. Leaders
-// ask before each request, so full does not wait for a collection, which takes seconds if there are many keys and other programs
-// use the processors.
+// Full reports whether the live heap, as of the last garbage collection, exceeds the limit. Leaders call it for
+// every request, so it never waits for a collection, which can take seconds with many keys on busy CPUs.
 func (m *Memory) Full() bool {
 	limit := m.Limit.Load()
 	if limit == 0 {
@@ -39,10 +38,10 @@ func (m *Memory) Full() bool {
 	}
 	now, seen := time.Now().UnixNano(), m.seen.Load()
 	if now-seen < int64(memoryFresh) || !m.seen.CompareAndSwap(seen, now) {
-		return m.over.Load() // measured a moment ago, or another goroutine is measuring
+		return m.over.Load() // the cached result is fresh, or another goroutine is refreshing it
 	}
 	used := m.Used()
-	// The Go runtime does not collect garbage earlier because of this limit.
+	// The Go runtime is unaware of this limit, so it does not collect any earlier because of it.
 	due := now-m.collected.Load() >= int64(collectEvery) || used.Heap-used.Live > limit/collectPart
 	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
 		go m.collect()
@@ -51,7 +50,7 @@ func (m *Memory) Full() bool {
 	return used.Live > limit
 }
 
-// collect collects garbage, after which the memory is measured anew.
+// collect forces a garbage collection and invalidates the cached measurement.
 func (m *Memory) collect() {
 	runtime.GC()
 	m.collected.Store(time.Now().UnixNano())
@@ -59,7 +58,7 @@ func (m *Memory) collect() {
 	m.collecting.Store(false)
 }
 
-// Used measures the memory of the process.
+// Used measures the process's memory and updates Peak.
 func (m *Memory) Used() redisproto.Memory {
 	now := redisproto.ReadMemory()
 	if live := m.injected(); live > 0 {
@@ -73,7 +72,7 @@ func (m *Memory) Used() redisproto.Memory {
 	}
 }
 
-// injected returns the size of the live heap that a test has set, 0 if there is none.
+// injected returns the live heap size faked by a test, or 0.
 func (m *Memory) injected() int64 {
 	if m.Measure == nil {
 		return 0

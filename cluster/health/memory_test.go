@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// held keeps the compiler from leaving out what nobody uses.
+// held keeps the compiler from optimizing the test's allocations away.
 var held []byte
 
-// judge measures the memory now.
+// fullNow is Full without the cache.
 func (m *Memory) judge() bool {
 	m.seen.Store(0)
 	return m.Full()
 }
 
-// TestFullMemory: data beyond the limit make the memory full. Garbage does not, however soon after a collection.
+// Live data above the limit makes the memory full. Garbage never does, even right after a collection.
 func TestFullMemory(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // what is allocated during a collection counts as data until the next one
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // memory allocated during a collection counts as live until the next one
 	runtime.GC()
 	const spare = 64 << 20
 	var m Memory
@@ -28,7 +28,7 @@ func TestFullMemory(t *testing.T) {
 			held = make([]byte, 64<<10)
 		}
 		if m.judge() {
-			t.Fatalf("the memory is full of garbage in turn %d", i)
+			t.Fatalf("iteration %d: Full() = true with only garbage on the heap", i)
 		}
 		for m.collecting.Load() {
 			time.Sleep(time.Millisecond)
@@ -38,7 +38,7 @@ func TestFullMemory(t *testing.T) {
 	defer func() { held = nil }()
 	for began := time.Now(); !m.judge(); time.Sleep(time.Millisecond) {
 		if time.Since(began) > time.Minute {
-			t.Fatal("the memory is not full of data")
+			t.Fatal("Full() = false with live data above the limit")
 		}
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"phonond/redisproto"
 )
 
-// ClientIDPrefix returns a number for a node that no other has. It follows from the node's id, so that the node has it before it finds
-// its cluster. If two nodes would have the same number, the later one gets the next that is free.
+// ClientIDPrefix returns the node's unique number, which forms the high bits of its client ids. It is a hash of
+// the node id, so it is available before the node joins. On a collision, the node listed later takes the next
+// free number.
 func ClientIDPrefix(nodes []system.Node, id string) int64 {
 	taken := map[int64]bool{}
 	number := func(id string) int64 {

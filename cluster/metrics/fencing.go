@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// FencingRejects counts how often clients of this node learned that they had lost a lock, a permit or a
+// FencingRejects counts the replies that told a client of this node that it had lost a lock, a permit or a
 // reference.
 type FencingRejects struct{ atomic.Int64 }
 

@@ -11,15 +11,15 @@ import (
 	"phonond/cluster/transport"
 )
 
-// stream opens raft's connections for one group. A replica's address, as raft sees it, is its name; the
-// stream looks up where that node is for each connection.
+// stream is the [raft.StreamLayer] of one replica. Raft addresses a replica by name; the node's network address
+// is resolved for each connection.
 type stream struct {
 	net.Listener
 	mux      *transport.Mux
-	acquaint func(ctx context.Context, node string) error // called before each connection
+	acquaint func(ctx context.Context, node string) error // called before each dial
 	node     string
 	group    string
-	open     context.Context // ends when the stream closes, and with it each attempt to connect
+	open     context.Context // cancelled by Close, which aborts pending dials
 	end      context.CancelFunc
 }
 
@@ -29,7 +29,8 @@ func newStream(mux *transport.Mux, acquaint func(context.Context, string) error,
 	return s
 }
 
-// Close closes the stream. A group that closes does not wait for nodes that do not answer.
+// Close closes the listener and aborts pending dials, so that closing a group does not wait for unreachable
+// nodes.
 func (s *stream) Close() error {
 	s.end()
 	return s.Listener.Close()
@@ -37,9 +38,9 @@ func (s *stream) Close() error {
 
 var _ raft.StreamLayer = (*stream)(nil)
 
-// raftDial limits the time in which raft may connect to a node. A replica that is cut off asks for
-// votes about every second, and each time dials all other nodes. With raft's own limit, which is the
-// time for a whole answer, it had more than a hundred sockets open.
+// raftDialTimeout caps Raft's dial timeout. A partitioned replica starts an election about once a second and
+// dials every other node each time. With Raft's own timeout, which covers a whole RPC, it accumulates over a
+// hundred open sockets.
 const raftDial = 3 * time.Second
 
 func (s *stream) Accept() (net.Conn, error) {

@@ -12,7 +12,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-// silent is a network on which every connection attempt hangs.
+// blackhole is a network on which every dial hangs.
 type silent struct{ transport.Network }
 
 func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
@@ -20,8 +20,8 @@ func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-// TestRaftGivesUpDiallingSoon: a replica that is cut off asks for votes every second, and each time
-// dials the other nodes. In a partition of real nodes that led to 150 open sockets.
+// A partitioned replica dials every other node once a second to request votes. Without a short dial timeout, a
+// real partition left 150 sockets open.
 func TestRaftGivesUpDiallingSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := transport.New(transport.Config{
@@ -37,14 +37,14 @@ func TestRaftGivesUpDiallingSoon(t *testing.T) {
 		dial := func(wanted time.Duration) {
 			start := time.Now()
 			if _, err := s.Dial("b", 10*time.Second); err == nil {
-				t.Error("somebody answered")
+				t.Error("Dial succeeded, want an error")
 			}
 			if took := time.Since(start); took != wanted {
-				t.Errorf("raft dialled for %v, not %v", took, wanted)
+				t.Errorf("Dial took %v, want %v", took, wanted)
 			}
 		}
 		dial(raftDial)
 		time.AfterFunc(time.Second, func() { s.Close() })
-		dial(time.Second) // a group that closes waits for nobody
+		dial(time.Second) // Close aborts the dial
 	})
 }

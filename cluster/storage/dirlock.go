@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// LockDir locks a data directory for this process, until the returned file is closed or the process
-// ends. Lock it before reading or writing anything else there, and before other nodes can connect: they
-// would take a second process with the same directory for this node.
+// LockDir locks a data directory until the returned file is closed or the process exits. Call it before
+// touching anything else in the directory and before accepting peer connections: peers would mistake a second
+// process with the same directory for this node.
 func LockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

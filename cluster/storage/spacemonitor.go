@@ -8,33 +8,33 @@ import (
 	"time"
 )
 
-// spaceEvery is how often a node checks its disk in the background. spaceFresh is how old the result
-// may be before a write: another program can fill the last part of a disk within milliseconds.
+// spacePollInterval is how often free space is checked in the background. spaceCacheTTL is how stale the result
+// may be before a write: another process can fill the rest of a disk within milliseconds.
 const (
 	spaceEvery = time.Second
 	spaceFresh = time.Millisecond
 )
 
-// SpaceMonitor watches the free space of the data directory's file system.
+// SpaceMonitor tracks the free space of the data directory's file system.
 type SpaceMonitor struct {
 	dir     string
-	low     uint64 // the setting disk.low; 0 if the disk is not watched
+	low     uint64 // the disk.low setting; 0 disables monitoring
 	reserve uint64
 	stat    func() (free, total uint64, err error)
 	log     *slog.Logger
-	Writes  SlowDiskDetector // judges how long they take
+	Writes  SlowDiskDetector // detects slow log writes
 
 	now  atomic.Pointer[Space]
-	seen atomic.Int64  // the time of the last check, ns since start
-	hint chan struct{} // wakes watch when a write finds the disk full
+	seen atomic.Int64  // time of the last check, in ns since start
+	hint chan struct{} // wakes Run when a write finds the disk full
 
 	start time.Time
-	mu    sync.Mutex // held to check the disk
+	mu    sync.Mutex // serializes checks
 	bad   bool       // the last check failed
 }
 
-// NewSpaceMonitor checks the disk for the first time. If stat is nil, the disk is not watched and always has
-// room.
+// NewSpaceMonitor returns a monitor that has checked the disk once. If stat is nil, monitoring is disabled and
+// space is unlimited.
 func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total uint64, err error), log *slog.Logger) *SpaceMonitor {
 	d := &SpaceMonitor{dir: dir, low: low, reserve: reserve, stat: stat, log: log, hint: make(chan struct{}, 1), start: time.Now()}
 	d.now.Store(new(UnlimitedSpace()))
@@ -48,36 +48,35 @@ func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total u
 
 func (d *SpaceMonitor) Enabled() bool { return d.low > 0 }
 
-// marks are the amounts of free space, in bytes, at which the level changes.
+// watermarks are the amounts of free space, in bytes, at which the level changes.
 type marks struct {
-	full    uint64 // below this the disk is full: the node writes nothing
-	low     uint64 // below this the disk is low: the data may not grow
-	well    uint64 // from this on a low disk is OK again
-	reserve uint64 // the length of the reserve
+	full    uint64 // below this the disk is full, and the node stops writing
+	low     uint64 // below this the disk is low, and the data must not grow
+	well    uint64 // at or above this a low disk is OK again
+	reserve uint64 // the size of the reserve file
 }
 
-// A disk is low when its free space is below disk.low, or below an eighth of its size if that is less. It
-// is full below an eighth of that mark. The space between the two marks is for commands that free space,
-// and for their log entries. The space below the lower one is for votes, and for entries in flight.
+// A disk is low when its free space is below disk.low or an eighth of its size, whichever is less. It is full
+// below an eighth of that. The space between the two watermarks is for the log entries of commands that free
+// space. The space below the lower one is for votes and entries in flight.
 const (
 	lowPart  = 8
 	fullPart = 8
-	wellPart = 4 // this part more than low must be free, so that the level does not change back and forth
+	wellPart = 4 // hysteresis: a low disk needs this fraction more than the low watermark to be OK again
 )
 
 func (d *SpaceMonitor) marks(total uint64) marks {
 	low := min(d.low, total/lowPart)
-	// The reserve is at most half of low, so that a full disk does not look OK when the reserve is deleted.
+	// The reserve is at most half of the low watermark, so that deleting it does not make a full disk look OK.
 	return marks{full: low / fullPart, low: low, well: low + low/wellPart, reserve: min(d.reserve, low/2)}
 }
 
-// logFraction bounds the space for the logs: one part of so many is divided into equal shares, one for each
-// group. The log of a group may have four times its share: one share of entries behind a snapshot, one
-// of entries until the next snapshot, and two for followers that catch up. The files are twice as long
-// as that, because bbolt fills its pages only by half.
+// logFraction bounds the disk space used by logs: 1/logFraction of the disk is divided into one share per
+// group. A group's log may hold four shares: one retained behind the last snapshot, one accumulating until the
+// next, and two for lagging followers. The files take twice that, because bbolt fills its pages only halfway.
 const logFraction = 32
 
-// level returns the level for an amount of free space. It depends on the previous level.
+// level returns the level for an amount of free space. The previous level provides hysteresis.
 func (m marks) level(free uint64, was Level) Level {
 	switch {
 	case free < m.full, free < 2*m.full && was == SpaceFull:
@@ -88,8 +87,8 @@ func (m marks) level(free uint64, was Level) Level {
 	return SpaceOK
 }
 
-// space returns the state of the disk. It checks the disk if the last result is too old, but does not
-// wait for another goroutine that is checking.
+// Space returns the state of the disk. It refreshes a stale result, unless another goroutine is already doing
+// so.
 func (d *SpaceMonitor) Space() Space {
 	if d.Enabled() && time.Since(d.start).Nanoseconds()-d.seen.Load() > int64(spaceFresh) && d.mu.TryLock() {
 		d.lookLocked()
@@ -134,11 +133,11 @@ func (d *SpaceMonitor) lookLocked() {
 	}
 	switch now.Level {
 	case SpaceOK:
-		d.log.Info("the disk has room again", "dir", d.dir, "free", free)
+		d.log.Info("the disk has enough free space again", "dir", d.dir, "free", free)
 	case SpaceLow:
 		d.log.Warn("the disk is nearly full: this node accepts only commands that need no more space", "dir", d.dir, "free", free, "below", m.low)
 	case SpaceFull:
-		d.log.Error("the disk is full: this node writes nothing until there is room", "dir", d.dir, "free", free, "below", m.full)
+		d.log.Error("the disk is full: this node stops writing until space is freed", "dir", d.dir, "free", free, "below", m.full)
 		select {
 		case d.hint <- struct{}{}:
 		default:
@@ -146,7 +145,7 @@ func (d *SpaceMonitor) lookLocked() {
 	}
 }
 
-// watch checks the disk and keeps the reserve until ctx ends.
+// Run polls the disk and maintains the reserve file until ctx is done.
 func (d *SpaceMonitor) Run(ctx context.Context) {
 	if !d.Enabled() {
 		return
@@ -165,14 +164,14 @@ func (d *SpaceMonitor) Run(ctx context.Context) {
 	}
 }
 
-// WaitForSpace returns when the disk is no longer full. It waits because only an operator, or the
-// program that fills the disk, can make room; a restart would not help.
+// WaitForSpace blocks until the disk is not full, or ctx is done. Exiting instead would not help: only an
+// operator, or the process that filled the disk, can free space.
 func (d *SpaceMonitor) WaitForSpace(ctx context.Context) error {
 	var said time.Time
 	for d.Space().Level == SpaceFull {
 		if time.Since(said) > saySpaceEvery {
 			said = time.Now()
-			d.log.Error("waiting for room on the disk before the node starts", "dir", d.dir, "free", d.Space().Free)
+			d.log.Error("waiting for free disk space before starting", "dir", d.dir, "free", d.Space().Free)
 		}
 		select {
 		case <-ctx.Done():
@@ -185,11 +184,11 @@ func (d *SpaceMonitor) WaitForSpace(ctx context.Context) error {
 	return nil
 }
 
-// saySpaceEvery is how often WaitForSpace logs that it waits.
+// spaceLogInterval is how often WaitForSpace logs that it is waiting.
 const saySpaceEvery = 30 * time.Second
 
-// LogShare returns the bytes of log that each of the given number of groups may keep per share (see logFraction), or 0 if the
-// disk is not monitored. Log files never shrink, so a disk that they have filled would stay low.
+// LogShare returns the size in bytes of one group's share of the log space (see logFraction), or 0 if
+// monitoring is disabled. Log files never shrink, so a disk that they have filled would stay low forever.
 func (d *SpaceMonitor) LogShare(groups int) int64 {
 	if !d.Enabled() {
 		return 0

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// StatDisk returns the bytes that a program without privileges can still write to dir's file system,
-// and its size.
+// StatDisk returns the bytes available to an unprivileged process on dir's file system, and that file system's
+// size.
 func StatDisk(dir string) (free, total uint64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
@@ -17,7 +17,7 @@ func StatDisk(dir string) (free, total uint64, err error) {
 	return s.Bavail * unit, s.Blocks * unit, nil
 }
 
-// allocate allocates n bytes for a file.
+// allocate allocates n bytes of disk blocks for f.
 func allocate(f *os.File, n int64) error {
 	err := syscall.Fallocate(int(f.Fd()), 0, 0, n)
 	if errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.ENOSYS) {

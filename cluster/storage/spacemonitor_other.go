@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// StatDisk is not supported here, so the disk is not watched.
+// StatDisk is unsupported on this platform, so free space is not monitored.
 func StatDisk(string) (free, total uint64, err error) { return 0, 0, errors.ErrUnsupported }
 
 func allocate(f *os.File, n int64) error { return fill(f, n) }

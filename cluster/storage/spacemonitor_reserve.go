@@ -7,42 +7,42 @@ import (
 	"path/filepath"
 )
 
-// reserveFile takes up space that the node frees when the disk is full, so that it can go on although
-// another program has used the last byte.
+// reserveFile occupies space that the node releases when the disk fills up, so that it can continue even if
+// another process has taken the last byte.
 const reserveFile = "reserve"
 
-// keepReserve deletes the reserve when the disk is full, and makes it again when there is plenty of
-// room. Only one goroutine at a time may call it.
+// maintainReserve deletes the reserve file when the disk is full, and recreates it once there is ample space.
+// It must not be called concurrently.
 func (d *SpaceMonitor) keepReserve() {
 	if !d.Enabled() || d.reserve == 0 {
 		return
 	}
 	_, total, err := d.stat()
 	if err != nil {
-		return // look has logged it
+		return // refresh has logged the error
 	}
 	m, now, path := d.marks(total), *d.now.Load(), filepath.Join(d.dir, reserveFile)
 	_, err = os.Stat(path)
 	switch held := err == nil; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		d.log.Warn("cannot check the file that reserves disk space", "error", err)
+		d.log.Warn("failed to stat the disk reserve file", "error", err)
 	case held && now.Level == SpaceFull:
 		if err := os.Remove(path); err != nil {
-			d.log.Error("cannot delete the file that reserves disk space", "error", err)
+			d.log.Error("failed to delete the disk reserve file", "error", err)
 			return
 		}
 		d.look()
-		d.log.Warn("deleted the file that reserves disk space, because the disk is full", "file", path, "free", d.now.Load().Free)
+		d.log.Warn("the disk is full: deleted the reserve file to free space", "file", path, "free", d.now.Load().Free)
 	case !held && now.Level == SpaceOK && now.Free >= m.well+m.reserve:
 		if err := makeReserve(path, int64(m.reserve)); err != nil {
-			d.log.Warn("cannot make the file that reserves disk space", "error", err)
+			d.log.Warn("failed to create the disk reserve file", "error", err)
 			return
 		}
 		d.look()
 	}
 }
 
-// makeReserve makes a file whose blocks are allocated.
+// createReserve creates a file with n bytes of allocated blocks.
 func makeReserve(path string, n int64) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {

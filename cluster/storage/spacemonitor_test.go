@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// fakeDisk is a disk on which other programs leave a given amount of free space. The reserve takes up a
-// part of that.
+// fakeDisk simulates a disk on which other processes leave a given amount of space. The reserve file counts
+// against it.
 type fakeDisk struct {
 	dir   string
 	total uint64
 
 	mu   sync.Mutex
-	left uint64 // free space if there is no reserve
+	left uint64 // free space without the reserve file
 	err  error
 }
 
@@ -42,7 +42,7 @@ func (f *fakeDisk) set(left uint64, err error) {
 
 const mib = 1 << 20
 
-// watched runs a test in virtual time, with a disk that is watched.
+// withMonitor runs a test in virtual time with a running SpaceMonitor.
 func watched(t *testing.T, low, reserve, left uint64, test func(f *fakeDisk, d *SpaceMonitor)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib, left: left}
@@ -56,7 +56,7 @@ func watched(t *testing.T, low, reserve, left uint64, test func(f *fakeDisk, d *
 	})
 }
 
-// reserved returns the length of the reserve in MiB, or -1 if there is none.
+// reserved returns the size of the reserve file in MiB, or -1 if it does not exist.
 func (f *fakeDisk) reserved() int64 {
 	info, err := os.Stat(filepath.Join(f.dir, reserveFile))
 	if err != nil {
@@ -78,19 +78,19 @@ func TestDiskLevels(t *testing.T) {
 			time.Sleep(2 * spaceFresh)
 			room := max(step.free, 8) - 8
 			if got := d.Space(); got != (Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
-				t.Errorf("with %d MiB: %+v, not %v", step.free, got, step.want)
+				t.Errorf("with %d MiB free: Space() = %+v, want level %v", step.free, got, step.want)
 			}
 		}
-		// An error does not change the level.
+		// A failed check leaves the level unchanged.
 		f.set(0, errors.New("stale file handle"))
 		time.Sleep(time.Minute)
 		if got := d.Space().Level; got != SpaceOK {
-			t.Errorf("an unknown disk is %v", got)
+			t.Errorf("level after a failed check = %v, want it unchanged", got)
 		}
 	})
 }
 
-// TestSmallDisksHaveSmallMarks: otherwise nobody could try a node on a small disk.
+// With the default watermarks, nobody could try a node on a small disk.
 func TestSmallDisksHaveSmallMarks(t *testing.T) {
 	d := &SpaceMonitor{low: 256 * mib, reserve: 64 * mib}
 	for total, want := range map[uint64]marks{
@@ -98,53 +98,52 @@ func TestSmallDisksHaveSmallMarks(t *testing.T) {
 		100 << 10 * mib: {full: 32 * mib, low: 256 * mib, well: 320 * mib, reserve: 64 * mib},
 	} {
 		if got := d.marks(total); got != want {
-			t.Errorf("of %d MiB: %+v, not %+v", total/mib, got, want)
+			t.Errorf("watermarks of a %d MiB disk = %+v, want %+v", total/mib, got, want)
 		}
 	}
 }
 
-// TestReserveIsGivenUpWhenTheDiskIsFull: it is made again when there is enough space.
+// The reserve file is also recreated once there is enough space.
 func TestReserveIsGivenUpWhenTheDiskIsFull(t *testing.T) {
 	watched(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		if got := f.reserved(); got != 16 {
-			t.Fatalf("the reserve is %d MiB long", got)
+			t.Fatalf("reserve file = %d MiB, want 16", got)
 		}
-		f.set(16*mib, nil) // another program uses all but the reserve
+		f.set(16*mib, nil) // another process takes everything but the reserve
 		time.Sleep(2 * spaceEvery)
 		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceLow || s.Free != 16*mib {
-			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
+			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
-		f.set(90*mib, nil) // enough for the level OK, but not for the reserve
+		f.set(90*mib, nil) // enough for SpaceOK, but not for recreating the reserve
 		time.Sleep(2 * spaceEvery)
 		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceOK {
-			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
+			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 		f.set(96*mib, nil)
 		time.Sleep(2 * spaceEvery)
 		if s := d.Space(); f.reserved() != 16 || s.Level != SpaceOK || s.Free != 80*mib {
-			t.Errorf("the disk is %+v, the reserve %d", s, f.reserved())
+			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 	})
 }
 
-// TestFullDiskIsSeenAtOnce: a write checks the disk, and does not rely on the check in the background.
+// A write checks the disk itself instead of relying on the background poll.
 func TestFullDiskIsSeenAtOnce(t *testing.T) {
 	watched(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		time.Sleep(spaceEvery / 2)
 		f.set(16*mib, nil)
 		time.Sleep(2 * spaceFresh)
 		if got := d.Space().Level; got != SpaceFull {
-			t.Errorf("the disk is %v", got)
+			t.Errorf("level = %v, want full", got)
 		}
 		synctest.Wait()
 		if got := d.Space().Level; got != SpaceLow {
-			t.Errorf("the disk is %v: the reserve was not given up", got)
+			t.Errorf("level = %v, want low after the reserve file is deleted", got)
 		}
 	})
 }
 
-// TestLogsFitOnSmallDisks: log files never get shorter. With the limits for large disks, they would
-// leave a small disk low for ever.
+// Log files never shrink, so the limits for large disks would leave a small disk low forever.
 func TestLogsFitOnSmallDisks(t *testing.T) {
 	for _, c := range []struct {
 		total uint64
@@ -158,22 +157,22 @@ func TestLogsFitOnSmallDisks(t *testing.T) {
 	}
 }
 
-// TestUnwatchedDisks: a disk that is not watched always has room.
+// A disk that is not monitored always reports SpaceOK.
 func TestUnwatchedDisks(t *testing.T) {
 	for name, d := range map[string]*SpaceMonitor{
-		"turned off": NewSpaceMonitor(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
-		"no figures": NewSpaceMonitor(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
+		"turned off":       NewSpaceMonitor(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
+		"no stat function": NewSpaceMonitor(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
 	} {
 		if got := d.Space(); got.Level != SpaceOK || d.Enabled() {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if _, err := os.Stat(filepath.Join(d.dir, reserveFile)); err == nil {
-			t.Errorf("%s: there is a reserve", name)
+			t.Errorf("%s: reserve file exists, want none", name)
 		}
 	}
 }
 
-// TestNodeWaitsForRoom: the wait ends when there is space, or when the node is stopped.
+// The wait ends when space is freed or the node is stopped.
 func TestNodeWaitsForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib}
@@ -181,7 +180,7 @@ func TestNodeWaitsForRoom(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if err := d.WaitForSpace(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("on a full disk: %v", err)
+			t.Errorf("WaitForSpace on a full disk = %v, want DeadlineExceeded", err)
 		}
 		go func() {
 			time.Sleep(time.Minute)
@@ -189,15 +188,15 @@ func TestNodeWaitsForRoom(t *testing.T) {
 		}()
 		start := time.Now()
 		if err := d.WaitForSpace(t.Context()); err != nil || time.Since(start) < time.Minute || time.Since(start) > time.Minute+2*spaceEvery {
-			t.Errorf("%v after %v", err, time.Since(start))
+			t.Errorf("WaitForSpace = %v after %v, want nil after a minute", err, time.Since(start))
 		}
 	})
 }
 
-// TestReserveTakesSpace: the blocks of the file have to be allocated, so it must not be sparse.
+// The reserve file is useful only if its blocks are really allocated.
 func TestReserveTakesSpace(t *testing.T) {
 	dir := t.TempDir()
-	for name, make := range map[string]func(f *os.File, n int64) error{"set aside": allocate, "written": fill} {
+	for name, make := range map[string]func(f *os.File, n int64) error{"fallocate": allocate, "written": fill} {
 		f, err := os.Create(filepath.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)
@@ -207,7 +206,7 @@ func TestReserveTakesSpace(t *testing.T) {
 		}
 		info, err := f.Stat()
 		if err != nil || info.Size() != 3*mib+1 || blocks(info) < 3*mib {
-			t.Errorf("%s: it is %d bytes long and takes %d (%v)", name, info.Size(), blocks(info), err)
+			t.Errorf("%s: size %d with %d bytes allocated (%v), want 3 MiB allocated", name, info.Size(), blocks(info), err)
 		}
 		f.Close()
 	}
@@ -215,9 +214,9 @@ func TestReserveTakesSpace(t *testing.T) {
 		t.Errorf("the disk has %d of %d bytes free (%v)", free, total, err)
 	}
 	if err := makeReserve(filepath.Join(dir, "none", "reserve"), mib); err == nil {
-		t.Error("a reserve was made in no directory")
+		t.Error("createReserve succeeded in a missing directory")
 	}
 }
 
-// blocks returns the space that a file takes up on the disk, in bytes.
+// blocks returns the bytes that a file occupies on disk.
 func blocks(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Blocks * 512 }

@@ -13,34 +13,34 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// setting is the setting of the system group that has the time of the last backup, in Unix ms.
+// lastBackupSetting holds the time of the last successful backup, in Unix ms.
 const setting = "backup"
 
-// Keep is called on the leader of a group for backup.open.
+// OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
 func (c *Commands) Keep(b *fsm.Backup) resp.Value {
 	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken())
 }
 
 // PHONON.BACKUP OPEN region [restore-id]
 //
-// Only a restore that names itself may read a cluster that is closed.
+// While the restore gate is closed, only the restore that closed it may read the cluster.
 func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
 	if id := c.underWay(); id != "" && (len(args) < 4 || string(args[3]) != id) {
-		return resp.Err("ERR the cluster has only a part of its keys, or is about to get others, because a backup is being restored: phononctl status says more")
+		return resp.Err("ERR the cluster's data is incomplete or about to be replaced, because a backup is being restored: see phononctl status")
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
 }
 
-// query asks the node that has a reader for a block, or to close the reader if Number is 0.
+// readRequest is the request of the "backup" RPC. It reads block Number, or closes the reader if Number is 0.
 type query struct {
 	Reader string `json:"reader"`
 	Number int    `json:"number"`
 }
 
-// answer returns a block, or nothing after the last one.
+// handleRead returns a block, or an empty reply after the last block.
 func (c *Commands) answer(in []byte) ([]byte, error) {
 	var q query
 	if err := json.Unmarshal(in, &q); err != nil {
@@ -53,7 +53,7 @@ func (c *Commands) answer(in []byte) ([]byte, error) {
 	return c.Readers.Read(q.Reader, q.Number)
 }
 
-// ask asks the node that has the reader.
+// callReader sends a readRequest to the node that holds the reader.
 func (c *Commands) ask(reader string, number int) resp.Value {
 	node, id, _ := strings.Cut(reader, "/")
 	in, err := json.Marshal(query{id, number})
@@ -63,7 +63,7 @@ func (c *Commands) ask(reader string, number int) resp.Value {
 	block, err := c.Peers.Call(c.Peers.Ctx, node, "backup", in)
 	switch {
 	case err != nil:
-		return resp.Err(fmt.Sprintf("ERR the content of the group for this backup is not on node %q any more: it was not read for a minute, or the node is down or has restarted", node))
+		return resp.Err(fmt.Sprintf("ERR the snapshot for this backup is gone from node %q: it was idle for a minute, or the node is down or has restarted", node))
 	case len(block) == 0:
 		return resp.Null
 	}
@@ -98,7 +98,7 @@ func (c *Commands) note(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// Last returns when the last good backup was made, the zero time if there is none. The state is nil before the node knows one.
+// LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
 func Last(s *system.State) time.Time {
 	if s != nil {
 		if ms, err := strconv.ParseInt(s.Settings[setting], 10, 64); err == nil {

@@ -12,27 +12,25 @@ import (
 	"phonond/fsm"
 )
 
-// IdleTimeout is how long the content of a group is kept without being read.
+// IdleTimeout is how long an unused reader is kept.
 const IdleTimeout = time.Minute
 
 const (
-	// busy is how many requests a second a node has to serve for backups to give way to them.
+	// busyRate is the request rate, per second, above which backups are throttled in favor of clients.
 	busy = 500
-	// giveWay is how long a reader then pauses after a block, as a multiple of the time that it took to
-	// make the block. That time is about half of what a block costs: the rest, such as sending the block, is
-	// not measured.
+	// throttleFactor is the pause after each block while throttled, as a multiple of the time taken to encode
+	// the block. Encoding is about half of a block's cost; the rest, such as sending it, is not measured.
 	giveWay = 15
-	// maxPause is the longest pause.
+	// maxPause caps that pause.
 	maxPause = 500 * time.Millisecond
 )
 
-// ErrClosed is returned for a reader that is unknown here: it was closed or idle for too long, or the
-// node has restarted.
-var ErrClosed = errors.New("backup: there is no such reader")
+// ErrClosed is returned for an unknown reader: it was closed or timed out, or the node has restarted.
+var ErrClosed = errors.New("backup: no such reader")
 
-// Readers are the backups that are being read on this node. The zero value has none.
+// Readers holds the backups being read from this node. The zero value is ready to use.
 type Readers struct {
-	// Served returns how many requests the node has served so far. Nil means that there are none.
+	// Served returns how many requests the node has served so far. If nil, backups are never throttled.
 	Served func() int64
 
 	mu     sync.Mutex
@@ -44,15 +42,15 @@ type reader struct {
 	mu     sync.Mutex
 	next   func() (fsm.Block, bool)
 	stop   func()
-	number int       // of the last block, from 1
-	last   fsm.Block // nil after the last block
+	number int       // of the last block read, counting from 1
+	last   fsm.Block // nil at the end of the backup
 	idle   *time.Timer
 
-	served   int64     // what Served returned after the last block was made
-	servedAt time.Time // when that was
+	served   int64     // the value of Served after the last block was encoded
+	servedAt time.Time // when served was sampled
 }
 
-// Add begins to read a backup. It returns the id of the reader.
+// Add registers a reader for b and returns its id.
 func (r *Readers) Add(b *fsm.Backup) string {
 	id := strconv.FormatUint(rand.Uint64(), 16)
 	next, stop := iter.Pull(b.Blocks(fsm.BackupBlock))
@@ -69,8 +67,8 @@ func (r *Readers) Add(b *fsm.Backup) string {
 	return id
 }
 
-// Read returns a copy of a block, or nothing after the last one. number is that of the last block, to get it once
-// more, or the next number. Numbers begin with 1.
+// Read returns a copy of a block, or nil past the last block. Blocks are numbered from 1. number must be the
+// next block, or the previous one for a retry.
 func (r *Readers) Read(id string, number int) ([]byte, error) {
 	r.mu.Lock()
 	b := r.byID[id]
@@ -99,7 +97,7 @@ func (r *Readers) Read(id string, number int) ([]byte, error) {
 	return bytes.Clone(b.last), nil
 }
 
-// pause pauses after a block if the node is busy, so that clients are served about as fast as without a
+// pause sleeps after a block if the node is busy, so that clients see about the same throughput as without a
 // backup.
 func (b *reader) pause(took time.Duration, served int64) {
 	now := time.Now()
@@ -110,7 +108,7 @@ func (b *reader) pause(took time.Duration, served int64) {
 	}
 }
 
-// Close frees the memory of a backup.
+// Close closes a reader and frees its snapshot.
 func (r *Readers) Close(id string) {
 	r.mu.Lock()
 	b := r.byID[id]
@@ -128,7 +126,7 @@ func (b *reader) close() {
 	b.stop()
 }
 
-// CloseAll closes all readers, and those that are added later.
+// CloseAll closes all readers, including any added later.
 func (r *Readers) CloseAll() {
 	r.mu.Lock()
 	all := r.byID

@@ -8,14 +8,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// ErrRestoring is the reply to clients' commands on data during a restore.
-var ErrRestoring = resp.Err("LOADING phonond restores a backup; phononctl status says more")
+// ErrRestoring is the reply to data commands while the [Gate] is closed.
+var ErrRestoring = resp.Err("LOADING phonond is restoring a backup; see phononctl status")
 
-// Gate rejects the commands of clients on data while its value is true: during a restore.
+// Gate shuts out clients' data commands while a backup is restored into an empty cluster. Load reports whether
+// it is closed.
 type Gate struct {
 	atomic.Bool
-	inside atomic.Int64 // requests of clients that this node is executing
-	// open ends when the commands are rejected, and the waits of blocked clients with it.
+	inside atomic.Int64 // client requests in flight on this node
+	// open is cancelled when the gate closes, which wakes blocked clients.
 	open atomic.Pointer[period]
 }
 
@@ -36,7 +37,7 @@ func (h *Gate) admit() {
 	h.Store(false)
 }
 
-// Set rejects the commands, or admits them again. Calls follow each other.
+// Set closes or opens the gate. It must not be called concurrently.
 func (h *Gate) Set(closed bool) {
 	switch {
 	case closed == h.Load():
@@ -48,15 +49,16 @@ func (h *Gate) Set(closed bool) {
 	}
 }
 
-// Enter counts a request until end is called. It comes before the look at the value: see quiet.
+// Enter counts a request as in flight until Exit. Call it before checking the gate, so that [Gate.Drained]
+// cannot miss the request.
 func (h *Gate) Enter() { h.inside.Add(1) }
 func (h *Gate) Exit()  { h.inside.Add(-1) }
 
-// Drained reports whether no request can change anything any more.
+// Drained reports whether the gate is closed and no client request is in flight.
 func (h *Gate) Drained() bool { return h.Load() && h.inside.Load() == 0 }
 
-// Wait calls f for a blocked client. The context that f gets also ends when a restore begins. Then the reply says so, unless
-// the client has got something.
+// Wait runs f for a blocked client, with a context that is also cancelled when the gate closes. In that case it
+// returns [ErrRestoring], unless f got a reply.
 func (h *Gate) Wait(ctx context.Context, f func(context.Context) (resp.Value, bool)) (resp.Value, bool) {
 	both, cancel := context.WithCancel(ctx)
 	defer cancel()

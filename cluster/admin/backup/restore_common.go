@@ -14,11 +14,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file has what both kinds of restore share.
+// This file holds the helpers shared by both kinds of restore.
 
-var errMoving = errors.New("keys are being moved to other regions: that has to end first; phononctl status says how")
+var errMoving = errors.New("keys are being moved to other regions: finish or cancel the migration first; see phononctl status")
 
-// refusal returns the reply for an error. If a group did not answer, its first word tells the client whether to retry.
+// errReply converts an error to a reply. Routing errors keep their prefix, which tells the client whether to
+// retry.
 func refusal(err error) resp.Value {
 	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
 		return route.ErrorReply(err)
@@ -33,7 +34,7 @@ func okUnless(err error) resp.Value {
 	return resp.OK
 }
 
-// settingsOf returns the settings of a state, for changing them.
+// settingsOf returns the settings of s, allocating the map if necessary.
 func settingsOf(s *system.State) map[string]string {
 	if s.Settings == nil {
 		s.Settings = map[string]string{}
@@ -48,7 +49,8 @@ func (c *Commands) unknownRegion(name []byte) resp.Value {
 	return resp.OK
 }
 
-// capacity returns an error unless the groups have room. The arguments are pairs of a region and a number of bytes.
+// capacity replies with an error unless the groups have enough capacity. The arguments are pairs of region and
+// bytes.
 func (c *Commands) capacity(args [][]byte) resp.Value {
 	if len(args)%2 != 0 {
 		return resp.ErrSyntax
@@ -70,7 +72,8 @@ func (c *Commands) capacity(args [][]byte) resp.Value {
 	return okUnless(c.Survey.CheckCapacity(bytes))
 }
 
-// onAllGroups executes a command in each region's group, side by side, and returns the first error.
+// onAllGroups runs a command in every data group concurrently. It replies OK, or with an error if any group
+// fails.
 func (c *Commands) onAllGroups(args ...string) resp.Value {
 	calls := map[string][]string{}
 	for _, group := range c.State.Load().RegionNames() {
@@ -82,7 +85,8 @@ func (c *Commands) onAllGroups(args ...string) resp.Value {
 	return resp.OK
 }
 
-// sendItems executes a command in the groups in which the items' keys live, with each group's items as the last argument.
+// sendItems runs a command in each group that owns some of the items, with that group's items as the last
+// argument.
 func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
 	table, raw := c.Table.Load(), map[string][]byte{}
 	for _, i := range items {
@@ -96,7 +100,8 @@ func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value 
 	return c.sumOfGroups(calls)
 }
 
-// sumOfGroups executes a call in each of some groups, side by side. It replies with the sum of the replies, or with an error.
+// sumOfGroups runs one command per group concurrently. It replies with the sum of the replies, or with an error
+// if any group fails.
 func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
 	var (
 		wg    sync.WaitGroup

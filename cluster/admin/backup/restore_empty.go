@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// stopped is the setting that has the id of the last restore that was stopped before its end.
+// stoppedSetting holds the id of the last restore that was stopped before it finished.
 const stopped = "restore-stopped"
 
 // PHONON.RESTORE BEGIN id token
@@ -37,8 +37,8 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		if reply := c.onAllGroups("flushall"); reply.IsError() {
 			return reply
 		}
-	} else if reply := c.refuseKeys(); reply.IsError() { // a client has written after the first look
-		if other := c.notThisRestore(id); other.IsError() { // the keys are those of a restore that has begun since
+	} else if reply := c.refuseKeys(); reply.IsError() { // a client wrote between the first check and the gate closing
+		if other := c.notThisRestore(id); other.IsError() { // the keys belong to a newer restore
 			return other
 		}
 		c.setRestore(id, "")
@@ -47,7 +47,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	return c.beginAbove(token)
 }
 
-// mayLoad returns an error if no backup can be loaded now, or none whose highest fencing token is this one.
+// checkLoad replies with an error if a backup with the given highest fencing token cannot be loaded.
 func (c *Commands) mayLoad(token uint64) resp.Value {
 	if _, err := fsm.TokensAbove(token); err != nil {
 		return resp.Err("ERR " + err.Error())
@@ -62,7 +62,8 @@ func (c *Commands) mayLoad(token uint64) resp.Value {
 	return resp.OK
 }
 
-// stopEarlier stops the restore under way, and returns its id. If there is none, the id is "", and the cluster has to be empty.
+// stopEarlier stops the restore in progress and returns its id. If there is none, it returns "" and requires
+// the cluster to be empty.
 func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 	id = c.underWay()
 	if err := MayLoad(c.State.Load().Settings); err != nil {
@@ -72,7 +73,7 @@ func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 		if reply := c.refuseKeys(); reply.IsError() {
 			return id, reply
 		}
-		id = c.underWay() // another one may have begun during this look
+		id = c.underWay() // another restore may have started during the check
 	}
 	if id != "" {
 		reply = c.stopRestore(id)
@@ -80,45 +81,45 @@ func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 	return id, reply
 }
 
-// underWay returns the id of the restore under way, "" for none.
+// currentRestore returns the id of the restore that has closed the gate, or "".
 func (c *Commands) underWay() string { return c.State.Load().Settings[Setting] }
 
-// stopRestore makes all nodes refuse the commands LOAD and END of a restore. When it returns, the nodes have
-// stored the blocks that they had accepted before. It returns an error if the restore is complete.
+// stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
+// that they already accepted. It replies with an error if the restore has completed.
 func (c *Commands) stopRestore(id string) resp.Value {
-	// Do not change Setting here: END may have changed it already. A node that is down does not
-	// matter, since it stores nothing.
+	// Do not change RestoreSetting here: END may already have changed it. Nodes that are down do not matter,
+	// since they store nothing.
 	//
-	// The second call of Share does not change the setting. Another node may have executed END before
-	// it noticed the first call. The second call waits until this node has the state after that END.
+	// The second Share is a barrier. Another node may have run END before it saw the first one; the second
+	// waits until this node has the metadata that follows that END.
 	for range 2 {
 		if _, err := c.State.Share(c.Peers.Ctx, stopped, id); err != nil {
 			return route.ErrorReply(err)
 		}
 	}
 	if c.underWay() != id {
-		return resp.Err("ERR the restore that was under way is complete: the cluster has the keys of the backup")
+		return resp.Err("ERR the previous restore has just completed: the cluster holds the keys of its backup")
 	}
 	return resp.OK
 }
 
-// setRestore changes the setting on all nodes, unless it is not as before any more: of two restores that begin at once, the second must
-// not take what the first has loaded for keys of clients. An error says which nodes have not confirmed it: they
-// may still execute commands of clients. The setting is then as before, so that clients do not see what
-// an interrupted restore has loaded.
+// setRestore swaps RestoreSetting from before to id on all nodes. The comparison keeps the second of two
+// concurrent restores from mistaking the first one's keys for client data. If some nodes do not confirm, they
+// may still be serving clients: setRestore then names them in an error reply and reverts to before, which keeps
+// the keys of an interrupted restore hidden.
 func (c *Commands) setRestore(before, id string) resp.Value {
 	switch missing, err := c.swapSetting(before, id); {
 	case err != nil:
 		return refusal(err)
 	case len(missing) > 0 && id != "":
 		c.swapSetting(id, before)
-		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they reject commands meanwhile: " + strings.Join(missing, ", ") + ". Nodes that have just started may need some seconds: try again")
+		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they shut out clients during the restore: " + strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
 	}
 	return resp.OK
 }
 
-// swapSetting changes the setting, unless another restore has begun. When it returns, no node executes a command that the new state does
-// not allow, except for those that are missing.
+// swapSetting swaps RestoreSetting from before to id, unless another restore has started. When it returns, only
+// the missing nodes can still be running commands that the new metadata forbids.
 func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
@@ -137,7 +138,7 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 	return c.State.AwaitAll(c.Peers.Ctx, s.Epoch), nil
 }
 
-// refuseKeys returns an error if the cluster has any key.
+// requireEmpty replies with an error if the cluster holds any key.
 func (c *Commands) refuseKeys() resp.Value {
 	for _, group := range c.State.Load().RegionNames() {
 		for db := range fsm.Databases {
@@ -145,20 +146,20 @@ func (c *Commands) refuseKeys() resp.Value {
 			case size.IsError():
 				return size
 			case size.Int > 0:
-				return resp.Err(fmt.Sprintf("ERR the cluster is not empty: database %d has %d keys in region %s. To put the backup in the place of these keys, use \"phononctl restore --replace\": it first saves them to a file", db, size.Int, group))
+				return resp.Err(fmt.Sprintf("ERR the cluster is not empty: database %d has %d keys in region %s. To replace these keys with the backup, use \"phononctl restore --replace\": it first saves them to a file", db, size.Int, group))
 			}
 		}
 	}
 	return resp.OK
 }
 
-// loading reports whether nodes accept the blocks of a restore.
+// loading reports whether nodes accept the blocks of the restore with this id.
 func loading(s *system.State, id string) bool {
 	return s.Settings[Setting] == id && s.Settings[stopped] != id
 }
 
-// notThisRestore returns an error unless the restore with this id is under way. phononctl knows the error
-// by its first words.
+// checkLoading replies with an error unless the restore with this id is in progress. phononctl matches on the
+// error's first words.
 func (c *Commands) notThisRestore(id string) resp.Value {
 	if !loading(c.State.Load(), id) {
 		return refusal(ErrEnded)
@@ -166,8 +167,7 @@ func (c *Commands) notThisRestore(id string) resp.Value {
 	return resp.OK
 }
 
-// loads counts the requests of restores that a node is executing, by the ids of the restores. The zero value
-// has none.
+// loads counts the restore requests in flight on this node, by restore id. The zero value is ready to use.
 type loads struct {
 	mu   sync.Mutex
 	byID map[string]int
@@ -190,8 +190,7 @@ func (l *loads) add(id string, requests int) {
 	}
 }
 
-// Late reports whether this node is still executing a request of a restore whose blocks are no longer
-// accepted.
+// HasStaleLoads reports whether this node is still running a request of a restore that has been stopped in s.
 func (c *Commands) Late(s *system.State) bool {
 	c.loads.mu.Lock()
 	defer c.loads.mu.Unlock()
@@ -209,7 +208,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if inPlace(args[2]) {
 		return c.stageBlock(ID(id), "0", args[3])
 	}
-	defer c.loads.begin(id)() // before the look at the id: see followUntil
+	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
 	if reply := c.notThisRestore(id); reply.IsError() {
 		return reply
 	}
@@ -244,7 +243,8 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 	return reply
 }
 
-// openAgain ends a restore, unless it was stopped. It returns the epoch of the state that says so.
+// reopen ends a restore and opens the gate, unless the restore was stopped. It returns the epoch of the
+// resulting metadata.
 func (c *Commands) openAgain(id string) (epoch uint64, reply resp.Value) {
 	defer c.loads.begin(id)() // before the look at the id: see followUntil
 	if reply := c.notThisRestore(id); reply.IsError() {
@@ -288,7 +288,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 		return reply
 	}
 	if c.underWay() != id {
-		return resp.Err("ERR another restore has begun since")
+		return resp.Err("ERR another restore has started meanwhile")
 	}
 	return c.setRestore(id, "")
 }

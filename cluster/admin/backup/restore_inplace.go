@@ -12,10 +12,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file has the commands with which phononctl restores a backup in place (ADR 35). All of them are idempotent, and any node
-// may execute each, so a restore goes on when a node fails.
+// This file holds the commands of an in-place restore (ADR 35). They are idempotent and any node may run them,
+// so a restore survives the failure of a node.
 
-// begin adds a restore in place to a state, if the cluster can take one now.
+// begin records an in-place restore in s, if the cluster can accept one.
 func begin(s *system.State, r InPlace) error {
 	if err := metadata.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
@@ -27,7 +27,7 @@ func begin(s *system.State, r InPlace) error {
 	return Begin(settingsOf(s), r)
 }
 
-// lastRecovery returns a number that each recovery of a group raises.
+// lastRecovery returns the highest recovery generation of any group. Every recovery raises it.
 func lastRecovery(s *system.State) (n uint64) {
 	for _, g := range s.Groups {
 		n = max(n, g.RecoveryGen)
@@ -103,7 +103,8 @@ func (c *Commands) stageBlock(id, number string, block fsm.Block) resp.Value {
 	return c.sendItems(items, fsm.RestoreStage, id, number)
 }
 
-// notInPlace returns an error unless the restore in place with this id is under way. Otherwise this node knows where its keys live.
+// checkInPlace replies with an error unless the in-place restore with this id is in progress. OK also implies
+// that this node's metadata is recent enough to route the restored keys.
 func (c *Commands) notInPlace(id string) resp.Value {
 	if id != "" && InPlaceOf(c.State.Load().Settings).ID == id {
 		return resp.OK
@@ -115,7 +116,7 @@ func (c *Commands) notInPlace(id string) resp.Value {
 	case id == "" || InPlaceOf(s.Settings).ID != id:
 		return refusal(ErrEnded)
 	}
-	return resp.Err("TRYAGAIN this node does not know the restore yet")
+	return resp.Err("TRYAGAIN this node has not learned of the restore yet")
 }
 
 // PHONON.RESTORE FENCE id
@@ -141,7 +142,8 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 	return c.commitInPlace(string(args[2]), args[3], libraries)
 }
 
-// commitInPlace prepares all groups, and then records the decision. Libraries, if there are any, replace those of the cluster.
+// commitInPlace prepares all groups and then records the commit decision. If libraries is not empty, it
+// replaces the cluster's function libraries.
 func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
 	prepared := c.step(Fence, id)
 	if !prepared.IsError() && token != nil {
@@ -151,7 +153,7 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if prepared.IsError() && !WasCommitted(s.Settings, id) { // else this is a retry, and groups may be done
+		if prepared.IsError() && !WasCommitted(s.Settings, id) { // if already committed, this is a retry, and groups may have finished
 			return errUnprepared
 		}
 		if len(libraries) > 0 && !WasCommitted(s.Settings, id) {
@@ -167,7 +169,8 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 
 var errUnprepared = errors.New("a group is not prepared")
 
-// cancelInPlace rolls a restore back, unless it is committed. A group that cannot be reached follows later: see [Commands.Run].
+// cancelInPlace rolls back a restore unless it is committed. Unreachable groups roll back later: see
+// [Commands.Run].
 func (c *Commands) cancelInPlace(id string) resp.Value {
 	committed := false
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
@@ -181,13 +184,13 @@ func (c *Commands) cancelInPlace(id string) resp.Value {
 	case err != nil:
 		return refusal(err)
 	case committed:
-		return resp.Err("ERR the restore is committed, and cannot be rolled back: the cluster completes it by itself. To undo it, restore the file with the keys from before")
+		return resp.Err("ERR the restore is committed and cannot be rolled back: the cluster will complete it. To undo it, restore the file in which the previous keys were saved")
 	}
 	c.onAllGroups(fsm.RestoreAbort, id)
 	return resp.OK
 }
 
-// step changes the settings.
+// step applies a state transition of an in-place restore to the metadata.
 func (c *Commands) step(change func(settings map[string]string, id string) error, id string) resp.Value {
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return change(settingsOf(s), id) })
 	return okUnless(err)
@@ -202,7 +205,8 @@ func (c *Commands) regionsOf(args [][]byte) resp.Value {
 	return resp.List(regions...)
 }
 
-// The phononctl of release b77a793 sends HOLD, REPLACE, DELETE, LOAD and END. They are mapped to the steps above, without a lease.
+// The phononctl of release b77a793 sends HOLD, REPLACE, DELETE, LOAD and END. These map to the steps above,
+// without a lease.
 
 // PHONON.RESTORE HOLD id prefix
 func (c *Commands) hold(args [][]byte) resp.Value {
@@ -231,7 +235,7 @@ func (c *Commands) replace(args [][]byte) resp.Value {
 
 // PHONON.RESTORE DELETE id database key [key ...]
 //
-// The groups find these keys by themselves, after the commit.
+// It deletes nothing: the groups find these keys themselves after the commit.
 func (c *Commands) delete(args [][]byte) resp.Value {
 	if reply := c.notInPlace(ID(string(args[2]))); reply.IsError() {
 		return reply
@@ -239,10 +243,10 @@ func (c *Commands) delete(args [][]byte) resp.Value {
 	return resp.Int(len(args) - 4)
 }
 
-// inPlace reports whether the id in a command is the reply of HOLD.
+// isHoldID reports whether a command's id argument was returned by HOLD.
 func inPlace(id []byte) bool { return strings.HasPrefix(string(id), string(Fenced)+" ") }
 
-// endInPlace commits a restore, and waits until it is complete.
+// endInPlace commits a restore and waits for it to complete.
 func (c *Commands) endInPlace(id string) resp.Value {
 	reply := c.commitInPlace(id, nil, nil)
 	for !reply.IsError() && InPlaceOf(c.State.Load().Settings).ID == id && c.Tasks.Pause(followEvery, true) {

@@ -11,11 +11,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// followEvery is how often a node compares the groups that it leads with the system group's decision on a restore in place.
+// restorePollInterval is how often a leader checks the system group's decision on an in-place restore.
 const followEvery = time.Second
 
-// Run completes restores in place, or rolls them back, until the node stops. It keeps no state that another leader would need, so
-// neither the client nor any single node has to survive.
+// Run drives in-place restores to completion or rollback until the node stops. It keeps no state that another
+// leader would need, so a restore survives the loss of its client and of any single node.
 func (c *Commands) Run() {
 	var lease leaseWatch
 	for c.Tasks.Pause(followEvery, InPlaceOf(c.State.Load().Settings).ID != "") {
@@ -31,19 +31,19 @@ func (c *Commands) Run() {
 		r := InPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
 		case g == nil || !g.IsLeader():
-			lease = leaseWatch{} // a new leader grants a whole lease: renewals fail while there is none
+			lease = leaseWatch{} // a new leader grants a full lease, because renewals fail while there is no leader
 		case r.Step == Committed && c.applied(r.ID):
-			c.end(r, "a restore in place is complete")
+			c.end(r, "in-place restore completed")
 		case r.Step == Committed:
 		case r.Outdated(lastRecovery(s)):
-			c.end(r, "a restore in place was rolled back, because a group was recovered")
+			c.end(r, "in-place restore rolled back because a group was recovered")
 		case expired:
-			c.end(r, "a restore in place was rolled back, because its client has stopped")
+			c.end(r, "in-place restore rolled back because its client stopped renewing the lease")
 		}
 	}
 }
 
-// follow applies or aborts the restore that a group has, if that is decided.
+// resolve applies or aborts the restore staged in g, once the system group has decided its outcome.
 func (c *Commands) follow(g *group.Group) {
 	var here fsm.RestoreState
 	g.View(func(m *fsm.Machine) { here = m.Restoring() })
@@ -55,7 +55,8 @@ func (c *Commands) follow(g *group.Group) {
 		if known := InPlaceOf(c.State.Load().Settings); known.ID == here.ID && known.Step != Committed {
 			return
 		}
-		// The system group knew the restore before this group did. So if its latest state has another one, this one has ended.
+		// A restore is recorded in the system group before any data group sees it. So if the latest metadata
+		// names a different one, this restore has ended.
 		s, err := c.State.Latest(c.Tasks.Ctx)
 		if err != nil {
 			return
@@ -74,7 +75,7 @@ func (c *Commands) follow(g *group.Group) {
 	}
 }
 
-// applied reports whether all groups are done with a restore.
+// applied reports whether every group has finished applying a restore.
 func (c *Commands) applied(id string) bool {
 	for _, name := range c.State.Load().RegionNames() {
 		if v := c.Router().RunOne(c.Tasks.Ctx, 0, name, fsm.RestoreID); v.IsError() || v.Str == id {
@@ -84,7 +85,7 @@ func (c *Commands) applied(id string) bool {
 	return true
 }
 
-// end ends a restore, unless it has changed.
+// end removes r from the metadata, unless it has changed meanwhile.
 func (c *Commands) end(r InPlace, message string) {
 	s, err := c.State.Change(c.Tasks.Ctx, func(s *system.State) error {
 		if InPlaceOf(s.Settings) != r {
@@ -94,15 +95,15 @@ func (c *Commands) end(r InPlace, message string) {
 		return nil
 	})
 	switch {
-	case err != nil: // the next round tries again
+	case err != nil: // retried on the next pass
 	case Doubtful(s.Settings) == r.ID:
-		c.Log.Error("a group was recovered during a restore in place, and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
+		c.Log.Error("a group was recovered during an in-place restore and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
 	default:
 		c.Log.Info(message, "id", r.ID, "prefix", r.Prefix)
 	}
 }
 
-// leaseWatch measures how long a restore has not changed.
+// leaseWatch detects an in-place restore whose lease has not been renewed.
 type leaseWatch struct {
 	last  InPlace
 	since time.Time

@@ -17,7 +17,7 @@ func (c *Commands) raiseTokens(args [][]byte) resp.Value {
 	return c.beginAbove(token)
 }
 
-// beginAbove makes the tokens of all groups go on above those of another cluster, whose highest token is last.
+// raiseTokensAbove makes every group issue fencing tokens above last, the highest token of another cluster.
 func (c *Commands) beginAbove(last uint64) resp.Value {
 	token, err := fsm.TokensAbove(last)
 	if err != nil {

@@ -12,28 +12,29 @@ import (
 	"strings"
 )
 
-// Setting is the setting of the system group that has the text of a [State], "" for none. While it is set, nodes reply LOADING to
-// all commands of clients on data.
+// RestoreSetting holds an encoded [gatedRestore], or "" if there is none. While it is set, the [Gate] of every
+// node is closed.
 const Setting = "restore"
 
-// Phase is how far a restore is that closes the whole cluster.
+// restorePhase is the progress of a [gatedRestore].
 type Phase int
 
 const (
 	None    Phase = iota
 	Loading       // into an empty cluster
-	// Only release b77a793 begins these two, for its restores in place. A cluster may still be in one after its upgrade.
-	Held      // nothing has changed
-	Replacing // the cluster may have only a part of the keys with the prefix
+	// Only release b77a793 enters the next two phases, for its in-place restores. A cluster may still be in one
+	// after an upgrade.
+	Held      // no key has changed yet
+	Replacing // some keys with the prefix may be missing
 )
 
-// State is a restore that closes the whole cluster.
+// gatedRestore is a restore that shuts clients out of the whole cluster.
 type State struct {
 	Phase  Phase
 	prefix string
 }
 
-// Parse reads the text of a state. For [Loading] that is the id of the restore.
+// parseGated decodes the value of [RestoreSetting]. In phaseLoading, the value is just the restore id.
 func Parse(text string) State {
 	words := strings.SplitN(text, " ", 3)
 	phase := map[string]Phase{"held": Held, "replacing": Replacing}[words[0]]
@@ -43,16 +44,17 @@ func Parse(text string) State {
 	case phase == None || len(words) != 3:
 		return State{Phase: Loading}
 	}
-	prefix, _ := strconv.Unquote(words[2]) // no node writes a bad one; restoring all keys is always right
+	prefix, _ := strconv.Unquote(words[2]) // nodes write only valid prefixes, and the fallback, all keys, is always safe
 	return State{phase, prefix}
 }
 
-// Active reports whether the settings have a restore of any kind.
+// Restoring reports whether settings record a restore of either kind.
 func Active(settings map[string]string) bool {
 	return settings[Setting] != "" || settings[InPlaceSetting] != ""
 }
 
-// MayLoad returns an error if a restore in place is under way. Only other restores may be cancelled, or begun anew, by deleting all keys.
+// checkNoInPlace returns an error during an in-place restore. Only a restore into an empty cluster may be
+// cancelled or restarted by deleting all keys.
 func MayLoad(settings map[string]string) error {
 	if p := Parse(settings[Setting]).Phase; p == Held || p == Replacing || settings[InPlaceSetting] != "" {
 		return errors.New(Advice(settings))
@@ -60,10 +62,11 @@ func MayLoad(settings map[string]string) error {
 	return nil
 }
 
-// IfInterrupted is the condition that stands before the commands in [Advice].
+// IfInterrupted is the condition that precedes the commands suggested by [RestoreAdvice].
 const IfInterrupted = "if phononctl restore was interrupted"
 
-// Advice says what the restore means for clients, and what an operator can do. It is "" if there is none.
+// RestoreAdvice explains how the current restore affects clients and what an operator can do. It returns "" if
+// there is no restore.
 func Advice(settings map[string]string) string {
 	const closed = "a backup is being restored, and clients get the error LOADING; " + IfInterrupted + ", run "
 	switch s := Parse(settings[Setting]); {

@@ -9,48 +9,52 @@ import (
 )
 
 const (
-	// InPlaceSetting has the text of an [InPlace], "" for none.
+	// inPlaceSetting holds an encoded [inPlaceRestore], or "" if there is none.
 	InPlaceSetting = "restore-in-place"
-	// committedSetting has the id of the last restore in place that was committed. It answers retries after that has ended.
+	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
+	// finished.
 	committedSetting = "restore-committed"
-	// doubtfulSetting has the id of the last one that was complete only after a recovery.
+	// doubtfulSetting holds the id of the last in-place restore during which a group was recovered after the
+	// commit.
 	doubtfulSetting = "restore-doubtful"
 )
 
-// Lease is how long a restore in place outlives the last renewal by its client, unless it is committed.
+// restoreLease is how long an uncommitted in-place restore survives without a renewal by its client.
 const Lease = 30 * time.Second
 
-// Limits that keep the text within the 4096 bytes of a setting.
+// These limits keep the encoded restore within the 4096 bytes allowed for a setting.
 const (
 	maxPrefix = 1000
 	maxID     = 32
 )
 
-// Step is how far a restore in place is.
+// inPlaceStep is the progress of an in-place restore.
 type Step string
 
 const (
-	Staging   Step = "staging"   // the groups receive the backup
-	Fenced    Step = "fenced"    // they reject calls on the keys with the prefix
-	Committed Step = "committed" // they replace these keys
+	Staging   Step = "staging"   // the groups are receiving the backup
+	Fenced    Step = "fenced"    // the groups reject commands on keys with the prefix
+	Committed Step = "committed" // the groups are replacing those keys
 )
 
-// InPlace is a restore in place. The system group decides whether it is committed; the other groups follow that decision.
+// inPlaceRestore is the state of an in-place restore. The system group decides whether it commits, and the data
+// groups follow that decision.
 type InPlace struct {
-	Step     Step // "" if there is none
+	Step     Step // "" if there is no restore
 	ID       string
-	Renewals uint64 // of the lease; 0 if it has none
-	Recovery uint64 // identifies the last recovery of any group before the restore began
+	Renewals uint64 // of the lease; 0 if the restore has no lease
+	Recovery uint64 // the highest recovery generation when the restore started
 	Prefix   string
 }
 
-// ErrEnded is returned for a step of a restore that was cancelled, or that another one has replaced.
-var ErrEnded = errors.New("this restore has ended: it was cancelled, or another one has begun since")
+// errEnded is returned for a step of a restore that was cancelled or superseded. phononctl matches on its first
+// words.
+var ErrEnded = errors.New("this restore has ended: it was cancelled or superseded by another restore")
 
-// InPlaceOf returns the restore in place in the settings.
+// inPlaceOf decodes the in-place restore in settings.
 func InPlaceOf(settings map[string]string) (r InPlace) {
 	if text := settings[InPlaceSetting]; text != "" {
-		fmt.Sscanf(text, "%s %s %d %d %q", &r.Step, &r.ID, &r.Renewals, &r.Recovery, &r.Prefix) // only String writes it
+		fmt.Sscanf(text, "%s %s %d %d %q", &r.Step, &r.ID, &r.Renewals, &r.Recovery, &r.Prefix) // cannot fail: the text comes from String
 	}
 	return r
 }
@@ -59,10 +63,11 @@ func (r InPlace) String() string {
 	return fmt.Sprint(r.Step, " ", r.ID, " ", r.Renewals, " ", r.Recovery, " ", strconv.QuoteToASCII(r.Prefix))
 }
 
-// Outdated reports whether a group was recovered since the restore began. That group may have lost any part of it.
+// Outdated reports whether any group was recovered since the restore started. That group may have lost any part
+// of the restore.
 func (r InPlace) Outdated(recovery uint64) bool { return r.ID != "" && r.Recovery != recovery }
 
-// ID returns the id in the argument of a command, which is an id or the text of a state.
+// parseRestoreID returns the id in a command argument, which is either a bare id or an encoded restore.
 func ID(arg string) string {
 	if words := strings.SplitN(arg, " ", 3); len(words) == 3 {
 		return words[1]
@@ -70,12 +75,12 @@ func ID(arg string) string {
 	return arg
 }
 
-// Begin begins a restore in place. It replaces one that is not committed.
+// startInPlace records a new in-place restore, superseding any uncommitted one.
 func Begin(settings map[string]string, r InPlace) error {
 	now, closed := InPlaceOf(settings), Parse(settings[Setting])
 	switch {
 	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
-		return fmt.Errorf("the id of a restore has 1 to %d printable ASCII characters, and no spaces", maxID)
+		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
 	case len(r.Prefix) > maxPrefix:
 		return fmt.Errorf("the prefix is longer than %d bytes", maxPrefix)
 	case now.ID == r.ID && now.Outdated(r.Recovery):
@@ -83,9 +88,9 @@ func Begin(settings map[string]string, r InPlace) error {
 	case now.ID == r.ID:
 		return nil
 	case now.Step == Committed:
-		return errors.New("an earlier restore is still replacing keys: phononctl status says more")
+		return errors.New("an earlier restore is still replacing keys: see phononctl status")
 	case closed.Phase == Loading:
-		return errors.New(`a backup is being restored into this cluster, which was empty: wait, or cancel that with "phononctl restore --cancel"`)
+		return errors.New(`a backup is being restored into this previously empty cluster: wait, or cancel it with "phononctl restore --cancel"`)
 	case closed.Phase == Replacing && !strings.HasPrefix(closed.prefix, r.Prefix):
 		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first", closed.prefix)
 	}
@@ -94,7 +99,7 @@ func Begin(settings map[string]string, r InPlace) error {
 	return nil
 }
 
-// update changes the restore with an id, unless it is committed.
+// update changes the in-place restore with this id. It does nothing if that restore is committed.
 func update(settings map[string]string, id string, change func(*InPlace)) error {
 	switch r := InPlaceOf(settings); {
 	case WasCommitted(settings, id):
@@ -107,17 +112,17 @@ func update(settings map[string]string, id string, change func(*InPlace)) error 
 	return nil
 }
 
-// Renew renews the lease.
+// renewLease extends the lease of an in-place restore.
 func Renew(settings map[string]string, id string) error {
 	return update(settings, id, func(r *InPlace) { r.Renewals++ })
 }
 
-// Fence is called before the groups reject calls.
+// markFenced must be called before the groups start rejecting commands.
 func Fence(settings map[string]string, id string) error {
 	return update(settings, id, func(r *InPlace) { r.Step = Fenced })
 }
 
-// Commit is called when all groups have staged their keys.
+// markCommitted records the commit decision. All groups must have staged their keys.
 func Commit(settings map[string]string, id string, recovery uint64) error {
 	if !WasCommitted(settings, id) && InPlaceOf(settings).Outdated(recovery) {
 		return ErrEnded
@@ -125,15 +130,16 @@ func Commit(settings map[string]string, id string, recovery uint64) error {
 	return update(settings, id, func(r *InPlace) { r.Step, settings[committedSetting] = Committed, id })
 }
 
-// WasCommitted reports whether a restore is committed, and perhaps complete.
+// wasCommitted reports whether a restore is committed, whether or not it has finished.
 func WasCommitted(settings map[string]string, id string) bool {
 	return id != "" && settings[committedSetting] == id
 }
 
-// Doubtful returns the id of the last restore after whose commit a group was recovered. That group may have its old keys.
+// doubtfulID returns the id of the last restore after whose commit a group was recovered. That group may still
+// have its old keys.
 func Doubtful(settings map[string]string) string { return settings[doubtfulSetting] }
 
-// End ends a restore: it is complete if it is committed, and else rolled back.
+// clearInPlace removes the in-place restore. That completes a committed restore and rolls back any other.
 func End(settings map[string]string, recovery uint64) {
 	r := InPlaceOf(settings)
 	if r.Step == Committed && r.Outdated(recovery) {
@@ -145,7 +151,7 @@ func End(settings map[string]string, recovery uint64) {
 	delete(settings, InPlaceSetting)
 }
 
-// Keys names the keys that are replaced.
+// Keys describes the keys that the restore replaces.
 func (r InPlace) Keys() string {
 	if r.Prefix == "" {
 		return "all keys"
@@ -161,5 +167,5 @@ func (r InPlace) advice() string {
 	case Fenced:
 		return "a restore blocks " + r.Keys() + " with the error LOADING" + back
 	}
-	return "a restore is replacing " + r.Keys() + ", which get the error LOADING meanwhile; it is committed, and each group that has a quorum completes it by itself"
+	return "a restore is replacing " + r.Keys() + ", which get the error LOADING meanwhile; it is committed, and every group with a quorum will complete it automatically"
 }

@@ -10,20 +10,21 @@ import (
 func TestInPlaceText(t *testing.T) {
 	longest := InPlace{Committed, strings.Repeat("x", maxID), math.MaxUint64, math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
 	if n := len(longest.String()); n > 4096 {
-		t.Errorf("a text has %d bytes", n)
+		t.Errorf("encoded restore is %d bytes, want at most 4096", n)
 	}
 	for _, r := range []InPlace{longest, {Staging, "ABC", 0, 0, ""}, {Fenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
 		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || ID(r.String()) != r.ID {
-			t.Errorf("%+v became %q and %+v", r, r, got)
+			t.Errorf("%+v encodes as %q, which decodes as %+v", r, r, got)
 		}
 	}
 	const stored = `fenced ABC 7 3 "user:"`
 	if got := InPlaceOf(map[string]string{InPlaceSetting: stored}); got != (InPlace{Fenced, "ABC", 7, 3, "user:"}) {
-		t.Errorf("%s is read as %+v", stored, got)
+		t.Errorf("%s decodes as %+v", stored, got)
 	}
 }
 
-// TestReleasedStatesAreResumed: a cluster that b77a793 has left without some of its keys stays closed until they are there.
+// If an interrupted restore by release b77a793 left keys missing, the gate stays closed until they are
+// restored.
 func TestReleasedStatesAreResumed(t *testing.T) {
 	const partial = `replacing old "user:"`
 	for _, tt := range []struct {
@@ -37,7 +38,7 @@ func TestReleasedStatesAreResumed(t *testing.T) {
 		for _, commit := range []bool{false, true} {
 			settings := map[string]string{Setting: tt.before}
 			if err := Begin(settings, InPlace{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
-				t.Errorf("%q, then %q: %v", tt.before, tt.prefix, err)
+				t.Errorf("startInPlace(prefix %q) after %q = %v, want success %v", tt.prefix, tt.before, err, tt.begins)
 			} else if err != nil {
 				continue
 			}
@@ -47,13 +48,13 @@ func TestReleasedStatesAreResumed(t *testing.T) {
 				want = ""
 			}
 			if End(settings, 0); settings[Setting] != want || settings[InPlaceSetting] != "" {
-				t.Errorf("%q, then %q, committed %v: %v", tt.before, tt.prefix, commit, settings)
+				t.Errorf("after %q, prefix %q, committed %v: settings = %v, want restore %q", tt.before, tt.prefix, commit, settings, want)
 			}
 		}
 	}
 	for text, refused := range map[string]bool{"": false, "id": false, `held old ""`: true, partial: true} {
 		if err := MayLoad(map[string]string{Setting: text}); (err != nil) != refused {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("checkNoInPlace(%q) = %v, want error %v", text, err, refused)
 		}
 	}
 }
@@ -64,16 +65,16 @@ func TestCommitIsFinal(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Commit(settings, "a", 0); !errors.Is(err, ErrEnded) {
-		t.Errorf("commit of a restore that was taken over: %v", err)
+		t.Errorf("commit of a superseded restore = %v, want errEnded", err)
 	}
 	if err := errors.Join(Commit(settings, "b", 0), Fence(settings, "b"), Renew(settings, "b")); err != nil || InPlaceOf(settings).Step != Committed {
-		t.Errorf("late steps: %v, %v", err, settings)
+		t.Errorf("steps after the commit = %v with settings %v, want nil and still committed", err, settings)
 	}
 	if Begin(settings, InPlace{ID: "c"}) == nil || MayLoad(settings) == nil {
-		t.Error("another restore begins while one is committed")
+		t.Error("a new restore was allowed while one is committed")
 	}
 	End(settings, 0)
 	if err := Commit(settings, "b", 0); err != nil || Active(settings) {
-		t.Errorf("a late retry of the commit: %v, %v", err, settings)
+		t.Errorf("commit retried after completion = %v with settings %v, want nil and no restore", err, settings)
 	}
 }
