@@ -1,8 +1,5 @@
 package admin
 
-// This part has the commands with which programs ask a node about itself, the cluster and its locks: INFO, CLUSTER, EVENTS and
-// LOCK.TOP.
-
 import (
 	"sync/atomic"
 	"time"

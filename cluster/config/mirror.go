@@ -235,7 +235,7 @@ func (v mirrorsValue) String() string {
 	}
 	text, err := json.Marshal(all)
 	if err != nil {
-		panic(err) // this type can always be encoded
+		panic(err) // this type always encodes
 	}
 	return string(text)
 }

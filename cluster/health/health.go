@@ -1,6 +1,8 @@
-// Package health judges groups: whether they can be read and written, which replicas can be relied on, and which nodes may
-// stop without harm. Status, probes, metrics, the console and alerts all show this judgement. Its functions have no state and
-// ask nobody.
+// Package health determines whether groups are readable and writable, which nodes can be stopped safely, and
+// whether this node is ready. A [Survey] collects replica status from all nodes, [Evaluate] is the pure
+// function that assesses it, and [Probes] and [Memory] check the local node. PHONON.STATUS, the HTTP probes,
+// the metrics and the console all report these results. The package only observes: it never changes the
+// cluster.
 package health
 
 import (
@@ -14,60 +16,61 @@ import (
 )
 
 const (
-	// silence is how long ago a replica may last have answered its leader. Leaders ask ten times in an election timeout.
-	// quickSilence is the same for a replica that does not answer the node that judges either.
+	// contactTimeout is how long a replica may go without responding to its leader, which polls ten times per
+	// election timeout. shortContactTimeout applies instead if the evaluating node cannot reach the replica
+	// either.
 	silence, quickSilence = 3 * time.Second, time.Second
-	// olderLag is how many entries a replica may lack if its leader runs release 0.2.0, which does not tell where its log
-	// ended a few seconds ago.
+	// legacyMaxLag is how many entries a replica may lag behind a leader of release 0.2.0, which does not
+	// report its last index of a few seconds ago.
 	olderLag = 1000
 )
 
-// Report is what a node says of its replica.
+// Report is the input to [Evaluate] for one replica.
 type Report struct {
 	Node         string
 	Voter        bool
-	Silent       bool // the node that judges gets no answer from this one
-	Answered     bool // the node has sent the status of its replica
-	Opening      bool // the node has answered, but has not opened the replica yet
-	group.Status      // zero unless the node answered
+	Silent       bool // the node did not respond to the evaluating node
+	Answered     bool // the node returned the status of this replica
+	Opening      bool // the node responded, but has not opened the replica yet
+	group.Status      // zero unless Reported
 }
 
-// Replica is the state of a replica.
+// Replica is the health of one replica.
 type Replica struct {
 	Node  string
 	Voter bool
-	Lacks uint64 // how many entries of the leader's log it lacks
-	// Trouble says why the replica does not count for writes, "" if it does.
+	Lacks uint64 // entries behind the leader's log
+	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
-	Behind  bool // the trouble is that it lacks entries
-	// Doubt says why the replica should not be relied on when another one stops. It is not "" if there is Trouble.
+	Behind  bool // Trouble is replication lag
+	// Risk says why the replica should not be relied on if another one stops. It is set whenever Trouble is.
 	Doubt string
-	away  bool // it does not even vote
-	gone  bool // it does not vote, or the node that judges gets no answer
-	disk  bool // the trouble or the doubt is its disk
-	slow  bool // the only doubt is that its disk is slow
+	away  bool // it cannot even vote
+	gone  bool // it is down, or the evaluating node cannot reach it
+	disk  bool // Trouble or Risk concerns its disk
+	slow  bool // a slow disk is its only Risk
 }
 
-// Group is the judgement on a group.
+// Group is the health of one group.
 type Group struct {
 	Name, Leader string
 	Readable     bool
-	Writable     bool   // all writes are accepted, and soon on the disks of a majority
-	Why          string // why it is not readable or not writable
+	Writable     bool   // all writes are accepted and promptly reach a quorum of disks
+	Why          string // why the group is not readable or not writable
 	Voters       int
-	// Spare is how many more voters may fail until the group cannot be written, or waits for a slow disk. It is below 0 if it
-	// cannot be written already.
+	// Spare is how many more voters can fail before the group becomes unwritable or depends on a slow disk. It
+	// is negative if there is no write quorum.
 	Spare    int
 	Replicas []Replica
-	Needed   []Need // the nodes that may not stop
+	Needed   []Need // the nodes that must not be stopped
 }
 
-// Need is a node that a group cannot spare.
+// NeededNode is a node that must not be stopped, with the reason.
 type Need struct{ Node, Why string }
 
-// Judge judges a group from the reports of all its replicas. leader is the node that leads it, "" if none does. What the
-// leader knows of a replica counts more than what the replica says of itself: a replica that is cut off from the node that
-// judges still does its work.
+// Evaluate assesses a group from the reports of all its replicas. leader is the leader's node, or "". The
+// leader's view of a replica takes precedence over the replica's own report, because a replica that is
+// partitioned from the evaluating node may still be replicating.
 func Judge(name, leader string, reports []Report) Group {
 	g := Group{Name: name, Leader: leader}
 	var lead *group.Status
@@ -84,7 +87,7 @@ func Judge(name, leader string, reports []Report) Group {
 	case leader == "":
 		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
 	case lead == nil:
-	case lead.Space.Level != storage.SpaceOK: // released leaders report no refusal
+	case lead.Space.Level != storage.SpaceOK: // older releases do not report why they reject writes
 		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
 	case lead.Refusal != "":
 		g.RejectWrites(fmt.Sprintf("%s rejects writes: %s", leader, lead.Refusal))
@@ -92,15 +95,15 @@ func Judge(name, leader string, reports []Report) Group {
 	return g
 }
 
-// RejectWrites marks a group as not writable, unless it is already. That does not change which nodes may stop: a restart may
-// be the remedy.
+// RejectWrites marks a writable group as unwritable. It does not affect which nodes may be stopped, since a
+// restart may be the remedy.
 func (g *Group) RejectWrites(why string) {
 	if g.Writable {
 		g.Writable, g.Why = false, why
 	}
 }
 
-// Led judges a group from the status of its leader alone.
+// EvaluateAtLeader assesses a group from its leader's status alone.
 func Led(lead *group.Status) Group {
 	reports := []Report{{Node: lead.Node, Voter: true, Answered: true, Status: *lead}}
 	for _, p := range lead.Peers {
@@ -109,7 +112,8 @@ func Led(lead *group.Status) Group {
 	return Judge(lead.Group, lead.Node, reports)
 }
 
-// replica judges a replica by what its leader says of it, or else by what it says of itself. lead is nil without a leader.
+// evaluateReplica assesses a replica from its leader's view, or failing that from its own report. lead is nil
+// if there is no leader.
 func replica(r *Report, lead *group.Status) Replica {
 	s := Replica{Node: r.Node, Voter: r.Voter, away: !r.Answered}
 	disk, slow, filling, last := r.Space.Level, r.Space.Slow, false, r.LastLog
@@ -129,19 +133,19 @@ func replica(r *Report, lead *group.Status) Replica {
 		s.Trouble = began
 	case s.away:
 		s.Trouble = "does not answer"
-	case disk != storage.SpaceOK: // it may lack entries because of that
-		s.Trouble, s.disk = fmt.Sprintf("has a disk that is %s", disk), true
+	case disk != storage.SpaceOK: // checked before lag, which it may be causing
+		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
 	case filling:
-		s.Trouble, s.Behind = "is being sent a snapshot", true
+		s.Trouble, s.Behind = "is receiving a snapshot", true
 	case follows && last < recent(lead):
-		s.Trouble, s.Behind = fmt.Sprintf("lacks %d entries", s.Lacks), true
+		s.Trouble, s.Behind = fmt.Sprintf("lags by %d entries", s.Lacks), true
 	}
 	s.Doubt = s.Trouble
 	if s.Doubt == "" && r.Silent {
-		s.Doubt = "answered its leader a moment ago, but does not answer the node that was asked"
+		s.Doubt = "recently answered its leader, but does not answer the node that was queried"
 	}
 	if left := unexecuted(&r.Status, lead); s.Doubt == "" && left > 0 {
-		s.Doubt = fmt.Sprintf("has yet to execute %d entries", left)
+		s.Doubt = fmt.Sprintf("has yet to apply %d entries", left)
 	}
 	if s.Doubt == "" && slow {
 		s.Doubt, s.disk, s.slow = "has a very slow disk", true, true
@@ -149,8 +153,8 @@ func replica(r *Report, lead *group.Status) Replica {
 	return s
 }
 
-// began says how far a node is that has restarted since it answered the leader, "" if it has not. What the leader knows of the
-// replica is from the former process then. That may have had another replica, whose vote is lost.
+// restartProgress describes a node that has restarted since it last responded to the leader, or returns "". The
+// leader's view is then of the previous process, which may have had a different replica whose vote is now lost.
 func (r *Report) began(p *group.Peer) string {
 	switch {
 	case r.Opening:
@@ -163,8 +167,8 @@ func (r *Report) began(p *group.Peer) string {
 	return ""
 }
 
-// peer returns what a leader knows of the replica on another node. While a replica is being replaced there are two, of which
-// the voter counts.
+// peer returns the leader's view of the replica on another node. During a replacement the node has two, and the
+// voter is returned.
 func peer(lead *group.Status, node string) (found *group.Peer) {
 	if lead == nil {
 		return nil
@@ -177,7 +181,7 @@ func peer(lead *group.Status, node string) (found *group.Peer) {
 	return found
 }
 
-// recent returns the index of the entry that a replica has to have if it keeps up with its leader.
+// recentIndex returns the log index that a replica must have reached to count as caught up.
 func recent(lead *group.Status) uint64 {
 	if lead.Recent == 0 {
 		return lead.LastLog - min(lead.LastLog, olderLag)
@@ -185,15 +189,16 @@ func recent(lead *group.Status) uint64 {
 	return min(lead.Recent, lead.LastLog)
 }
 
-// unexecuted returns how many entries a replica has not executed that its leader had committed a few seconds ago.
+// applyLag returns how many of the entries that the leader had committed a few seconds ago the replica has not
+// applied.
 func unexecuted(s, lead *group.Status) uint64 {
-	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // a release that does not tell
+	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // older releases do not report these indexes
 		return 0
 	}
 	return min(recent(lead), lead.Commit) - min(s.Done, recent(lead), lead.Commit)
 }
 
-// count finds out whether a majority can store entries, and what each node's stop would change.
+// checkQuorum determines whether a quorum can store entries, and which nodes it cannot do without.
 func (g *Group) count() {
 	votes, stores, slow, sureVotes, sureStores, quick := 0, 0, 0, 0, 0, 0
 	for _, r := range g.Replicas {
@@ -217,9 +222,10 @@ func (g *Group) count() {
 		if !r.Voter || r.away {
 			continue
 		}
-		// A node that does not count for writes may stop, as long as enough others vote.
+		// A voter that does not count towards the write quorum may be stopped as long as a voting quorum
+		// remains.
 		stops := sureVotes-one(!r.gone) < majority || r.Trouble == "" && sureStores-one(r.Doubt == "" || r.slow) < majority
-		// If the group waits for a slow disk already, the stop of a node does not change that.
+		// If the group already depends on a slow disk, stopping a node does not make it slower.
 		slows := quick >= majority && quick-one(r.Doubt == "") < majority
 		if stops || slows {
 			g.Needed = append(g.Needed, Need{r.Node, g.whyNeeded(r.Node, stops)})
@@ -227,10 +233,11 @@ func (g *Group) count() {
 	}
 }
 
-// whyNeeded says why a group cannot spare a node: it would stop, or else be slow.
+// whyNeeded explains why a node must not be stopped: the group would lose quorum if stops is set, and be slow
+// otherwise.
 func (g *Group) whyNeeded(node string, stops bool) string {
 	if g.Voters < 3 {
-		return fmt.Sprintf("group %s stops whenever one of its voters is down, since it has only %d", g.Name, g.Voters)
+		return fmt.Sprintf("group %s loses quorum if any voter is down, since it has only %d", g.Name, g.Voters)
 	}
 	var doubts []string
 	for _, r := range g.Replicas {
@@ -238,14 +245,14 @@ func (g *Group) whyNeeded(node string, stops bool) string {
 			doubts = append(doubts, r.Node+" "+r.Doubt)
 		}
 	}
-	outcome := "hardly take writes"
+	outcome := "stall on writes"
 	if stops {
-		outcome = "stop"
+		outcome = "lose quorum"
 	}
 	return fmt.Sprintf("group %s would %s: %s", g.Name, outcome, strings.Join(doubts, ", "))
 }
 
-// troubles lists the voters that do not count for writes, with the reasons.
+// troubles lists the voters that do not count towards the write quorum, with the reasons.
 func (g *Group) troubles() string {
 	var list []string
 	for _, r := range g.Replicas {
@@ -256,11 +263,11 @@ func (g *Group) troubles() string {
 	if g.Voters < 3 {
 		return strings.Join(list, ", ")
 	}
-	return fmt.Sprintf("%d of its %d voters have to store entries, and %s", g.Voters/2+1, g.Voters, strings.Join(list, ", "))
+	return fmt.Sprintf("%d of its %d voters must store entries, but %s", g.Voters/2+1, g.Voters, strings.Join(list, ", "))
 }
 
-// Close judges a group that rejects all commands of clients for a reason that has nothing to do with its replicas. No node that
-// answers may stop. Without a reason, the judgement stays.
+// RejectAll marks the group as neither readable nor writable for a reason unrelated to its replicas, and every
+// live node as needed. It does nothing if why is nil.
 func (g *Group) Close(why error) {
 	if why == nil {
 		return
@@ -273,7 +280,7 @@ func (g *Group) Close(why error) {
 	}
 }
 
-// Hears reports whether the group's leader gets answers from a node that is silent for the node that judges.
+// LeaderReaches reports whether the leader can reach a node that the evaluating node cannot.
 func (g *Group) Hears(node string) bool {
 	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Node == node && r.gone && !r.away })
 }

@@ -10,16 +10,18 @@ import (
 	"phonond/cluster/storage"
 )
 
-// leaderLog is where the log of the leader ends in the tests. A replica that keeps up has what it had a moment ago.
+// leaderLog is the leader's last index in these tests, and momentAgo is its last index a moment earlier. A
+// replica is caught up if it has reached momentAgo.
 const leaderLog, momentAgo = 5000, 4900
 
-// scene is a group of which a leads, if it has a leader.
+// scenario is a group whose leader, if any, is node a.
 type scene struct {
 	leader  string
 	reports []Report
 }
 
-// three returns three well voters and a learner. Their leader runs this release, or an older one that knows no peers.
+// three returns three healthy voters and a learner. With older, the leader runs a release that does not report
+// its peers.
 func three(older bool) *scene {
 	s := &scene{leader: "a"}
 	lead := group.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
@@ -39,7 +41,7 @@ func three(older bool) *scene {
 	return s
 }
 
-// on changes what is known of a node: by itself, and by the leader.
+// on modifies both a node's own report and the leader's view of it.
 func (s *scene) on(node string, report func(r *Report), peer func(p *group.Peer)) {
 	for i := range s.reports {
 		if s.reports[i].Node == node {
@@ -78,31 +80,31 @@ func TestJudge(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		happen func(s *scene)
-		can    string // what the group can do
+		can    string // the operations that the group supports
 		spare  int
 		needed string // the nodes that must not stop
-		says   string // in the reason why it cannot be written, or why a node is needed
+		says   string // substring of the reason why the group is unwritable or a node is needed
 	}{
-		{"all are well", func(*scene) {}, "read write", 1, "", ""},
+		{"all healthy", func(*scene) {}, "read write", 1, "", ""},
 		{"a follower is down", func(s *scene) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
 		{"the learner is down", func(s *scene) { s.dies("learner") }, "read write", 1, "", ""},
 		{"the learner is far behind", func(s *scene) { s.lacks("learner", 4000) }, "read write", 1, "", ""},
-		{"a disk is full", func(s *scene) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a disk that is full"},
-		{"a full disk keeps a follower behind", func(s *scene) { s.fills("b", storage.SpaceFull); s.lacks("b", 2300) }, "read write", 0, "a c", "b has a disk that is full"},
-		{"a disk is low", func(s *scene) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a disk that is low"},
+		{"a disk is full", func(s *scene) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
+		{"a full disk keeps a follower behind", func(s *scene) { s.fills("b", storage.SpaceFull); s.lacks("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
+		{"a disk is low", func(s *scene) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
 		{"a disk is full, and another node is down", func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") }, "read", -1, "a b",
-			"2 of its 3 voters have to store entries, and b has a disk that is full, c does not answer"},
-		{"two disks are full", func(s *scene) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a disk that is full"},
+			"2 of its 3 voters must store entries, but b has a full disk, c does not answer"},
+		{"two disks are full", func(s *scene) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a full disk"},
 		{"the leader's disk is full", func(s *scene) { s.fills("a", storage.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
-		{"a follower lacks many entries", func(s *scene) { s.lacks("b", 2300) }, "read write", 0, "a c", "b lacks 2300 entries"},
-		{"a follower lacks the entries of the last moment", func(s *scene) { s.lacks("b", 60) }, "read write", 1, "", ""},
-		{"a follower lags, and another node is down", func(s *scene) { s.lacks("b", 2300); s.dies("c") }, "read", -1, "a b", "b lacks 2300 entries"},
-		{"a disk is slow", func(s *scene) { s.slows("b") }, "read write", 0, "a c", "group g would hardly take writes: b has a very slow disk"},
+		{"a follower lags far behind", func(s *scene) { s.lacks("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
+		{"a follower lags slightly", func(s *scene) { s.lacks("b", 60) }, "read write", 1, "", ""},
+		{"a follower lags, and another node is down", func(s *scene) { s.lacks("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
+		{"a disk is slow", func(s *scene) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
 		{"the leader's disk is slow", func(s *scene) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
-		{"a disk is slow, and another node is down", func(s *scene) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would stop: c does not answer"},
+		{"a disk is slow, and another node is down", func(s *scene) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c does not answer"},
 		{"two disks are slow, and a stop makes no difference", func(s *scene) { s.slows("b", "c") }, "read write", 0, "", ""},
 		{"all disks are slow", func(s *scene) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scene) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would stop: c has a disk that is full"},
+		{"a disk is slow, and another one full", func(s *scene) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
 		{"the learner's disk is slow", func(s *scene) { s.slows("learner") }, "read write", 1, "", ""},
 		{"two of three are down", func(s *scene) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
 		{"the leader is down", func(s *scene) { s.dies("a") }, "", 0, "b c", "it has no leader"},
@@ -122,13 +124,13 @@ func TestJudge(t *testing.T) {
 				needed, texts = append(needed, n.Node), texts+"; "+n.Why
 			}
 			if can != tt.can || g.Spare != tt.spare || strings.Join(needed, " ") != tt.needed || !strings.Contains(texts, tt.says) || g.Writable != (g.Why == "") {
-				t.Errorf("%s, an older leader: %v: can %q, %d to spare, %v are needed: %s", tt.name, older, can, g.Spare, needed, texts)
+				t.Errorf("%s (older leader %v): got %q, spare %d, needed %v, reasons %q; want %q, %d, [%s], %q", tt.name, older, can, g.Spare, needed, texts, tt.can, tt.spare, tt.needed, tt.says)
 			}
 		}
 	}
 }
 
-// TestWhatOnlyTheLeaderKnows: the leader's word counts more than the answer to the node that judges.
+// The leader's view of a replica takes precedence over the replica's own report.
 func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -137,15 +139,15 @@ func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 		needed []string
 		says   string
 	}{
-		{"a snapshot is on its way", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is being sent a snapshot"},
-		{"only the node that judges gets no answer", func(s *scene) {
+		{"a snapshot is on its way", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
+		{"only the evaluating node cannot reach b", func(s *scene) {
 			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Silent: true} }, func(*group.Peer) {})
-		}, true, []string{"a", "c"}, "b answered its leader a moment ago, but does not answer the node that was asked"},
-		{"nobody gets an answer, for two seconds", func(s *scene) {
+		}, true, []string{"a", "c"}, "b recently answered its leader, but does not answer the node that was queried"},
+		{"nobody has reached b for two seconds", func(s *scene) {
 			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Silent: true} }, func(p *group.Peer) { p.Contact = 2 * time.Second })
 		}, true, []string{"a", "c"}, "b does not answer"},
-		{"only the leader gets no answer", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
-		{"a node that has just started executes its log", func(s *scene) { s.on("b", func(r *Report) { r.Done = 100 }, func(*group.Peer) {}) }, true, []string{"a", "c"}, "b has yet to execute 4800 entries"},
+		{"only the leader cannot reach b", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
+		{"a node that has just started executes its log", func(s *scene) { s.on("b", func(r *Report) { r.Done = 100 }, func(*group.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
 		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scene) {
 			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b is new, and does not vote yet"},
@@ -157,7 +159,7 @@ func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 		}, true, []string{"a", "c"}, "b has just started, and has not opened its replica"},
 		{"the node has just started, and has executed nothing", func(s *scene) {
 			s.on("b", func(r *Report) { r.Done, r.Recent = 0, momentAgo }, func(*group.Peer) {})
-		}, true, []string{"a", "c"}, "b has yet to execute 4900 entries"},
+		}, true, []string{"a", "c"}, "b has yet to apply 4900 entries"},
 		{"the node was replaced, and its old replica still votes", func(s *scene) {
 			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *group.Peer) { p.Contact = time.Minute })
 			s.reports[0].Peers = append(s.reports[0].Peers, group.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
@@ -171,40 +173,40 @@ func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 			needed = append(needed, n.Node)
 		}
 		if g.Writable != tt.write || !slices.Equal(needed, tt.needed) || !strings.HasSuffix(whyNeeds(&g, "a"), tt.says) {
-			t.Errorf("%s: writable %v, %v are needed: %s", tt.name, g.Writable, needed, whyNeeds(&g, "a"))
+			t.Errorf("%s: got writable %v, needed %v, reason %q; want %v, %v, %q", tt.name, g.Writable, needed, whyNeeds(&g, "a"), tt.write, tt.needed, tt.says)
 		}
 	}
 }
 
-// TestLed: the leader alone comes to the same judgement as a node that asks all others.
+// The leader alone reaches the same result as a node that queries all replicas.
 func TestLed(t *testing.T) {
 	for name, happen := range map[string]func(s *scene){
-		"all are well": func(*scene) {}, "one is down": func(s *scene) { s.dies("c") }, "one is full": func(s *scene) { s.fills("b", storage.SpaceFull) },
+		"all healthy": func(*scene) {}, "one is down": func(s *scene) { s.dies("c") }, "one is full": func(s *scene) { s.fills("b", storage.SpaceFull) },
 		"one is full, one is down": func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") },
 	} {
 		s := three(false)
 		happen(s)
 		all, alone := Judge("g", "a", s.reports), Led(&s.reports[0].Status)
 		if all.Writable != alone.Writable || all.Spare != alone.Spare || all.Why != alone.Why || all.Voters != alone.Voters {
-			t.Errorf("%s: %+v, by the leader alone %+v", name, all, alone)
+			t.Errorf("%s: Evaluate = %+v, but EvaluateAtLeader = %+v", name, all, alone)
 		}
 	}
 }
 
-// TestSmallGroups: a group with one or two voters can never spare one.
+// A group with one or two voters needs all of them.
 func TestSmallGroups(t *testing.T) {
 	for _, voters := range []int{1, 2} {
 		s := three(false)
 		s.reports = s.reports[:voters]
 		s.reports[0].Peers = s.reports[0].Peers[:voters-1]
 		g := Judge("g", "a", s.reports)
-		if !g.Writable || g.Spare != 0 || len(g.Needed) != voters || !strings.Contains(whyNeeds(&g, "a"), "whenever one of its voters is down") {
-			t.Errorf("%d voters: %+v", voters, g)
+		if !g.Writable || g.Spare != 0 || len(g.Needed) != voters || !strings.Contains(whyNeeds(&g, "a"), "if any voter is down") {
+			t.Errorf("%d voters: got %+v, want writable with every voter needed", voters, g)
 		}
 	}
 }
 
-// whyNeeds says why a group cannot spare a node, "" if it can.
+// whyNeeds returns why a node must not be stopped, or "" if it may.
 func whyNeeds(g *Group, node string) string {
 	if i := slices.IndexFunc(g.Needed, func(n Need) bool { return n.Node == node }); i >= 0 {
 		return g.Needed[i].Why

@@ -10,34 +10,36 @@ import (
 	"phonond/cluster/storage"
 )
 
-// Weight says what a flaw means for a node's readiness.
+// Severity ranks how a [Problem] affects a node's readiness.
 type Weight uint8
 
-// The weights, from best to worst.
+// The severities, in increasing order.
 const (
-	// Fine is no flaw.
+	// Healthy means that there is no problem.
 	Fine Weight = iota
-	// Unknown: nobody can tell whether the node has everything. A node that has just started waits for that, but not for long:
-	// after a stop of the whole cluster, the other nodes may be started only when this one is ready.
+	// Unknown means that no leader can confirm that the node is caught up. A starting node waits for
+	// confirmation, but not for long: after a full cluster stop, the other nodes may be started only once this
+	// one is ready.
 	Unknown
-	// Filling: the node has just started, or has been given a replica, and lacks entries. It was or will be ready without.
+	// Syncing means that a new replica or a learner is catching up. It keeps a starting node unready, but does
+	// not affect a ready one.
 	Filling
-	// Lagging: a voter lacks entries.
+	// Lagging means that a voter is behind its leader.
 	Lagging
-	// Useless: a voter can store no entries, or its disk is too slow for that.
+	// DiskImpaired means that a voter's disk is low, full or too slow to store entries.
 	Useless
 )
 
-// Flaw is something that a node lacks of what it is to have.
+// Problem is a reason why a node may not be ready.
 type Flaw struct {
 	Weight
 	Why string
 }
 
-// Own judges a node's own replica. lead is the status of the group's leader, nil if none answers.
+// CheckLocal assesses a local replica. lead is the status of the group's leader, or nil if no leader responded.
 func Own(here, lead *group.Status) Flaw {
 	if lead == nil {
-		return Flaw{Unknown, fmt.Sprintf("group %s has no leader that could tell whether the replica here has all entries", here.Group)}
+		return Flaw{Unknown, fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group)}
 	}
 	voter := slices.Contains(lead.Voters, here.Node)
 	r := replica(&Report{Node: here.Node, Voter: voter, Answered: true, Status: *here}, lead)
@@ -55,9 +57,9 @@ func Own(here, lead *group.Status) Flaw {
 	return f
 }
 
-// common reports whether so many voters have a disk that is low, full or slow that the group could not be written well without
-// this node's disk either. Since replicas have the same data, their disks fill together. Then it helps nobody if all nodes become
-// unready, and clients cannot reach them to delete keys.
+// quorumImpaired reports whether too few voters have healthy disks to form a quorum. Replicas hold the same
+// data, so their disks tend to fill together. Marking all nodes unready would then only keep clients from
+// connecting to delete keys.
 func common(lead *group.Status) bool {
 	bad := one(suffers(lead.Space))
 	for _, p := range lead.Peers {
@@ -69,21 +71,22 @@ func common(lead *group.Status) bool {
 func suffers(disk storage.Space) bool { return disk.Level != storage.SpaceOK || disk.Slow }
 
 const (
-	// patience is how long a ready node may lag until it is not ready any more. A busy node lags now and then.
+	// lagTolerance is how long a ready node may lag before it becomes unready. Busy nodes lag occasionally.
 	patience = 10 * time.Second
-	// lonely is how long a node that has just started waits for leaders to compare itself with.
+	// leaderWait is how long a starting node waits for leaders to compare itself with.
 	lonely = 30 * time.Second
 )
 
-// Readiness is whether a node has what it is to have. It remembers the earlier judgements, so that load does not make it
-// change back and forth. The zero value is that of a node that has just started.
+// Readiness turns successive problem reports into a ready or unready state, with hysteresis so that load does
+// not make it flap. The zero value is that of a node that has just started.
 type Readiness struct {
 	ready bool
 	worst Weight
-	since time.Time // when the worst flaw became that bad
+	since time.Time // when worst last changed
 }
 
-// Next judges the present flaws. It returns the worst one as an error if the node is not ready.
+// Next updates the state from the current problems. If the node is not ready, it returns the worst problem as
+// an error.
 func (r *Readiness) Next(now time.Time, flaws []Flaw) error {
 	worst := Flaw{}
 	for _, f := range flaws {
@@ -100,7 +103,7 @@ func (r *Readiness) Next(now time.Time, flaws []Flaw) error {
 		r.ready = true
 	case Unknown:
 		r.ready = r.ready || lasted >= lonely
-	case Filling: // a ready node that gets a further replica stays ready
+	case Filling: // a ready node stays ready while it syncs an additional replica
 	case Lagging:
 		r.ready = r.ready && lasted < patience
 	case Useless:

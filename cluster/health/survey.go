@@ -1,7 +1,5 @@
 package health
 
-// This part asks the nodes for the state of their replicas, and puts together how each group is.
-
 import (
 	"context"
 	"fmt"
@@ -14,51 +12,51 @@ import (
 	"phonond/fsm/system"
 )
 
-// Survey asks for the state of replicas.
+// Survey collects the status of replicas from all nodes.
 type Survey struct {
 	Peers *rpc.Peers
 	State *metadata.State
-	Here  func() []group.Status // the state of each replica on this node
-	// Closed returns the reason why all groups reject the commands of clients, nil if they do not.
+	Here  func() []group.Status // returns the status of each local replica
+	// Gated returns why all groups reject client commands, or nil.
 	Closed func() error
-	// Paused returns the reason why this node holds the writes of its own clients, nil if it does not.
+	// Paused returns why this node is holding back its own clients' writes, or nil.
 	Paused func() error
 }
 
-// ReplicaView is the state of one replica, as reported by its node.
+// ReplicaView is the status of one replica, as reported by its node.
 type ReplicaView struct {
 	Node, Region string
 	Voter        bool
-	group.Status // zero if the node did not answer
+	group.Status // zero unless Reported
 	Answered     bool
-	Silent       bool // the node did not answer; else it may just not have opened the replica yet
+	Silent       bool // the node did not respond; if neither flag is set, it has not opened the replica yet
 }
 
-// GroupView is the state of a group, put together from the reports of its replicas.
+// GroupView is the status of a group, assembled from the reports of its replicas.
 type GroupView struct {
 	Name, Home, Leader string
 	Term, Epoch        uint64
-	LastLog            uint64 // the leader's last entry
-	Token              uint64 // the highest fencing token in the state of any replica
+	LastLog            uint64 // the leader's last log index
+	Token              uint64 // the highest fencing token on any replica
 	Replicas           []ReplicaView
-	Voters, Away       []string // the nodes that vote now, and those of them that do not answer
-	Quiet              []string // nodes of the cluster that do not answer, with or without a replica of this group
-	Removed            []string // nodes with replicas that are not in the cluster any more
-	Planned            int      // how many nodes are to vote
+	Voters, Away       []string // the current voters, and those of them that did not report
+	Quiet              []string // all unreachable nodes of the cluster, with or without a replica of this group
+	Removed            []string // nodes that have a replica but were removed from the cluster
+	Planned            int      // the number of voters that the metadata assigns
 	Health             Group
 }
 
-// Answers returns the answers to what a survey asks other nodes.
+// Handlers returns the RPC handlers of this package by method name.
 func (s *Survey) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the state of the replicas here
+		// the status of the local replicas
 		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Here(), nil }),
-		// an error if this node does not know a command
+		// fails if this node does not support the named command
 		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
 	}
 }
 
-// Node returns the state of each replica on a node.
+// Node returns the status of each replica on a node, omitting replicas that predate a recovery.
 func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err error) {
 	if node == s.Peers.Self {
 		all = s.Here()
@@ -71,10 +69,10 @@ func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err
 	return slices.DeleteFunc(all, func(r group.Status) bool { return metadata.Outdated(state, r.Group, r.Replica) }), nil
 }
 
-// Nodes returns the state of each replica on the nodes that answer, by node.
+// Nodes returns the status of the replicas on every reachable node, by node id.
 func (s *Survey) Nodes() map[string][]group.Status { return rpc.CallAll(s.Peers, s.Node) }
 
-// Groups returns the state of all groups.
+// Groups returns the status and health of all groups.
 func (s *Survey) Groups() []GroupView {
 	state := s.State.Load()
 	answers := s.Nodes()
@@ -85,7 +83,7 @@ func (s *Survey) Groups() []GroupView {
 		g := GroupView{Name: spec.Name, Home: spec.Home, Quiet: quiet}
 		latest := g.count(&spec, answers)
 		ids := spec.Replicas()
-		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is to be removed may still vote, or lead
+		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
 			if !slices.Contains(ids, id) {
 				ids = append(ids, id)
 			}
@@ -102,7 +100,7 @@ func (s *Survey) Groups() []GroupView {
 	return list
 }
 
-// add adds what a node has answered about its replica.
+// add adds a node's replica to the view.
 func (g *GroupView) add(state *system.State, id string, answers map[string][]group.Status) {
 	all, up := answers[id]
 	r := ReplicaView{Node: id, Voter: slices.Contains(g.Voters, id), Silent: !up}
@@ -125,8 +123,8 @@ func (g *GroupView) add(state *system.State, id string, answers map[string][]gro
 	g.Term = max(g.Term, r.Term)
 }
 
-// count finds out who votes, from the replica that knows most, and who of them answers. While members
-// change these are others than in the state of the system group. It returns the status of that replica.
+// findVoters takes the voters from the most up-to-date replica, whose status it returns, and records which of
+// them are down. During a membership change, they differ from the voters in the metadata.
 func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status) (latest group.Status) {
 	here := map[string]bool{}
 	for id, all := range answers {
@@ -152,7 +150,8 @@ func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status)
 	return latest
 }
 
-// judge judges the group when all reports are there. closed says why it rejects the commands of clients, nil if it does not.
+// evaluate sets Health once all replicas have been added. gated is why the group rejects client commands, or
+// nil.
 func (g *GroupView) judge(closed error) {
 	reports := make([]Report, len(g.Replicas))
 	for i, r := range g.Replicas {
@@ -162,26 +161,28 @@ func (g *GroupView) judge(closed error) {
 	g.Health.Close(closed)
 }
 
-// Spare returns how many more voters may be away until no leader can be elected. It is below 0 if that is so already.
+// Spare returns how many more voters can fail before no leader can be elected. It is negative if quorum is
+// already lost.
 func (g *GroupView) Spare() int { return (len(g.Voters)-1)/2 - len(g.Away) }
 
-// WhyNoLeader says what to do about a group without a leader. recovery is what helps if its voters are lost.
+// WhyNoLeader explains what to do about a group without a leader. recovery is the advice for the case that its
+// voters are lost.
 func (g *GroupView) WhyNoLeader(recovery string) string {
 	if g.Spare() >= 0 {
-		return "its voters elect one; if this stays, check the network between the nodes"
+		return "an election is in progress; if this persists, check the network between the nodes"
 	}
-	why := fmt.Sprintf("more than half of its voters %s have to be up; ", strings.Join(g.Voters, ", "))
+	why := fmt.Sprintf("a quorum of its voters %s must be up; ", strings.Join(g.Voters, ", "))
 	if len(g.Voters) == 1 {
-		why = "its only voter " + g.Voters[0] + " has to be up; "
+		why = "its only voter " + g.Voters[0] + " must be up; "
 	}
-	start := slices.DeleteFunc(slices.Clone(g.Away), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would end itself
+	start := slices.DeleteFunc(slices.Clone(g.Away), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
 	if len(g.Away)-len(start) > (len(g.Voters)-1)/2 {
 		return why + "too many of them were removed from the cluster: " + recovery
 	}
-	return why + fmt.Sprintf("start %s again, with the old data directory, or check the network if they run; only if they are lost, %s", strings.Join(start, ", "), recovery)
+	return why + fmt.Sprintf("restart %s with the old data directory, or check the network if already running; only if permanently lost, %s", strings.Join(start, ", "), recovery)
 }
 
-// WhyNoLease says why a leader with the setting reads: lease has no lease.
+// WhyNoLease explains why a leader configured for lease reads holds no lease.
 func (g *GroupView) WhyNoLease() string {
 	var down, unset []string
 	for _, r := range g.Replicas {
@@ -193,7 +194,7 @@ func (g *GroupView) WhyNoLease() string {
 			unset = append(unset, r.Node)
 		}
 	}
-	why := "too few of them promise not to elect another leader"
+	why := "too few voters have granted it a lease"
 	if len(down) > 0 {
 		why += "; these do not answer: " + strings.Join(down, ", ")
 	}
@@ -201,7 +202,7 @@ func (g *GroupView) WhyNoLease() string {
 		why += "; these do not have the setting: " + strings.Join(unset, ", ")
 	}
 	if len(down)+len(unset) == 0 {
-		why += " yet, which takes a moment after a change of the leader"
+		why += " yet, which takes a moment after a leader change"
 	}
 	return why
 }

@@ -11,17 +11,18 @@ import (
 	"phonond/cluster/storage"
 )
 
-// diskCopies is how often new data is on a replica's disk at worst: in the log, and in two snapshots.
+// diskCopies is the worst-case number of copies of new data on a replica's disk: one in the log and one in each
+// of two snapshots.
 const diskCopies = 3
 
-// CheckCapacity returns an error unless each node has the memory and the disk space for its replicas to grow by so many bytes.
-// Nodes that do not answer are not checked.
+// CheckCapacity returns an error unless every node has enough memory and disk space for its replicas to grow by
+// the given bytes. Unreachable nodes are not checked.
 func (s *Survey) CheckCapacity(bytesByGroup map[string]int64) error {
 	return checkCapacity(s.Nodes(), bytesByGroup, nil)
 }
 
-// CheckMove does the same for keys that move between groups. They leave piece by piece, so a node with replicas of both groups needs no
-// more memory for them.
+// CheckMigration is like CheckCapacity for keys that migrate between groups. Keys leave chunk by chunk, so a
+// node with replicas of both groups needs no additional memory.
 func (s *Survey) CheckMove(arriving, leaving map[string]int64) error {
 	return checkCapacity(s.Nodes(), arriving, leaving)
 }
@@ -37,7 +38,7 @@ func checkCapacity(nodes map[string][]group.Status, bytesByGroup, leaving map[st
 		if need == 0 {
 			continue
 		}
-		r := replicas[0] // all report the same memory and disk
+		r := replicas[0] // all replicas of a node report the same memory and disk
 		if free := r.MemoryLimit - r.MemoryUsed; r.MemoryLimit > 0 && max(need-freed, 0) > free {
 			short = append(short, fmt.Sprintf("%s needs %s of memory and has %s below max_memory", node, size(need), size(max(free, 0))))
 		}

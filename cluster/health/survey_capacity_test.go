@@ -15,13 +15,13 @@ func TestCheckCapacity(t *testing.T) {
 		node group.Status
 		want string
 	}{
-		"enough":            {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 70 * mib}, ""},
-		"no memory limit":   {group.Status{Space: roomy, MemoryUsed: 70 * mib}, ""},
-		"groups add up":     {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 75 * mib}, "n1 needs 30.0 MiB of memory and has 25.0 MiB below max_memory"},
-		"above the limit":   {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 101 * mib}, "n1 needs 30.0 MiB of memory and has 0 KiB below max_memory"},
-		"disk becomes low":  {group.Status{Space: storage.Space{Room: 500 * mib, Headroom: 80 * mib}}, "n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low"},
-		"disk is low":       {group.Status{Space: storage.Space{Level: storage.SpaceLow, Room: 500 * mib}}, "n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low"},
-		"node of a release": {group.Status{Space: storage.Space{Room: 500 * mib}}, ""},
+		"enough":                         {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 70 * mib}, ""},
+		"no memory limit":                {group.Status{Space: roomy, MemoryUsed: 70 * mib}, ""},
+		"groups add up":                  {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 75 * mib}, "n1 needs 30.0 MiB of memory and has 25.0 MiB below max_memory"},
+		"above the limit":                {group.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 101 * mib}, "n1 needs 30.0 MiB of memory and has 0 KiB below max_memory"},
+		"disk becomes low":               {group.Status{Space: storage.Space{Room: 500 * mib, Headroom: 80 * mib}}, "n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low"},
+		"disk is low":                    {group.Status{Space: storage.Space{Level: storage.SpaceLow, Room: 500 * mib}}, "n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low"},
+		"older release without Headroom": {group.Status{Space: storage.Space{Room: 500 * mib}}, ""},
 	} {
 		a, b, other := c.node, c.node, group.Status{Group: "c", Space: storage.Space{Level: storage.SpaceFull}}
 		a.Group, b.Group = "a", "b"
@@ -32,7 +32,7 @@ func TestCheckCapacity(t *testing.T) {
 	}
 }
 
-// TestMoveWithinNodeNeedsNoMemory: a node with replicas of both groups keeps its size, but must not be full.
+// A node with replicas of both groups does not grow, but must not already be over its limit.
 func TestMoveWithinNodeNeedsNoMemory(t *testing.T) {
 	for used, fits := range map[int64]bool{90: true, 101: false} {
 		from := group.Status{Group: "from", Space: storage.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
@@ -40,7 +40,7 @@ func TestMoveWithinNodeNeedsNoMemory(t *testing.T) {
 		to.Group = "to"
 		err := checkCapacity(map[string][]group.Status{"n1": {from, to}}, map[string]int64{"to": 50}, map[string]int64{"from": 50})
 		if (err == nil) != fits {
-			t.Errorf("with %d of 100 bytes used: %v", used, err)
+			t.Errorf("checkCapacity with %d of 100 bytes used = %v, want success %v", used, err, fits)
 		}
 	}
 }

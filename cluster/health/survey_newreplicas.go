@@ -12,8 +12,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// CheckCopies returns an error unless the nodes can take the replicas that a change adds: each node has to answer, and to have
-// memory and disk space for a copy of the groups.
+// CheckNewReplicas returns an error unless the nodes can take the replicas that a change adds: each must be
+// reachable and have enough memory and disk space for a copy of the group.
 func (s *Survey) CheckCopies(before, after *system.State) error {
 	for deadline := time.Now().Add(startGrace); ; {
 		err := checkCopies(s.Nodes(), before, after)
@@ -28,7 +28,8 @@ func (s *Survey) CheckCopies(before, after *system.State) error {
 	}
 }
 
-// startGrace is how long a node may take to answer. One that has just joined is a member before it has opened its replicas.
+// startGrace is how long to wait for a node to respond. A node that has just joined is a member before it has
+// opened its replicas.
 const startGrace = 5 * time.Second
 
 var errSilent = errors.New("these nodes would get replicas or votes, but do not answer")
@@ -37,7 +38,7 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 	sizes := map[string]int64{}
 	for _, replicas := range nodes {
 		for _, r := range replicas {
-			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // an empty group needs room, too
+			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // even an empty group needs space
 		}
 	}
 	added, silent := map[string][]group.Status{}, map[string]bool{}
@@ -54,7 +55,7 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 			case !up && (copied || promoted):
 				silent[node] = true
 			case copied && len(replicas) > 0:
-				r := replicas[0] // for the memory and the disk of the node
+				r := replicas[0] // for the node's memory and disk figures
 				r.Group = g.Name
 				added[node] = append(added[node], r)
 			}

@@ -9,8 +9,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestVotersDuringAChange: while the members of a group change, the present voters decide how many nodes have to be up,
-// not the planned ones.
+// During a membership change, the current voters determine the quorum, not the planned ones.
 func TestVotersDuringAChange(t *testing.T) {
 	spec := &system.Group{Name: "a", Voters: []string{"a3", "a4", "a5"}}
 	status := func(term uint64, voters ...string) []group.Status {
@@ -22,23 +21,23 @@ func TestVotersDuringAChange(t *testing.T) {
 		spare   int
 		says    string
 	}{
-		"all are up":               {map[string][]group.Status{"a1": status(2, "a1", "a2", "a3"), "a2": status(2, "a1", "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 1, "elect one"},
-		"two are left":             {map[string][]group.Status{"a2": status(3, "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 0, "elect one"},
-		"one of two is down":       {map[string][]group.Status{"a3": status(3, "a2", "a3"), "a4": status(0)}, "a2", -1, "voters a2, a3 have to be up; start a2 again"},
-		"none is known to be left": {nil, "a3 a4 a5", -2, "start a3, a4, a5 again"},
+		"all are up":               {map[string][]group.Status{"a1": status(2, "a1", "a2", "a3"), "a2": status(2, "a1", "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 1, "election is in progress"},
+		"two are left":             {map[string][]group.Status{"a2": status(3, "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 0, "election is in progress"},
+		"one of two is down":       {map[string][]group.Status{"a3": status(3, "a2", "a3"), "a4": status(0)}, "a2", -1, "voters a2, a3 must be up; restart a2 with"},
+		"none is known to be left": {nil, "a3 a4 a5", -2, "restart a3, a4, a5 with"},
 	} {
 		g := &GroupView{Name: "a"}
 		g.count(spec, tt.answers)
 		if !slices.Equal(g.Away, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
-			t.Errorf("%s: %v are away, %d to spare: %s", name, g.Away, g.Spare(), g.WhyNoLeader("phononctl recover a"))
+			t.Errorf("%s: unexpected down voters %v, spare %d or advice %q", name, g.Away, g.Spare(), g.WhyNoLeader("phononctl recover a"))
 		}
 	}
 }
 
-// TestRemovedNodesAreNotStarted: a node that was removed ends itself when it is started, so it cannot help a group.
+// A removed node exits when it is started, so restarting it cannot restore quorum.
 func TestRemovedNodesAreNotStarted(t *testing.T) {
 	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, Away: []string{"a1", "a2"}, Removed: []string{"a1"}}
-	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; start a2 again") {
+	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; restart a2 with") {
 		t.Error(why)
 	}
 	g.Removed = g.Away
@@ -52,13 +51,13 @@ func TestWhyNoLease(t *testing.T) {
 		return ReplicaView{Node: node, Voter: true, Silent: silent, Answered: !silent, Status: group.Status{Leases: leases}}
 	}
 	for want, others := range map[string][]ReplicaView{
-		"these do not answer: a2, a3":                                           {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
-		"these do not answer: a2; these do not have the setting: a3":            {voter("a2", true, false), voter("a3", false, false)},
-		"another leader yet, which takes a moment after a change of the leader": {voter("a2", false, true), voter("a3", false, true)},
+		"these do not answer: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
+		"these do not answer: a2; these do not have the setting: a3": {voter("a2", true, false), voter("a3", false, false)},
+		"a lease yet, which takes a moment after a leader change":    {voter("a2", false, true), voter("a3", false, true)},
 	} {
 		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), ReplicaView{Node: "b1", Silent: true})}
 		if why := g.WhyNoLease(); !strings.HasSuffix(why, want) {
-			t.Errorf("%s, want %s", why, want)
+			t.Errorf("WhyNoLease() = %q, want suffix %q", why, want)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// NodeWarnings returns a warning for each node whose memory is full, or that holds or rejects its own clients.
+// NodeWarnings returns a warning for each node that is out of memory, or that pauses or rejects its clients.
 func NodeWarnings(groups []GroupView) (list []string) {
 	seen := map[string]bool{}
 	for _, g := range groups {
@@ -15,7 +15,7 @@ func NodeWarnings(groups []GroupView) (list []string) {
 			}
 			seen[r.Node] = true
 			if r.MemoryFull {
-				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so a group that it leads, or is elected to lead, "+
+				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so any group that it leads "+
 					"rejects writes with OOM: delete keys, or raise max_memory on all nodes", r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20))
 			}
 			if r.ClientRefusal != "" {

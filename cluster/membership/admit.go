@@ -12,23 +12,23 @@ import (
 	"phonond/fsm/system"
 )
 
-// This file gives seats to nodes that come with an empty data directory: new nodes, and nodes that have
-// lost theirs.
+// This file admits nodes that arrive with an empty data directory: new nodes, and nodes that have lost their
+// disk.
 
-// aliveTimeout is how long a node may take to prove that it still has its seat. seatTimeout is how long
-// all requests of giveSeat to the groups may take together. It has to be shorter than helloTimeout.
+// aliveTimeout is how long the holder of an existing member identity has to respond. admitTimeout bounds all of
+// admit's requests to groups, and must be shorter than helloTimeout.
 const (
 	aliveTimeout = time.Second
 	seatTimeout  = 2500 * time.Millisecond
 )
 
-// giveSeat completes the answer to the hello of a node with an empty data directory. The node is refused
-// if another process with its id is up: otherwise the two would take the seat from each other for ever.
-// giveSeat returns false if the cluster works at a feature level at which its members cannot change.
+// admit fills in the reply a to the hello of a node with an empty data directory. It rejects the node if
+// another process with its id is running, because the two would keep revoking each other's identity. It returns
+// false if the cluster's feature level does not allow membership changes.
 //
-// If that level is too low, but all nodes support one that is high enough, giveSeat raises it. The node with
-// the empty data directory is not asked, because it cannot answer yet: its hello says what it supports. So
-// a cluster that lost a disk before it was upgraded can still replace the node.
+// If the level is too low but all nodes support a sufficient one, admit raises it. The joining node cannot
+// serve RPCs yet, so its level is taken from its hello. This lets a cluster that lost a disk before an upgrade
+// still replace the node.
 func (m *Membership) giveSeat(a *hello, h hello) bool {
 	node := h.Node
 	if !m.Running() {
@@ -74,14 +74,14 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 	case err != nil:
 		a.Wait = err.Error()
 	default:
-		m.Log.Info("a node with an empty data directory gets its replicas", "other", node.ID)
+		m.Log.Info("admitted a node with an empty data directory", "other", node.ID)
 		a.Genesis = m.Genesis.Load().forNode(state, node.ID)
 	}
 	return true
 }
 
-// lostSeat returns the seat that a node had with another data directory, "" if it had none. If a process with it is up, or a group
-// may need it, lostSeat completes the answer and returns false.
+// replaceable returns the member identity that a node had with its previous data directory, or "" if it is new.
+// If that identity is still running or a group may need it, replaceable fills in the reply a and returns false.
 func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State, node system.Node) (seat string, free bool) {
 	old := state.Node(node.ID)
 	if old == nil || old.Identity == node.Identity {
@@ -93,14 +93,14 @@ func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State
 		return "", false
 	}
 	if group := m.Needing(ctx, state, old); group != "" {
-		a.Wait = fmt.Sprintf("group %s has no leader, and may need the data directory that node %s had to get one: start the node with that directory, or first another node of the group", group, node.ID)
+		a.Wait = fmt.Sprintf("group %s has no leader, and may need the previous data directory of node %s to elect one: start the node with that directory, or first start another node of the group", group, node.ID)
 		return "", false
 	}
 	return old.Identity, true
 }
 
-// Needing returns the name of a group that has no leader and in which a node may have a vote, "" if there
-// is none. Without the data directory of that node, the group may never get a leader again.
+// LeaderlessGroup returns a group without a leader in which node may be a voter, or "". Without that node's
+// data directory, the group might never elect a leader again.
 func (m *Membership) Needing(ctx context.Context, s *system.State, node *system.Node) string {
 	for _, g := range s.Groups {
 		if g.Name == placement.System || g.Home != node.Region && !slices.Contains(g.Voters, node.ID) {
@@ -113,10 +113,10 @@ func (m *Membership) Needing(ctx context.Context, s *system.State, node *system.
 	return ""
 }
 
-// errTaken is returned if another process has got the seat of a node meanwhile. It may be up.
-var errTaken = errors.New("another process with the same id has just got the seat")
+// errTaken is returned if another process, which may be running, was admitted under the same node id meanwhile.
+var errTaken = errors.New("another process with the same node id was just admitted")
 
-// newerState returns the latest state of the system group if its leader answers in time.
+// newerState returns the latest metadata, if the system group's leader responds within admitTimeout.
 func (m *Membership) newerState() (*system.State, error) {
 	if !m.Running() {
 		return nil, metadata.ErrNotUp
@@ -126,7 +126,7 @@ func (m *Membership) newerState() (*system.State, error) {
 	return m.State.Latest(ctx)
 }
 
-// upWith reports whether a node answers that has the data directory with this mark.
+// upWith reports whether the node is running with the data directory that has the given mark.
 func (m *Membership) upWith(id, mark string) (addr string, up bool) {
 	if id == m.Self().ID {
 		return m.Self().ClusterAddr, m.Self().Identity == mark

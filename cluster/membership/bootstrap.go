@@ -20,14 +20,14 @@ import (
 
 const genesisFile = "cluster.json"
 
-// askEvery is how often a node without a cluster asks the others for one, and sayEvery how often it
-// logs which nodes are missing.
+// joinRetryInterval is how often a node without a cluster greets the others, and joinLogInterval how often it
+// logs what it is waiting for.
 const (
 	askEvery = 200 * time.Millisecond
 	sayEvery = 10 * time.Second
 )
 
-// Find returns the genesis and the id of this node's cluster.
+// Find joins or bootstraps this node's cluster, and returns its genesis and id.
 func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, error) {
 	g, err := m.findCluster(ctx)
 	if err != nil {
@@ -38,12 +38,12 @@ func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, e
 		return nil, id, err
 	}
 	if seat := g.State.Node(m.Self().ID); seat == nil || seat.Identity != m.Self().Identity {
-		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the files in the data directory come from two directories", genesisFile)
+		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the data directory mixes files from two different directories", genesisFile)
 	}
 	return g, id, nil
 }
 
-// Enter makes this node answer as one of the cluster.
+// Enter makes this node reply to hellos as a member of the cluster.
 func (m *Membership) Enter(g *Genesis) {
 	for _, node := range g.State.Nodes {
 		m.Learn(node)
@@ -51,9 +51,9 @@ func (m *Membership) Enter(g *Genesis) {
 	m.Genesis.Store(g)
 }
 
-// findCluster returns the genesis of this node's cluster. It takes it from the data directory, or from
-// another node. If no node has one, the nodes make a cluster as soon as all configured nodes answer.
-// Until then it waits, or until ctx ends.
+// findCluster returns the genesis of this node's cluster, from the data directory or from another node. If no
+// node has one, the nodes bootstrap a cluster as soon as all configured nodes respond. It blocks until then, or
+// until ctx is done.
 func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 	path := filepath.Join(m.Config.DataDir, genesisFile)
 	g := new(Genesis)
@@ -63,7 +63,7 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		if name := m.Config.Cluster.Name; name != g.State.Name {
-			return nil, fmt.Errorf("%s is of cluster %q, cluster.name says %q: a cluster keeps its name", path, g.State.Name, name)
+			return nil, fmt.Errorf("%s belongs to cluster %q, but cluster.name says %q: a cluster cannot be renamed", path, g.State.Name, name)
 		}
 		return g, nil
 	case !errors.Is(err, os.ErrNotExist):
@@ -84,9 +84,9 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 		if time.Since(said) > sayEvery {
 			said = time.Now()
 			if len(waits) > 0 {
-				m.Log.Info("the cluster has not given this node a seat yet", "reasons", waits)
+				m.Log.Info("waiting to be admitted to the cluster", "reasons", waits)
 			} else if len(missing) > 0 {
-				m.Log.Info("waiting for the nodes that the cluster is to be made of; to join one that is running, regions has to list a node that is up", "missing", missing)
+				m.Log.Info("waiting for all configured nodes to bootstrap the cluster; to join a running cluster, regions must list a node that is up", "missing", missing)
 			}
 		}
 		select {
@@ -97,19 +97,19 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 	}
 }
 
-// whyMissing returns what is known of the reason why a node did not answer: " (reason)", or "".
+// whyMissing returns a hint about why a hello failed, as " (hint)", or "".
 func (m *Membership) whyMissing(err error) string {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "tls: ") || strings.Contains(text, "x509: "):
 		return " (" + text + ": compare cluster.tls and the certificates of the two nodes)"
 	case m.Mux.Plain() && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return " (it closes the connection: if it has cluster.tls, this node needs that, too)"
+		return " (it closed the connection: if it has cluster.tls, this node needs it too)"
 	}
 	return ""
 }
 
-// greetAll asks all configured nodes in parallel. missing has the addresses that did not answer.
+// greetAll greets all configured nodes concurrently. missing lists the addresses that did not respond.
 func (m *Membership) greetAll(ctx context.Context) (answers []hello, missing []string) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -135,7 +135,7 @@ func (m *Membership) greetAll(ctx context.Context) (answers []hello, missing []s
 	return answers, missing
 }
 
-// reasons says why this node has to wait for a seat in a cluster that exists.
+// waitReasons returns why an existing cluster has not admitted this node yet.
 func reasons(answers []hello) (waits []string) {
 	for _, a := range answers {
 		if a.Wait != "" {
@@ -145,7 +145,7 @@ func reasons(answers []hello) (waits []string) {
 	return waits
 }
 
-// decide returns the cluster that follows from the answers, or nil if the node has to ask again.
+// decide returns the genesis that follows from the replies to a round of hellos, or nil if the node must retry.
 func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error) {
 	nodes, features := map[string]system.Node{}, cmp.Or(m.Level, system.Features)
 	for _, a := range answers {
@@ -157,7 +157,7 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 		}
 		if a.Genesis != nil {
 			if _, err := system.Decode(a.Genesis.State.Encode()); err != nil {
-				return nil, fmt.Errorf("node %s has a damaged description of the cluster: %w", a.Node.ID, err)
+				return nil, fmt.Errorf("node %s sent invalid cluster metadata: %w", a.Node.ID, err)
 			}
 			return a.Genesis, nil
 		}
@@ -178,7 +178,7 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 	}
 	slices.SortFunc(list, func(a, b system.Node) int { return cmp.Compare(a.ID, b.ID) })
 	if list[0].ID != m.Self().ID {
-		return nil, nil // the first node makes the cluster; this node gets it with the answer to a later hello
+		return nil, nil // the first node bootstraps the cluster, and sends the genesis in reply to a later hello
 	}
 	g, warnings, err := Make(m.Config, list, m.Users)
 	if err != nil {
@@ -187,7 +187,7 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 	for _, w := range warnings {
 		m.Log.Warn(w)
 	}
-	m.Log.Info("cluster made", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	g.State.Features = max(g.State.Features, features) // else clients would get [resp.ErrVersionGated] for the first seconds
+	m.Log.Info("bootstrapped cluster", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
+	g.State.Features = max(g.State.Features, features) // otherwise clients would get [resp.ErrVersionGated] for the first few seconds
 	return g, nil
 }

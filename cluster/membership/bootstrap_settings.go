@@ -13,11 +13,11 @@ import (
 	"phonond/cluster/placement"
 )
 
-// planMark returns a hash that is equal on all nodes that would make the same cluster.
+// settingsHash returns a hash that is equal on all nodes that would bootstrap the same cluster.
 func (m *Membership) planMark() string {
 	c := m.Config
-	// Nodes of release 0.1.0 always spread keys, and have no Default in their hash. So leave it out
-	// where they would make the same cluster: if keys are spread, or only one region can have keys.
+	// Release 0.1.0 always spreads keys and has no Default in its hash. So omit Default where that release
+	// would bootstrap the same cluster: if keys are spread, or only one region can own keys.
 	var byDefault placement.Default
 	if c.DefaultPlacement != placement.DefaultSpread && len(c.Homes()) > 1 {
 		byDefault = placement.DefaultPrimary
@@ -34,7 +34,7 @@ func (m *Membership) planMark() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// planned returns the text of the settings in planMark, by name.
+// bootstrapSettings returns the settings behind settingsHash as text, by name.
 func (m *Membership) planned() map[string]string {
 	c := m.Config
 	return map[string]string{
@@ -49,8 +49,8 @@ func (m *Membership) planned() map[string]string {
 	}
 }
 
-// differences lists the settings in which two nodes differ. A node of release 0.1.0 does not send its
-// settings: then all names are listed.
+// differences lists the settings on which two nodes differ. Release 0.1.0 does not send its settings, so for
+// such a node all names are listed.
 func differences(a, b hello) string {
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(b.Settings)) {
@@ -64,12 +64,12 @@ func differences(a, b hello) string {
 	return strings.Join(list, ", ")
 }
 
-// usersMark names users and their rules in a text that may be shown.
+// usersFingerprint identifies a set of users and their rules without revealing them.
 func usersMark(users map[string]string) string {
 	if len(users) == 0 {
 		return "nothing"
 	}
-	text, _ := json.Marshal(users) // of texts, which never fails
+	text, _ := json.Marshal(users) // a map of strings always encodes
 	sum := sha256.Sum256(text)
 	return fmt.Sprintf("%d users, %x", len(users), sum[:4])
 }

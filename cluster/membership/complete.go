@@ -8,12 +8,12 @@ import (
 	"phonond/fsm/system"
 )
 
-// lookEvery is how often the leader of the system group looks for changes that it has to complete.
+// completeInterval is how often the system group's leader checks for changes to complete.
 const lookEvery = 2 * time.Second
 
-// CompleteChanges runs on all nodes, and does something only where the system group is led. It raises the feature level when all
-// nodes support a higher one and no operator holds the upgrade open. It removes nodes that leave when their replicas have moved.
-// And it gives recovered groups back to their regions.
+// CompleteChanges runs until the node stops, and acts only while it leads the system group. It raises the
+// feature level once all nodes support a higher one and the upgrade is not held, removes leaving nodes once
+// their replicas have moved, and replans recovered groups as nodes return.
 func (m *Membership) CompleteChanges() {
 	var back returning
 	for m.Tasks.Pause(lookEvery, false) {

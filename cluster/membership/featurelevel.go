@@ -18,19 +18,18 @@ func (m *Membership) RaiseLevel() {
 	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { metadata.RaiseFeatureLevel(s, level); return nil })
 	switch {
 	case err != nil:
-		m.Log.Warn("could not raise the feature level", "error", err)
-	case s.Features >= level: // else an operator has just begun to hold the upgrade
-		m.Log.Info("all nodes support a new feature level: older releases cannot be used any more", "level", level)
+		m.Log.Warn("failed to raise the feature level", "error", err)
+	case s.Features >= level: // otherwise an operator has just put the upgrade on hold
+		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", level)
 	}
 }
 
-// Supported returns the highest feature level that all nodes support. The node lost does not count; lost is ""
-// if all nodes count.
+// Supported returns the highest feature level that all nodes support, ignoring the node named lost, if any.
 func (m *Membership) Supported(lost string) int {
 	return m.Levels(lost).Supported(m.State.Load(), lost)
 }
 
-// Levels asks the nodes for the feature levels that they support. The lost node is not asked.
+// Levels queries the feature level that each node supports, skipping the node named lost.
 func (m *Membership) Levels(lost string) metadata.FeatureLevels {
 	return rpc.CallAll(m.Peers, func(ctx context.Context, node string) (int, error) {
 		switch node {

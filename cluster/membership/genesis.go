@@ -16,23 +16,23 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Genesis describes how the cluster was made. Every node keeps it: from it follow the first
-// configuration of each group, and the secret by which keys are ordered.
+// Genesis records how the cluster was bootstrapped. Every node stores it. It determines each group's initial
+// Raft configuration, and holds the secret seed that orders keys.
 type Genesis struct {
 	State system.State `json:"state"`
 	Seed  [2]uint64    `json:"seed"`
-	// Numbers has the numbers of this node's replicas by their groups, if it came with an empty data
-	// directory after it had lost one: see package replicas.
+	// Numbers holds this node's replica numbers by group, if it joined a running cluster with an empty data
+	// directory: see [placement.ReplicaName].
 	Numbers map[string]uint64 `json:"numbers,omitempty"`
 }
 
-// Make makes a cluster of nodes, which begins with these users. It is called once in a cluster's life, on the node whose id
-// sorts first.
+// Bootstrap creates a cluster with the given nodes and initial users. It is called once per cluster, on the
+// node whose id sorts first.
 func Make(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
 	plan, err := placement.Plan(metadata.Seats(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
 	if err != nil {
-		return nil, nil, fmt.Errorf("the cluster cannot be made: %w", err)
+		return nil, nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	var seed [16]byte
 	rand.Read(seed[:]) // never fails
@@ -56,8 +56,8 @@ func Make(conf *config.Config, nodes []system.Node, users map[string]string) (g 
 	return g, plan.Warnings(), nil
 }
 
-// placeKeys sets where the keys of a new cluster live. If all of them live in the primary region, they
-// are one range of slots, which programs of every release understand.
+// placeKeys sets the key placement of a new cluster. Placing all keys in the primary region takes a single slot
+// range, which every release understands.
 func placeKeys(s *system.State, conf *config.Config) {
 	regions := conf.Homes()
 	deal := func(regions []string) (ranges []system.Slots) {
@@ -80,12 +80,12 @@ func placeKeys(s *system.State, conf *config.Config) {
 			s.Spread, s.Features = deal(regions), max(s.Features, system.FeatureSpread)
 		}
 	}
-	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older programs refuse the configuration
+	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older releases reject this configuration
 		s.Features = system.FeatureChunks
 	}
 }
 
-// clusterID returns the cluster's id as package mux needs it.
+// clusterID decodes the cluster id for package transport.
 func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
 	b, err := hex.DecodeString(g.State.ID)
 	if err != nil || len(b) != len(id) {
@@ -95,10 +95,10 @@ func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
 	return id, nil
 }
 
-// forNode returns the genesis for another node. A node that has joined a running cluster does not begin
-// any group. So it gets the present state, and the numbers of its replicas. A node without such numbers has
-// been in the cluster from the beginning, and needs to know how the groups began. If this node has joined
-// later, it does not know that, and forNode returns nil.
+// forNode returns the genesis to send to another node. A node that joined a running cluster bootstraps no
+// group, so it gets the current metadata and its replica numbers. A node without replica numbers is a founding
+// member and needs the original genesis. If this node joined later, it does not have that, and forNode returns
+// nil.
 func (g *Genesis) forNode(s *system.State, node string) *Genesis {
 	numbers := map[string]uint64{}
 	for _, group := range s.Groups {
@@ -116,13 +116,13 @@ func (g *Genesis) forNode(s *system.State, node string) *Genesis {
 	return &Genesis{State: *s, Seed: g.Seed, Numbers: numbers}
 }
 
-// Register gives the system group its first state, if it has none, and this node's addresses. It
-// returns false if it has to be called again.
+// Register initializes the system group's metadata if necessary, and records this node's addresses there. It
+// returns false if it must be retried.
 func (m *Membership) Register() (done bool) {
 	first := m.Genesis.Load().State
 	self, err := json.Marshal(m.Self())
 	if err != nil {
-		panic(err) // this type can always be encoded
+		panic(err) // this type always encodes
 	}
 	for _, call := range [][]command.Call{metadata.Call("SYS.INIT", first.Encode()), metadata.Call("SYS.NODE", string(self))} {
 		replies, err := m.State.Run(m.Tasks.Ctx, placement.System, call)
@@ -130,7 +130,7 @@ func (m *Membership) Register() (done bool) {
 			return false
 		}
 		if replies[0].IsError() {
-			m.Log.Error("the system group refuses this node", "reason", replies[0].Str)
+			m.Log.Error("the system group rejected this node's registration", "reason", replies[0].Str)
 			return true
 		}
 	}

@@ -16,45 +16,43 @@ import (
 	"phonond/fsm/system"
 )
 
-// hello is the message that nodes exchange before they share a cluster. The asking node sends one, and
-// the other node answers with its own.
+// hello is the handshake message between nodes, which works even before they share a cluster. The caller sends
+// one, and the callee replies with its own.
 type hello struct {
 	Node system.Node `json:"node"`
-	// Plan is a hash of the settings that all nodes must have in common when they make the cluster.
+	// Plan is a hash of the settings that all nodes must share at bootstrap.
 	Plan string `json:"plan"`
-	// Settings has the text of these settings, by name. A node of release 0.1.0 does not send it.
+	// Settings holds those settings as text, by name. Release 0.1.0 does not send it.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Features is the highest feature level that the node supports. A node of release 0.1.0 does not send
-	// it.
+	// Features is the highest feature level that the node supports. Release 0.1.0 does not send it.
 	Features int `json:"features,omitempty"`
-	// Cluster is the id of the cluster that the node belongs to, "" for none.
+	// Cluster is the id of the node's cluster, or "" if it has none.
 	Cluster string `json:"cluster,omitempty"`
-	// Version says which state of the system group the node knows. Latest is set in the answer to a node that knows only
-	// an earlier one: a group may have been recovered since.
+	// Version is the version of the node's metadata. Latest is set in a reply to a node with an older version,
+	// which may have missed a recovery.
 	system.Version
 	Latest *system.State `json:"latest,omitempty"`
-	// Positions has the last known position of each node, by its seat.
+	// Positions holds the last known position of each node, by member identity.
 	Positions map[string]reach `json:"positions,omitempty"`
-	// Clock is set in answers. Older releases do not send it.
+	// Clock is set in replies. Older releases do not send it.
 	Clock *clock.Report `json:"clock,omitempty"`
-	// Genesis is set in the answer to a node that belongs to the cluster.
+	// Genesis is set in a reply to a member of the cluster.
 	Genesis *Genesis `json:"genesis,omitempty"`
-	// Refused is set in the answer to a node that does not belong to the cluster. It has the reason.
+	// Rejected is set in a reply to a node that cannot be a member, and gives the reason.
 	Refused string `json:"refused,omitempty"`
-	// Replaced is set in the answer to a node whose seat was given to another data directory. The node
-	// must stop for good.
+	// Replaced is set in a reply to a node whose member identity was revoked. That node must stop permanently.
 	Replaced bool `json:"replaced,omitempty"`
-	// Wait is set in the answer to a node that may belong to the cluster later. It has the reason.
+	// Wait is set in a reply to a node that may be admitted later, and gives the reason for the delay.
 	Wait string `json:"wait,omitempty"`
 }
 
-// The limits of an exchange.
+// Limits on the duration of a hello exchange and on the size of one hello.
 const (
 	helloTimeout = 3 * time.Second
 	helloMax     = 1 << 20
 )
 
-// writeHello writes a hello: its length, then JSON.
+// writeHello writes h as length-prefixed JSON.
 func writeHello(w io.Writer, h hello) error {
 	b, err := json.Marshal(h)
 	if err != nil {
@@ -71,7 +69,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > helloMax {
-		return h, fmt.Errorf("a hello of %d bytes", n)
+		return h, fmt.Errorf("hello too large: %d bytes", n)
 	}
 	b := make([]byte, n)
 	if _, err = io.ReadFull(r, b); err != nil {
@@ -80,7 +78,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	return h, json.Unmarshal(b, &h)
 }
 
-// Greet sends a hello to the node at addr, and returns the answer.
+// Greet sends a hello to the node at addr and returns its reply.
 func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
@@ -105,7 +103,7 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	return h, err
 }
 
-// AnswerHellos answers the hellos of other nodes until the listener is closed.
+// ServeHellos replies to hellos until the listener is closed.
 func (m *Membership) AnswerHellos(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
@@ -120,7 +118,7 @@ func (m *Membership) AnswerHellos(ln net.Listener) {
 				return
 			}
 			if peer, ok := transport.Peer(c); !ok || peer.From != h.Node.ID {
-				return // the hello has another id than the connection
+				return // the hello claims a different node id than the connection
 			}
 			m.heard(h)
 			a, clock := m.answer(h), m.Clock()
@@ -141,14 +139,14 @@ func (m *Membership) hello() hello {
 	return h
 }
 
-// answer returns the answer to another node's hello.
+// reply returns the reply to another node's hello.
 func (m *Membership) answer(h hello) hello {
 	a := m.hello()
 	g := m.Genesis.Load()
 	if g == nil {
-		// Plan also depends on the order of rules and witnesses, which does not matter.
+		// Plan also hashes the order of rules and witnesses, which is irrelevant, so compare the settings too.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
-			a.Refused = fmt.Sprintf("node %s has other settings: %s must be equal on all nodes when the cluster is made", a.Node.ID, differences(h, a))
+			a.Refused = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
 		}
 		return a
 	}
@@ -157,7 +155,7 @@ func (m *Membership) answer(h hello) hello {
 		a.Latest = state
 	}
 	if seat := state.Node(h.Node.ID); h.Cluster == a.Cluster && (seat == nil || seat.Identity != h.Node.Identity) && !Gone(state, h.Node) {
-		latest, err := m.newerState() // the node may have got its seat a moment ago
+		latest, err := m.newerState() // the node may have been admitted a moment ago
 		if err != nil {
 			a.Wait = err.Error()
 			return a
@@ -173,17 +171,17 @@ func (m *Membership) answer(h hello) hello {
 		a.Refused = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions", h.Node.ID, name, a.Node.ID, g.State.Name)
 	case Gone(state, h.Node):
 		a.Replaced = true
-		a.Refused = fmt.Sprintf("node %s was removed from the cluster, or got a newer data directory while this one did not answer: leave it off, or remove its data_dir, so that it joins as a new node", h.Node.ID)
+		a.Refused = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was offline: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
 	case seat != nil && seat.Identity == h.Node.Identity:
 		m.Learn(h.Node)
 		if a.Genesis = g.forNode(state, h.Node.ID); a.Genesis == nil {
-			a.Wait = "this node does not know how the groups began, ask another one"
+			a.Wait = "this node does not have the bootstrap configuration; ask another one"
 		}
 	case h.Cluster == "" && m.giveSeat(&a, h):
 	case seat == nil:
-		a.Refused = fmt.Sprintf("cluster %s (%s) was made without node %s", g.State.Name, g.State.ID, h.Node.ID)
+		a.Refused = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s", g.State.Name, g.State.ID, h.Node.ID)
 	default:
-		a.Refused = fmt.Sprintf("node %s has its seat with another data directory: with this one it has forgotten what it voted for. Start the node with the directory that it used last; an older copy is refused, too", h.Node.ID)
+		a.Refused = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too", h.Node.ID)
 	}
 	return a
 }

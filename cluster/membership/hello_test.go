@@ -21,7 +21,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// unstarted returns the membership of a node that has its settings and nothing else.
+// unstarted returns the Membership of a node that is configured but not running.
 func unstarted(t *testing.T, self system.Node) *Membership {
 	t.Helper()
 	conf := config.Default()
@@ -45,7 +45,7 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 	}
 }
 
-// made returns the genesis of a cluster of three nodes.
+// newGenesis returns the genesis of a three-node cluster.
 func made(t *testing.T) *Genesis {
 	t.Helper()
 	g, _, err := Make(unstarted(t, three[0]).Config, three, nil)
@@ -56,10 +56,10 @@ func made(t *testing.T) *Genesis {
 }
 
 func seat(id, region string) system.Node {
-	return system.Node{ID: id, Region: region, Identity: "seat of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
+	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
-// three are the nodes in the configuration of unstarted.
+// three holds the nodes that unstarted configures.
 var three = []system.Node{seat("e1", "east"), seat("e2", "east"), seat("w1", "west")}
 
 func TestDecide(t *testing.T) {
@@ -70,8 +70,8 @@ func TestDecide(t *testing.T) {
 		self    system.Node
 		answers []hello
 		missing []string
-		made    bool   // whether there is a cluster
-		refused string // a part of the error; "" if the node goes on asking
+		made    bool   // whether decide returns a genesis
+		refused string // substring of the error; "" for no error
 	}{
 		{"all there, and the first", three[0], all, nil, true, ""},
 		{"all there, but not the first", three[2], all, nil, false, ""},
@@ -79,7 +79,7 @@ func TestDecide(t *testing.T) {
 		{"nobody answers", three[0], nil, []string{"e1:7379", "e2:7379", "w1:7379"}, false, ""},
 		{"another has the cluster, others are missing", three[2], []hello{{Node: three[0], Genesis: cluster}}, []string{"e2:7379"}, true, ""},
 		{"another has the cluster", three[0], []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]}, nil, true, ""},
-		{"refused", three[0], []hello{all[0], {Node: three[1], Refused: "no seat"}, all[2]}, nil, false, "no seat"},
+		{"refused", three[0], []hello{all[0], {Node: three[1], Refused: "not a member"}, all[2]}, nil, false, "not a member"},
 		{"two with one id", three[0], []hello{all[0], {Node: seat("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
 		{"two addresses of one node", three[0], append([]hello{all[1]}, all...), nil, true, ""},
 		{"not listed", seat("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
@@ -89,22 +89,21 @@ func TestDecide(t *testing.T) {
 			g, err := n.decide(tc.answers, tc.missing)
 			if tc.refused != "" {
 				if !errors.Is(err, errRefused) || !strings.Contains(err.Error(), tc.refused) {
-					t.Errorf("it says %v, not %q", err, tc.refused)
+					t.Errorf("decide = %v, want an error with %q", err, tc.refused)
 				}
 				return
 			}
 			if err != nil || (g != nil) != tc.made {
-				t.Errorf("it has cluster %v, %v", g, err)
+				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.made)
 			}
 			if g != nil && (len(g.State.Nodes) != 3 || len(g.State.ID) != 32) {
-				t.Errorf("the cluster is %+v", g.State)
+				t.Errorf("metadata = %+v, want 3 nodes and an id", g.State)
 			}
 		})
 	}
 }
 
-// TestNewClusterHasWhatAllItsNodesSupport: only a node of release 64484a1, which does not say what it supports, holds it
-// back.
+// Only a node of release 64484a1, which reports no feature level, keeps a new cluster at the base level.
 func TestNewClusterHasWhatAllItsNodesSupport(t *testing.T) {
 	n := unstarted(t, seat("e1", "east"))
 	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
@@ -114,7 +113,7 @@ func TestNewClusterHasWhatAllItsNodesSupport(t *testing.T) {
 			t.Fatal(err)
 		}
 		if g.State.Features != want {
-			t.Errorf("with a node of level %d, the cluster starts at %d, not %d", oldest, g.State.Features, want)
+			t.Errorf("with a node of level %d, initial feature level = %d, want %d", oldest, g.State.Features, want)
 		}
 	}
 }
@@ -126,23 +125,23 @@ func TestAnswer(t *testing.T) {
 	spreading["default_placement"] = "spread"
 	for _, tc := range []struct {
 		name    string
-		cluster bool // whether the answering node has a cluster
+		cluster bool // whether the replying node has a cluster
 		ask     hello
 		refused string
 		genesis bool
 	}{
 		{"before the cluster", false, hello{Node: three[1], Plan: mark}, "", false},
 		{"other settings", false, hello{Node: three[1], Plan: "x", Settings: spreading},
-			"node e1 has other settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
+			"node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
 		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.planned()}, "", false},
-		{"other settings, 64484a1", false, hello{Node: three[1], Plan: "x"}, "has other settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
-		{"a seat", true, hello{Node: three[1], Plan: mark}, "", true},
+		{"other settings, 64484a1", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
+		{"a member", true, hello{Node: three[1], Plan: mark}, "", true},
 		{"settings changed since", true, hello{Node: three[1], Plan: "x"}, "", true},
 		{"back with its cluster", true, hello{Node: three[1], Cluster: cluster.State.ID}, "", true},
 		{"of another cluster", true, hello{Node: three[1], Cluster: "ffff"}, "data directory of another cluster", false},
-		{"without a seat that this starting node knows", true, hello{Node: seat("x9", "west"), Cluster: cluster.State.ID}, "", false},
+		{"unknown to this starting node", true, hello{Node: seat("x9", "west"), Cluster: cluster.State.ID}, "", false},
 		{"for a cluster with another name", true, hello{Node: seat("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
-		{"with another seat than this starting node knows", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
+		{"identity differs from this starting node's record", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := unstarted(t, seat("e1", "east"))
@@ -151,21 +150,21 @@ func TestAnswer(t *testing.T) {
 			}
 			a := n.answer(tc.ask)
 			if (a.Refused == "") != (tc.refused == "") || !strings.Contains(a.Refused, tc.refused) {
-				t.Errorf("refused: %q", a.Refused)
+				t.Errorf("Rejected = %q, want %q", a.Refused, tc.refused)
 			}
 			if (a.Genesis != nil) != tc.genesis {
-				t.Errorf("genesis: %v", a.Genesis)
+				t.Errorf("Genesis = %v, want one: %v", a.Genesis, tc.genesis)
 			}
 			if tc.cluster && a.Refused == "" && (a.Wait == "") != tc.genesis {
-				t.Errorf("it has to wait: %q", a.Wait)
+				t.Errorf("Wait = %q, want a reason exactly if there is no genesis", a.Wait)
 			}
 			if a.Node != n.Self() || (a.Cluster != "") != tc.cluster {
-				t.Errorf("it says of itself %+v", a)
+				t.Errorf("reply misdescribes its sender: %+v", a)
 			}
-			// The answering node stores only the addresses of nodes of its cluster. Otherwise any node
-			// could take over the id of another.
+			// The replying node stores only the addresses of members. Otherwise any node could hijack another's
+			// id.
 			if _, known := n.Book.Addr(tc.ask.Node.ID); known != tc.genesis {
-				t.Errorf("its address is known: %v", known)
+				t.Errorf("caller is in the address book = %v, want %v", known, tc.genesis)
 			}
 		})
 	}
@@ -176,23 +175,23 @@ func TestPlannedSettingsHaveNoOrder(t *testing.T) {
 	n.Config.PlacementRules = config.Rules{{Prefix: "a", Region: "east"}, {Prefix: "b", Region: "west"}}
 	m.Config.PlacementRules = config.Rules{{Prefix: "b", Region: "west"}, {Prefix: "a", Region: "east"}}
 	if a := n.answer(m.hello()); a.Refused != "" {
-		t.Errorf("rules in another order: %s", a.Refused)
+		t.Errorf("reordered rules were rejected: %s", a.Refused)
 	}
 	cluster := made(t)
 	m.Genesis.Store(cluster)
 	if a := n.answer(m.hello()); a.Refused != "" {
-		t.Errorf("by a node that has the cluster already: %s", a.Refused)
+		t.Errorf("a node that already has a cluster was rejected: %s", a.Refused)
 	}
 	m.Config.PlacementRules[0].Region = "east"
 	if a := n.answer(m.hello()); !strings.Contains(a.Refused, "placement_rules (a=east;b=east on e2, a=east;b=west on e1)") {
-		t.Errorf("other rules: %q", a.Refused)
+		t.Errorf("rejection of different rules = %q, want it to name both", a.Refused)
 	}
 }
 
 func TestPlanMarkCoversWhatMustBeEqual(t *testing.T) {
 	same := unstarted(t, seat("w1", "west")).planMark()
 	if got := unstarted(t, seat("e1", "east")).planMark(); got != same {
-		t.Error("nodes of one cluster have different marks")
+		t.Error("nodes of one cluster have different hashes")
 	}
 	for name, change := range map[string]func(c *config.Config){
 		"name":      func(c *config.Config) { c.Cluster.Name = "other" },
@@ -205,12 +204,12 @@ func TestPlanMarkCoversWhatMustBeEqual(t *testing.T) {
 	} {
 		n := unstarted(t, seat("e1", "east"))
 		if change(n.Config); n.planMark() == same {
-			t.Errorf("%s does not count", name)
+			t.Errorf("changing %s does not change the hash", name)
 		}
 	}
 	n := unstarted(t, seat("e1", "east"))
 	if n.Config.DataDir = "/elsewhere"; n.planMark() != same {
-		t.Error("the data directory counts")
+		t.Error("changing the data directory changes the hash")
 	}
 }
 
@@ -223,25 +222,25 @@ func TestHelloOnTheWire(t *testing.T) {
 	whole := b.Bytes()
 	got, err := readHello(bytes.NewReader(whole))
 	if err != nil || got.Node != h.Node || got.Genesis.Seed != h.Genesis.Seed || got.Refused != h.Refused {
-		t.Errorf("it arrives as %+v, %v", got, err)
+		t.Errorf("readHello = %+v, %v; want the hello that was written", got, err)
 	}
 	for name, in := range map[string][]byte{
-		"nothing": nil, "half": whole[:len(whole)/2], "a length that lies": binary.BigEndian.AppendUint32(nil, helloMax+1),
+		"nothing": nil, "half": whole[:len(whole)/2], "oversized length": binary.BigEndian.AppendUint32(nil, helloMax+1),
 		"no JSON": append(binary.BigEndian.AppendUint32(nil, 3), "{{{"...),
 	} {
 		if got, err := readHello(bytes.NewReader(in)); err == nil {
-			t.Errorf("%s was read as %+v", name, got)
+			t.Errorf("%s: readHello = %+v, want an error", name, got)
 		}
 	}
 }
 
-// TestRemovedNodeAnswersItsClients: a running node may learn from a hello that it was removed. It must not end at once
-// like an old copy of its data directory: its clients wait for replies.
+// A running node may learn from a hello that it was removed. Unlike a node with a stale data directory, it must
+// not exit immediately, because its clients are waiting for replies.
 func TestRemovedNodeAnswersItsClients(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		running  bool
-		replaced bool // by a node with another data directory
+		replaced bool // by a node with a different data directory
 		atOnce   bool
 	}{
 		{"removed while it runs", true, false, false},
@@ -266,13 +265,13 @@ func TestRemovedNodeAnswersItsClients(t *testing.T) {
 			n.Fatal = func(err error) { atOnce = atOnce || errors.Is(err, ErrReplaced) }
 			a := peer.answer(n.hello())
 			if n.heard(a); !a.Replaced || atOnce != tc.atOnce {
-				t.Errorf("it ends at once: %v, after the answer %q", atOnce, a.Refused)
+				t.Errorf("exits immediately = %v after rejection %q, want %v", atOnce, a.Refused, tc.atOnce)
 			}
 		})
 	}
 }
 
-// TestGenesisForNode: a node that has joined later must not give its own numbers to one that was there from the first.
+// A node that joined later must not pass its own replica numbers to a founding member.
 func TestGenesisForNode(t *testing.T) {
 	first := made(t)
 	s := first.State
@@ -281,20 +280,20 @@ func TestGenesisForNode(t *testing.T) {
 	s.Groups[0].Numbers = map[string]uint64{"w1": 7}
 	joined := first.forNode(&s, "w1")
 	if want := map[string]uint64{s.Groups[0].Name: 7}; !maps.Equal(joined.Numbers, want) || joined.Seed != first.Seed {
-		t.Errorf("%v, want %v", joined.Numbers, want)
+		t.Errorf("replica numbers = %v, want %v", joined.Numbers, want)
 	}
 	if got := first.forNode(&s, "e2"); got != first {
-		t.Errorf("%+v", got)
+		t.Errorf("genesis for a founding member = %+v, want the original", got)
 	}
 	n := unstarted(t, seat("w1", "west"))
 	n.Genesis.Store(joined)
 	if a := n.answer(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
-		t.Errorf("%+v", a)
+		t.Errorf("reply to a founding member = %+v, want Wait and no genesis", a)
 	}
 }
 
-// TestNodesAgreeWhereKeysLive: nodes that disagree about the region of keys do not make a cluster
-// together. Nodes of release 64484a1 make one with nodes that spread keys.
+// Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 64484a1 are
+// compatible with nodes that spread keys.
 func TestNodesAgreeWhereKeysLive(t *testing.T) {
 	mark := func(by placement.Default, regions int) string {
 		n := unstarted(t, seat("e1", "east"))
@@ -315,6 +314,6 @@ func TestNodesAgreeWhereKeysLive(t *testing.T) {
 		t.Error("the default is not primary")
 	}
 	if mark(placement.DefaultSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
-		t.Error("nodes of 64484a1 are not told apart by what they do")
+		t.Error("the hash must match that of 64484a1 exactly when the placement is the same")
 	}
 }

@@ -15,41 +15,43 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// Identity says which node a data directory belongs to. It is written at the first start.
+// Identity is the member identity stored in a data directory: which node it belongs to, and which replicas it
+// holds. It is created at the first start.
 type Identity struct {
 	Node   string `json:"node"`
 	Region string `json:"region"`
-	// Seat is a random mark of the data directory. A node with the same id and another mark has lost
-	// its votes, and must not vote again.
+	// Mark is a random value unique to the data directory. A node with the same id but a different mark has
+	// lost its votes, and must not vote as the same member.
 	Seat string `json:"seat"`
-	// Incarnation counts the starts.
+	// Incarnation counts the node's starts.
 	Incarnation uint64 `json:"incarnation"`
-	// Groups are the directories of the replicas that the node has. If the log of one is missing, it must
-	// not be replaced by an empty one: the node's votes were in it.
+	// Groups lists the directories of the node's replicas. A listed replica whose log is missing must not be
+	// recreated empty, because the log held the node's votes.
 	Groups []string `json:"groups,omitempty"`
-	// Promise is for how long the node's replicas may have promised not to vote when it stopped, in ms.
+	// LeaseGrant is the longest leader lease, in ms, that the node's replicas may have granted before it
+	// stopped.
 	Promise int64 `json:"promise,omitempty"`
-	// Dropped are the directories of replicas that were removed.
+	// Dropped lists the directories of removed replicas.
 	Dropped []string `json:"dropped,omitempty"`
 }
 
-// Add notes that the node has a replica, by its directory.
+// Add records that the node has a replica in dir.
 func (id *Identity) Add(dir string) {
 	if !slices.Contains(id.Groups, dir) {
 		id.Groups = append(id.Groups, dir)
 	}
 }
 
-// Drop notes that a replica was removed, or must not be opened again.
+// Drop records that the replica in dir must never be opened again.
 func (id *Identity) Drop(dir string) {
 	id.Groups = slices.DeleteFunc(id.Groups, func(g string) bool { return g == dir })
 	id.Dropped = append(id.Dropped, dir)
 }
 
-// IdentityFile is the name of the file with the identity.
+// IdentityFile is the name of the file that stores the [Identity].
 const IdentityFile = "node.json"
 
-// LoadIdentity reads the node's identity, or makes one, and counts this start. The caller saves it.
+// LoadIdentity reads or creates the node's identity and increments its incarnation. The caller must save it.
 func LoadIdentity(dir, node, region string) (Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
 	id := Identity{Node: node, Region: region, Seat: randomHex(16)}
@@ -61,7 +63,7 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return Identity{}, err
-	case len(id.Groups) == 0 && !InCluster(dir): // it may have been refused because of a wrong name
+	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet; it may have been rejected because of a wrong name
 		id.Node, id.Region = cmp.Or(node, id.Node), region
 	default:
 		if err := id.check(path, node, region); err != nil {
@@ -72,33 +74,33 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	return id, nil
 }
 
-// check returns an error if the data directory of this identity belongs to another node than the configuration.
+// check returns an error if the identity does not match the configured node and region.
 func (id *Identity) check(path, node, region string) error {
 	switch {
 	case node != "" && id.Node != node:
-		return fmt.Errorf("%s is of node %q, the configuration says %q: a node's id is for ever. If the directories of two nodes were exchanged, give each node its own again; a new node needs an empty one", path, id.Node, node)
+		return fmt.Errorf("%s belongs to node %q, but the configuration says %q: a node's id cannot change. If two nodes' directories were swapped, swap them back; a new node needs an empty one", path, id.Node, node)
 	case id.Region != region:
-		return fmt.Errorf("%s is of a node in region %q, the configuration says %q: a node cannot move between regions. If the directories of two nodes were exchanged, give each node its own again", path, id.Region, region)
+		return fmt.Errorf("%s belongs to a node in region %q, but the configuration says %q: a node cannot move between regions. If two nodes' directories were swapped, swap them back", path, id.Region, region)
 	}
 	return nil
 }
 
-// CheckIdentity returns an error if a node would not start because its data directory is that of another one. It changes nothing.
+// CheckIdentity returns an error if the data directory belongs to a different node. It modifies nothing.
 func CheckIdentity(dir, node, region string) error {
 	var id Identity
 	path := filepath.Join(dir, IdentityFile)
 	switch err := readJSON(path, &id); {
-	case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission): // the operator may not be the user of the node
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission): // the operator may not be the user that runs the node
 		return nil
 	case err != nil:
 		return err
-	case len(id.Groups) == 0 && !InCluster(dir): // the node would take another name
+	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet, so the node would adopt the configured name
 		return nil
 	}
 	return id.check(path, node, region)
 }
 
-// InCluster reports whether a data directory says which cluster its node belongs to.
+// InCluster reports whether a data directory belongs to a cluster.
 func InCluster(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, genesisFile))
 	return err == nil
@@ -113,8 +115,8 @@ func randomHex(n int) string {
 	return hex.EncodeToString(b)
 }
 
-// readJSON reads a file of the data directory. Its error names the file, and says what to do if it is
-// damaged.
+// readJSON reads a JSON file in the data directory. If the file is corrupt, the error names it and says what to
+// do.
 func readJSON(path string, v any) error {
 	b, err := atomicfile.Read(path)
 	if err != nil {
@@ -126,7 +128,7 @@ func readJSON(path string, v any) error {
 	return nil
 }
 
-// writeJSON replaces a file of the data directory.
+// writeJSON atomically replaces a JSON file in the data directory.
 func writeJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

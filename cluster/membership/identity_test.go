@@ -17,20 +17,20 @@ func TestIdentityIsForEver(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first.Node != "e1" || len(first.Seat) != 32 || first.Incarnation != 1 {
-		t.Errorf("the first identity is %+v", first)
+		t.Errorf("unexpected first identity %+v", first)
 	}
 	first.Groups = []string{"east"}
 	if err := first.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	for i, node := range []string{"e1", ""} { // the configuration may leave the id out
+	for i, node := range []string{"e1", ""} { // the configuration may omit the id
 		id, err := startAs(dir, node, "east")
 		if err != nil || id.Node != "e1" || id.Seat != first.Seat || id.Incarnation != uint64(i+2) || len(id.Groups) != 1 {
 			t.Errorf("start %d: %+v, %v", i+2, id, err)
 		}
 	}
 	for _, tc := range []struct{ node, region, want string }{
-		{"e2", "east", "a node's id is for ever"},
+		{"e2", "east", "a node's id cannot change"},
 		{"e1", "west", "a node cannot move between regions"},
 	} {
 		if _, err := startAs(dir, tc.node, tc.region); err == nil || !strings.Contains(err.Error(), tc.want) || !strings.Contains(err.Error(), IdentityFile) {
@@ -44,7 +44,7 @@ func TestIdentityIsForEver(t *testing.T) {
 		t.Errorf("config check: %v", err)
 	}
 	if id, err := startAs(dir, "e1", "east"); err != nil || id.Incarnation != 4 {
-		t.Errorf("a refused start was counted: %+v, %v", id, err)
+		t.Errorf("a rejected start raised the incarnation: %+v, %v", id, err)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestNamelessNodeMakesAnId(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(a.Node, "east-") || a.Node == b.Node || a.Seat == b.Seat {
-		t.Errorf("two nodes are %+v and %+v", a, b)
+		t.Errorf("identities %+v and %+v, want distinct ids that start with the region", a, b)
 	}
 }
 
@@ -72,34 +72,34 @@ func TestDamagedIdentityIsNotReplaced(t *testing.T) {
 			}
 			_, err := startAs(dir, "e1", "east")
 			if err == nil || !strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), storage.DamageAdvice) {
-				t.Errorf("it says %v", err)
+				t.Errorf("LoadIdentity = %v, want an error with the file name and advice", err)
 			}
 			if b, _ := os.ReadFile(file); string(b) != content {
-				t.Errorf("the file is now %q", b)
+				t.Errorf("the damaged file was overwritten with %q", b)
 			}
 		})
 	}
 }
 
-// TestWriteJSONKeepsWhatItCannotReplace: if a value cannot be encoded, the old file is kept.
+// If a value cannot be encoded, the old file stays intact.
 func TestWriteJSONKeepsWhatItCannotReplace(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.json")
 	if err := readJSON(path, new([]int)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("readJSON of a missing file = %v, want ErrNotExist", err)
 	}
 	if err := writeJSON(path, []int{1, 2, 3}); err != nil {
 		t.Fatal(err)
 	}
 	if err := writeJSON(path, make(chan int)); err == nil {
-		t.Error("a channel was written")
+		t.Error("writeJSON of a channel succeeded")
 	}
 	var got []int
 	if err := readJSON(path, &got); err != nil || len(got) != 3 {
-		t.Errorf("the file has %v, %v", got, err)
+		t.Errorf("readJSON = %v, %v; want the old content", got, err)
 	}
 }
 
-// startAs loads and saves the identity like the start of a node.
+// startAs loads and saves the identity as a starting node does.
 func startAs(dir, node, region string) (Identity, error) {
 	id, err := LoadIdentity(dir, node, region)
 	if err != nil {

@@ -10,22 +10,22 @@ import (
 	"phonond/fsm/system"
 )
 
-// errRefused is returned if another node replies that this one does not belong to the cluster.
-var errRefused = errors.New("the cluster refuses this node")
+// errRejected is returned if another node replies that this node cannot be a member.
+var errRefused = errors.New("the cluster rejects this node")
 
-// ErrReplaced is the errRefused of a node that was removed, or whose place another data directory has taken.
+// ErrReplaced is returned to a node that was removed, or whose id now belongs to another data directory.
 var ErrReplaced = fmt.Errorf("%w", errRefused)
 
-// ErrLeft ends a node that was removed.
+// ErrLeft is the fatal error of a running node that has been removed.
 var ErrLeft = errors.New("this node has left the cluster, or was removed: it can be switched off, and its data directory deleted")
 
-// Gone reports whether a seat was taken from its node.
+// IdentityRevoked reports whether a node's member identity has been revoked.
 func Gone(s *system.State, node system.Node) bool {
 	return slices.Contains(s.Revoked, system.Identity{Node: node.ID, DirID: node.Identity})
 }
 
-// moved reports whether a node that leaves has no replica of a region's group any more, and no vote in
-// the system group.
+// replicasMoved reports whether a leaving node has no replica of a data group left, and no vote in the system
+// group.
 func (m *Membership) moved(id string) bool {
 	for _, g := range m.Survey.Groups() {
 		if g.Leader == "" {
@@ -48,14 +48,14 @@ func (m *Membership) letGo(id string) {
 		return metadata.Remove(s, id, m.Config.Mirror.Has)
 	})
 	if err != nil {
-		m.Log.Warn("could not remove a node that leaves", "other", id, "error", err)
+		m.Log.Warn("failed to remove a leaving node", "other", id, "error", err)
 		return
 	}
 	m.Log.Info("a node has left the cluster, and can be switched off", "other", id)
 }
 
-// removed reports whether this node was removed from the cluster while it was running. Its data directory is
-// not an old copy then: follow ends the node with ErrLeft, which lets it answer its clients first.
+// removed reports whether this node was removed from the cluster while running. Its data directory is not stale
+// in that case: following the metadata stops the node with ErrLeft, which lets it reply to its clients first.
 func (m *Membership) removed(s *system.State) bool {
 	return m.Running() && Gone(s, m.Self()) && s.Node(m.Self().ID) == nil
 }

@@ -1,4 +1,7 @@
-// Package membership is how the nodes of a cluster meet: how they make or join it, keep their seats, and leave it.
+// Package membership bootstraps a cluster and admits, replaces and removes its nodes. It also owns the member
+// identity in a node's data directory, detects stale copies of that directory, and coordinates recovery from a
+// loss of quorum. Packages cluster, admin and replica call it. It never changes a group's Raft configuration:
+// it changes the cluster metadata, and package rebalance follows.
 package membership
 
 import (
@@ -21,16 +24,16 @@ import (
 	"phonond/fsm/system"
 )
 
-// Membership is what a node does as one of its cluster.
+// Membership is one node's side of the membership protocol.
 type Membership struct {
 	Config *config.Config
-	// Level is the highest feature level at which a new cluster starts, 0 for all that this release has.
+	// Level caps the feature level of a new cluster; 0 means this release's highest.
 	Level int
-	// Users are the users with which this node would begin a cluster.
+	// Users are the initial ACL users if this node bootstraps a cluster.
 	Users  map[string]string
 	Log    *slog.Logger
-	Fatal  func(error)          // called when the node cannot go on
-	Uptime func() time.Duration // a clock that goes on while the machine sleeps
+	Fatal  func(error)          // called on an unrecoverable error
+	Uptime func() time.Duration // a monotonic clock that keeps running during suspend
 
 	Tasks     *tasks.Tasks
 	Mux       *transport.Mux
@@ -41,28 +44,28 @@ type Membership struct {
 	Peers     *rpc.Peers
 	Survey    *health.Survey
 
-	Self     func() system.Node             // this node's description of itself
-	Running  func() bool                    // whether this node has opened its groups
-	Groups   func() map[string]*group.Group // its replicas, by the names of their groups
-	Clock    func() clock.Report            // this node's clock
+	Self     func() system.Node             // returns this node's current record
+	Running  func() bool                    // reports whether this node has opened its replicas
+	Groups   func() map[string]*group.Group // returns the local replicas by group name
+	Clock    func() clock.Report            // reads this node's clock
 	DiskFull func() bool
 
-	// Waits says why other nodes have not given this one a seat yet, and Refusals why nodes that the configuration lists
-	// refuse this one, by their addresses.
+	// Waits holds the reasons why the cluster has not admitted this node yet. Rejections holds, by address, the
+	// reasons why configured nodes reject it.
 	Waits    atomic.Pointer[[]string]
 	Refusals atomic.Pointer[map[string]string]
-	// Genesis is nil until the node has found its cluster.
+	// Genesis is nil until the node has joined its cluster.
 	Genesis atomic.Pointer[Genesis]
 }
 
-// Answers has what this node answers other nodes.
+// Handlers returns the RPC handlers of this package by method name.
 func (m *Membership) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the feature level that this node supports
+		// the highest feature level that this node supports
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
-		// where the log of a replica ends
+		// the last log position of a local replica
 		"end": m.endOf,
-		// stores the position that the other node reports
+		// records the position that the caller reports
 		"position": rpc.Action(func(s statement) error {
 			m.Positions.note(s)
 			m.catchUp(s)
@@ -71,14 +74,14 @@ func (m *Membership) Answers() map[string]rpc.Handler {
 	}
 }
 
-// Learn stores the addresses that a node reports of itself.
+// Learn records a node's addresses in the address book.
 func (m *Membership) Learn(s system.Node) {
 	if s.ID != m.Self().ID {
 		m.Book.Learn(Member(s))
 	}
 }
 
-// Member returns what gossip says of a node.
+// GossipMember converts a node record for package gossip.
 func Member(s system.Node) gossip.Member {
 	return gossip.Member{
 		ID: s.ID, Region: s.Region, ClusterAddr: s.ClusterAddr, RESPAddr: s.RESPAddr, GossipAddr: s.GossipAddr,

@@ -16,28 +16,27 @@ import (
 
 const positionsFile = "positions.json"
 
-// reach is the position of a node: for each group, how far its replica's log and vote have got.
+// nodePosition holds the log position and vote of each of a node's replicas.
 type reach map[string]group.Position
 
-// Positions detects old copies of data directories. Every node reports its position to the others,
-// which remember it. When the node starts again, they send it back. If the node's disk has less than
-// that, it is not the disk that the node used last.
+// Positions detects stale copies of a data directory. Every node reports its position to the others, which
+// store it and send it back when the node restarts. If the node's disk is behind that position, it is not the
+// disk that the node last used.
 type Positions struct {
-	path, seat string // seat is the seat of this node
+	path, seat string // identity is this node's member identity
 
 	mu sync.Mutex
-	// known is the highest position of each node, by seat. The node itself has reported it, or another
-	// node has passed it on.
+	// known is the highest position of each node by member identity, as reported by that node or relayed by
+	// another.
 	known map[string]reach
-	// here is the position of this node: what it found on its disk when it started, and what it has
-	// reported since.
+	// local is this node's position: what it found on disk at startup, plus what it has reported since.
 	here    reach
-	met     map[string]bool // the nodes that have sent their known positions since the start
-	gone    map[string]bool // the seats that must not be used again, whose positions nobody needs
+	met     map[string]bool // the nodes that have sent their known positions since startup
+	gone    map[string]bool // revoked member identities, whose positions are discarded
 	unsaved bool
 }
 
-// OpenPositions reads the positions that this node has saved.
+// OpenPositions loads the positions saved in a data directory.
 func OpenPositions(dir, seat string) (*Positions, error) {
 	p := &Positions{path: filepath.Join(dir, positionsFile), seat: seat, known: map[string]reach{}, here: reach{}, met: map[string]bool{}}
 	b, err := atomicfile.Read(p.path)
@@ -49,7 +48,7 @@ func OpenPositions(dir, seat string) (*Positions, error) {
 		err = json.Unmarshal(b, &known)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: if it is damaged, remove it: it has only positions that the other nodes also know", p.path, err)
+		return nil, fmt.Errorf("%s: %w: if it is damaged, remove it: the other nodes have the same information", p.path, err)
 	}
 	for seat, r := range known {
 		p.add(seat, r)
@@ -72,8 +71,8 @@ func (p *Positions) copyKnown() map[string]reach {
 	return all
 }
 
-// hear merges the positions that another node knows. It returns an error if this node's disk lacks votes
-// or entries that the node has reported before.
+// merge adds the positions known to another node. It returns an error if this node's disk lacks votes or
+// entries that this node reported earlier.
 func (p *Positions) hear(node string, known map[string]reach) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,15 +88,15 @@ func (p *Positions) hear(node string, known map[string]reach) error {
 	return nil
 }
 
-// note stores the position that another node reports of itself.
+// record stores the position that another node reports for itself.
 func (p *Positions) note(s statement) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(s.Seat, s.Reach)
 }
 
-// Forget drops the positions of seats that were taken from their nodes. Each lost disk and each removed node
-// leaves one, and every hello has all positions.
+// Forget discards the positions of revoked member identities. Otherwise every lost disk and removed node would
+// make each hello larger forever.
 func (p *Positions) Forget(seats []system.Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,7 +111,7 @@ func (p *Positions) Forget(seats []system.Identity) {
 }
 
 func (p *Positions) add(seat string, r reach) {
-	if p.gone[seat] { // from a node that does not know it yet
+	if p.gone[seat] { // sent by a node that has not seen the revocation yet
 		return
 	}
 	if p.known[seat] == nil {
@@ -125,7 +124,7 @@ func (p *Positions) add(seat string, r reach) {
 	}
 }
 
-// told must be called before this node reports its position.
+// advanceLocal must be called before this node reports a position.
 func (p *Positions) told(r reach) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,7 +133,8 @@ func (p *Positions) told(r reach) {
 	}
 }
 
-// Admit is called with the position of a replica on this node's disk, before the replica is opened.
+// Admit records a replica's on-disk position before the replica is opened. It returns an error if that position
+// is stale.
 func (p *Positions) Admit(name string, found group.Position) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,18 +142,18 @@ func (p *Positions) Admit(name string, found group.Position) error {
 	return p.check(name)
 }
 
-// errOldDirectory is returned if a data directory lacks votes or entries that its node has
-// acknowledged.
+// errStaleDirectory is returned if a data directory lacks votes or entries that its node has acknowledged.
 var errOldDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
-	`If that is lost, start the node with an empty one, and it gets its replicas back; see "An old data directory" in docs/troubleshoot.md`)
+	`If that is lost, start the node with an empty one and it will resync its replicas; see "An old data directory" in docs/troubleshoot.md`)
 
-// check compares a replica's position with the highest position that other nodes know of it.
+// check returns an error if a local replica is behind the highest position that other nodes have on record for
+// it.
 func (p *Positions) check(name string) error {
 	here, known := p.here[name], p.known[p.seat][name]
 	if !here.Behind(known) {
 		return nil
 	}
-	return fmt.Errorf("group %s ends at entry %d of term %d here, and the node had acknowledged entry %d of term %d and may have voted in term %d: %w",
+	return fmt.Errorf("the local log of group %s ends at entry %d of term %d, but the node had acknowledged entry %d of term %d and may have voted in term %d: %w",
 		name, here.Index, here.Term, known.Index, known.Term, known.Vote, errOldDirectory)
 }
 
@@ -163,7 +163,7 @@ func (p *Positions) hasMet(node string) bool {
 	return p.met[node]
 }
 
-// save writes known to the disk if it has changed.
+// save writes known to disk if it has changed.
 func (p *Positions) save() error {
 	p.mu.Lock()
 	all, unsaved := p.copyKnown(), p.unsaved

@@ -10,12 +10,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// meetTime is how long a starting node waits for the answers of the other nodes. A node that does
-// not answer in that time is asked again before the two exchange messages of Raft.
+// exchangeTimeout is how long a starting node waits for the others' positions. A node that misses it is queried
+// again before the two exchange Raft messages.
 const meetTime = time.Second
 
-// heard stores what another node reported in its hello. The process ends if that shows that this data
-// directory is an old copy.
+// onHello processes another node's hello. It exits the process if the hello shows that this data directory is
+// stale.
 func (m *Membership) heard(h hello) {
 	if h.Replaced && !m.removed(cmp.Or(h.Latest, m.State.Load())) {
 		m.Fatal(fmt.Errorf("%w: %s", ErrReplaced, h.Refused))
@@ -28,8 +28,8 @@ func (m *Membership) heard(h hello) {
 	}
 }
 
-// MeetAll asks all other nodes at once for the last position that this node reported to them, and waits
-// for the answers.
+// ExchangeAllPositions asks all other nodes concurrently for the last position that this node reported to them,
+// and waits for their replies.
 func (m *Membership) MeetAll(g *Genesis) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, meetTime)
 	defer cancel()
@@ -39,7 +39,7 @@ func (m *Membership) MeetAll(g *Genesis) {
 			addrs[addr] = true
 		}
 	}
-	for _, node := range g.State.Nodes { // whose addresses may have changed
+	for _, node := range g.State.Nodes { // their addresses may differ from the configuration
 		if addr, ok := m.Book.Addr(node.ID); ok {
 			addrs[addr] = true
 		}
@@ -52,9 +52,9 @@ func (m *Membership) MeetAll(g *Genesis) {
 	asking.Wait()
 }
 
-// Acquaint makes sure that the other node has reported, since this process started, which position it
-// knows of this node. Until then the two exchange no messages of Raft: with an old copy of its data
-// directory, this node would have forgotten votes and acknowledged entries.
+// ExchangePositions ensures that, since this process started, node has sent the last position it has on record
+// for this node. Until then the two exchange no Raft messages: on a stale copy of its data directory, this node
+// would have forgotten votes and acknowledged entries.
 func (m *Membership) Acquaint(ctx context.Context, node string) error {
 	if m.Positions.hasMet(node) {
 		return nil
@@ -69,8 +69,8 @@ func (m *Membership) Acquaint(ctx context.Context, node string) error {
 	return nil
 }
 
-// catchUp asks another node for the state of the system group if that has a later one. This node may have been cut off, or
-// down, while groups were recovered.
+// catchUp fetches the metadata from the reporting node if that has a newer version. This node may have been
+// partitioned or down while groups were recovered.
 func (m *Membership) catchUp(with statement) {
 	s := m.State.Load()
 	if !with.After(s.Version()) {

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// tellEvery is how often a node sends its position to the other nodes, if it has changed.
+	// reportInterval is how often a node sends its position to the other nodes, if it has changed.
 	tellEvery = time.Second
-	// keepEvery is how often a node writes to its disk the positions that others have reported.
+	// saveInterval is how often a node saves the positions reported by others.
 	keepEvery = 10 * time.Second
-	// lastTime is how long a stopping node may take to send its last position.
+	// finalReportTimeout bounds the last position report of a stopping node.
 	lastTime = 500 * time.Millisecond
 )
 
-// TellPositions reports the position of this node again and again, and saves the positions of the
-// others.
+// ReportPositions periodically reports this node's position and saves those of the others, until the node
+// stops.
 func (m *Membership) TellPositions() {
 	told := map[string]reach{}
 	saved := time.Now()
@@ -35,7 +35,7 @@ func (m *Membership) TellPositions() {
 	}
 }
 
-// TellLast reports the last position of a node that stops.
+// ReportFinalPosition reports the position of a stopping node.
 func (m *Membership) TellLast(ctx context.Context) {
 	if ctx.Err() != nil {
 		return // the node was killed
@@ -48,12 +48,12 @@ func (m *Membership) TellLast(ctx context.Context) {
 
 func (m *Membership) keepPositions() {
 	if err := m.Positions.save(); err != nil {
-		m.Log.Warn("could not save the positions of the other nodes", "error", err)
+		m.Log.Warn("failed to save the positions of the other nodes", "error", err)
 	}
 }
 
-// tell reports the position of this node to every node that has not confirmed it yet. told has the
-// positions that were confirmed, by node.
+// report sends this node's position to every node that has not confirmed it yet. confirmed holds the last
+// position that each node confirmed.
 func (m *Membership) tell(ctx context.Context, told map[string]reach) {
 	now := reach{}
 	for name, g := range m.Groups() {
@@ -89,9 +89,9 @@ func (m *Membership) tell(ctx context.Context, told map[string]reach) {
 	telling.Wait()
 }
 
-// statement is the position that a node reports of itself.
+// positionReport is the request of the "position" RPC.
 type statement struct {
 	Seat           string `json:"seat"`
 	Reach          reach  `json:"reach"`
-	system.Version        // of the state of the system group that the node knows
+	system.Version        // of the sender's metadata
 }

@@ -38,28 +38,28 @@ func TestOldCopyIsTold(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			p := open(t, t.TempDir())
 			if err := p.hear("n2", map[string]reach{"mine": {"eu": known, "us": known}, "another": {"eu": {Index: 1e6}}}); err != nil {
-				t.Fatalf("before its groups are open: %v", err)
+				t.Fatalf("merge before any replica is open: %v", err)
 			}
 			if err := p.Admit("eu", tc.found); errors.Is(err, errOldDirectory) != tc.old {
-				t.Errorf("heard before: %v", err)
+				t.Errorf("Admit after merge = %v, want stale %v", err, tc.old)
 			}
 
 			p = open(t, t.TempDir())
 			if err := p.Admit("eu", tc.found); err != nil {
-				t.Fatalf("nobody knows it yet: %v", err)
+				t.Fatalf("Admit without known positions: %v", err)
 			}
 			if err := p.hear("n2", map[string]reach{"mine": {"eu": known}}); errors.Is(err, errOldDirectory) != tc.old {
-				t.Errorf("heard later: %v", err)
+				t.Errorf("merge after Admit = %v, want stale %v", err, tc.old)
 			}
 			if p.hasMet("n2") == tc.old {
-				t.Errorf("it has met n2: %v", !tc.old)
+				t.Errorf("hasMet(n2) = %v, want %v", tc.old, !tc.old)
 			}
 		})
 	}
 }
 
-// TestWhatANodeSaysComesBack: other nodes send back positions that this node has reported since its
-// start.
+// Other nodes echo positions that this node reported after startup. Those must not look like proof of a stale
+// disk.
 func TestWhatANodeSaysComesBack(t *testing.T) {
 	p := open(t, t.TempDir())
 	if err := p.Admit("eu", group.Position{Vote: 1, Term: 1, Index: 1}); err != nil {
@@ -71,7 +71,7 @@ func TestWhatANodeSaysComesBack(t *testing.T) {
 		t.Error(err)
 	}
 	if err := p.hear("n3", nil); err != nil || !p.hasMet("n3") {
-		t.Errorf("a node that knows nothing: %v", err)
+		t.Errorf("merge from a node without positions = %v, want nil and the node marked as met", err)
 	}
 }
 
@@ -79,24 +79,24 @@ func TestPositionsAreKept(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	p.note(statement{"theirs", reach{"eu": {Vote: 3, Term: 2, Index: 50}}, system.Version{}})
-	p.note(statement{"theirs", reach{"eu": {Vote: 3, Term: 2, Index: 40}}, system.Version{}}) // an older message that arrives late
+	p.note(statement{"theirs", reach{"eu": {Vote: 3, Term: 2, Index: 40}}, system.Version{}}) // an older report that arrives late
 	if err := p.save(); err != nil {
 		t.Fatal(err)
 	}
 	if got := open(t, dir).all()["theirs"]["eu"]; got != (group.Position{Vote: 3, Term: 2, Index: 50}) {
-		t.Errorf("it remembers %+v", got)
+		t.Errorf("saved position = %+v, want the highest reported", got)
 	}
 	path := filepath.Join(dir, positionsFile)
 	if err := os.WriteFile(path, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenPositions(dir, "mine"); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "remove it") {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("OpenPositions of a damaged file = %v, want an error with its path and advice", err)
 	}
 }
 
-// TestPositionsOfGoneSeats: the positions of a seat that was taken from its node do not stay for ever, although nodes
-// that do not know it yet go on sending them.
+// The position of a revoked identity is dropped, even though nodes that have not seen the revocation keep
+// sending it.
 func TestPositionsOfGoneSeats(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
@@ -107,13 +107,13 @@ func TestPositionsOfGoneSeats(t *testing.T) {
 		}
 		p.Forget([]system.Identity{{Node: "n3", DirID: "lost"}})
 		if all := p.all(); len(all) != 1 || all["kept"]["eu"].Index != 8 {
-			t.Errorf("%v", all)
+			t.Errorf("positions = %v, want only the unrevoked one", all)
 		}
 	}
 	if err := p.save(); err != nil {
 		t.Fatal(err)
 	}
 	if all := open(t, dir).all(); len(all) != 1 {
-		t.Errorf("on disk: %v", all)
+		t.Errorf("saved positions = %v, want one", all)
 	}
 }

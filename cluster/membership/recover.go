@@ -18,24 +18,24 @@ import (
 	"phonond/redisproto/command"
 )
 
-// This file brings back a group that has lost the majority of its voters. The group goes on from one of the
-// replicas that are left, in a new life: see system.Group.RecoveryGen.
+// This file recovers a group that has permanently lost quorum. The group restarts from a surviving replica in a
+// new recovery generation: see system.Group.RecoveryGen.
 
-// end is where the log of a replica ends.
+// logEnd describes the last entry in a replica's log.
 type end struct {
 	Replica  string         `json:"replica"`
 	Position group.Position `json:"position"`
-	Wall     int64          `json:"wall"` // when its last entry was made, Unix ms
+	Wall     int64          `json:"wall"` // when that entry was created, in Unix ms
 }
 
-// Survivor is a node with a replica from which a group could go on.
+// Survivor is a replica that a group could be recovered from.
 type Survivor struct {
 	Node string
 	end
 }
 
-// survivors asks all nodes for their replicas of a group. It returns those that answer, the one with the
-// latest entries first, and the nodes that do not answer. Without any replica, it returns an error.
+// survivors queries all nodes for their replicas of a group. It returns the replicas, most up-to-date first,
+// and the unreachable nodes. It returns an error if there is no replica.
 func (m *Membership) survivors(name string) (list []Survivor, silent []string, err error) {
 	answers := rpc.CallAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
 		out, err := m.Peers.Call(ctx, node, "end", []byte(name))
@@ -50,13 +50,13 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 		switch {
 		case !ok:
 			silent = append(silent, node.ID)
-		case e.Position.Index == 0: // no replica, or one that has not got any data yet
+		case e.Position.Index == 0: // no replica, or an empty one
 		case !metadata.Outdated(state, name, e.Replica):
 			list = append(list, Survivor{node.ID, e})
 		}
 	}
 	if len(list) == 0 {
-		return nil, nil, fmt.Errorf("no node that answers has a replica of group %s. If it was recovered a moment ago, wait for some seconds; else start a node that had one, or restore a backup", name)
+		return nil, nil, fmt.Errorf("no reachable node has a replica of group %s. If it was just recovered, wait a few seconds; otherwise start a node that had one, or restore a backup", name)
 	}
 	slices.SortStableFunc(list, func(a, b Survivor) int {
 		return -cmp.Or(cmp.Compare(a.Position.Term, b.Position.Term), cmp.Compare(a.Position.Index, b.Position.Index))
@@ -64,7 +64,7 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 	return list, silent, nil
 }
 
-// endOf answers the question "end". The answer has no replica if this node has none of the group.
+// handleLogEnd handles the "end" RPC. The reply is a zero logEnd if this node has no replica of the group.
 func (m *Membership) endOf(name []byte) ([]byte, error) {
 	g := m.Groups()[string(name)]
 	if g == nil {
@@ -77,20 +77,20 @@ func (m *Membership) endOf(name []byte) ([]byte, error) {
 	return json.Marshal(end{g.Replica(), at, wall})
 }
 
-// unled returns an error if a group needs no recovery. first is a group that has to be recovered before it: with sure, that is an
-// error, too.
+// checkRecoverable returns an error if a group needs no recovery. first names a group that must be recovered
+// before it; with strict, that is an error too.
 func (m *Membership) unled(name string, sure bool) (first string, err error) {
 	for _, g := range m.Survey.Groups() {
 		switch {
 		case g.Name == name && g.Leader != "":
 			return "", fmt.Errorf("group %s has a leader: there is nothing to recover", name)
 		case g.Name == name && g.Spare() >= 0:
-			return "", fmt.Errorf("more than half of the voters of group %s are up: they will elect a leader, and there is nothing to recover", name)
+			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
 		case g.Name != placement.System || g.Leader != "":
 		case g.Spare() >= 0:
-			return "", errors.New("the group system is about to elect a leader: try again in some seconds")
+			return "", errors.New("group system is about to elect a leader: try again in a few seconds")
 		case name != g.Name && sure:
-			return "", errors.New("the group system has no leader either: recover it first")
+			return "", errors.New("group system has no leader either: recover it first")
 		case name != g.Name:
 			first = g.Name
 		}
@@ -98,8 +98,8 @@ func (m *Membership) unled(name string, sure bool) (first string, err error) {
 	return first, nil
 }
 
-// Recoverable returns the replicas from which a group could go on, the best one first, and the nodes that do not answer. first is a
-// group that has to be recovered before this one, "" if there is none.
+// Recoverable returns the replicas that a group could be recovered from, best first, and the unreachable nodes.
+// first names a group that must be recovered before this one, or is "".
 func (m *Membership) Recoverable(name string) (list []Survivor, silent []string, first string, err error) {
 	if first, err = m.unled(name, false); err != nil {
 		return nil, nil, "", err
@@ -108,7 +108,7 @@ func (m *Membership) Recoverable(name string) (list []Survivor, silent []string,
 	return list, silent, first, err
 }
 
-// Recover has a group go on from a replica, which an operator has chosen.
+// Recover recovers a group from the replica that an operator has confirmed, which must still be the best one.
 func (m *Membership) Recover(name, from string) error {
 	if metadata.Outdated(m.State.Load(), name, from) {
 		return outdated(name)
@@ -122,7 +122,7 @@ func (m *Membership) Recover(name, from string) error {
 	}
 	best := list[0]
 	if best.Replica != from {
-		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was recovered a moment ago: begin again", best.Replica, best.Node, from)
+		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was just recovered: run the command again", best.Replica, best.Node, from)
 	}
 	up := []string{}
 	for _, node := range m.State.Load().Nodes {
@@ -137,10 +137,11 @@ func outdated(name string) error {
 	return fmt.Errorf("%w: another operator has just recovered group %s", metadata.ErrRefused, name)
 }
 
-// recoverTimeout is how long the state of the system group may take to change.
+// recoverTimeout bounds the metadata change that records a recovery.
 const recoverTimeout = 10 * time.Second
 
-// recoverFrom has a group go on from a replica.
+// recoverFrom records the recovery in the metadata or, for the system group, has the survivor's node perform
+// it.
 func (m *Membership) recoverFrom(name string, from Survivor, up []string) error {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, recoverTimeout)
 	defer cancel()
@@ -164,15 +165,15 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	return err
 }
 
-// Rescue asks a node to go on with the system group from its replica. No group can store the choice of an operator: it is stored
-// with the new life of the system group, on that node first.
+// SystemRecovery asks a node to recover the system group from its replica. No group is available to store this
+// decision, so that node stores it as the first change of the new recovery generation.
 type Rescue struct {
 	Replica string   `json:"replica"`
 	Up      []string `json:"up"`
 }
 
-// Plan returns the state with which the system group goes on, and the call that stores it. replica is the text of the state that
-// the replica has, known the state that its node uses.
+// Plan returns the metadata of the recovered system group, and the command that stores it. replica is the
+// encoded metadata in the replica, and known is the metadata that its node has cached.
 func (r *Rescue) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
@@ -184,8 +185,8 @@ func (r *Rescue) Plan(replica string, known *system.State, mirrors func(region s
 	return next, metadata.Call("SYS.CHANGE", strconv.FormatUint(last, 10), next.Encode()), nil
 }
 
-// latestOf returns the state from which the system group goes on, and the epoch of the one that its replica has. If the replica
-// was behind, this node has learnt a later state from others, and may have acted on it.
+// latestOf returns the metadata to recover from, and the epoch of the replica's own metadata. If the replica
+// lagged, this node may have learned newer metadata from other nodes and acted on it.
 func latestOf(replica string, known *system.State) (next *system.State, epoch uint64, err error) {
 	if next, err = system.Decode(replica); err != nil {
 		return nil, 0, err

@@ -7,8 +7,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestSystemGoesOnFromTheLatestState: the replica that is left may be behind the state that its node has learnt from others.
-// Good voters would be taken out of the other groups otherwise.
+// The surviving replica may lag behind the metadata that its node has learned from others. Recovering from the
+// older metadata would remove healthy voters from the other groups.
 func TestSystemGoesOnFromTheLatestState(t *testing.T) {
 	at := func(epoch, born uint64, voters ...string) *system.State {
 		s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: epoch, Goal: "node", LastNumber: 9}
@@ -28,16 +28,16 @@ func TestSystemGoesOnFromTheLatestState(t *testing.T) {
 		voters        int
 	}{
 		{"the replica is behind", at(5, 0, "a1"), at(7, 0, "a1", "a2", "a3"), 3},
-		{"the replica is behind by a life", at(9, 0, "a1"), at(7, 4, "a1", "a2", "a3"), 3},
+		{"the replica is behind by a recovery generation", at(9, 0, "a1"), at(7, 4, "a1", "a2", "a3"), 3},
 		{"the node is behind", at(7, 0, "a1", "a2", "a3"), at(5, 0, "a1"), 3},
 	} {
 		next, epoch, err := latestOf(c.replica.Encode(), c.node)
 		if err != nil {
 			t.Fatalf("%s: %v", c.what, err)
 		}
-		// The epoch is that of the replica, which refuses a change of any other one.
+		// The epoch must be the replica's, or it would reject the change.
 		if got := len(next.Group("a").Voters); got != c.voters || epoch != c.replica.Epoch || next.Epoch != epoch {
-			t.Errorf("%s: %d voters, epochs %d and %d", c.what, got, epoch, next.Epoch)
+			t.Errorf("%s: got %d voters, epochs %d and %d; want %d voters, epoch %d", c.what, got, epoch, next.Epoch, c.voters, c.replica.Epoch)
 		}
 	}
 }

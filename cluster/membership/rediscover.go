@@ -10,10 +10,10 @@ import (
 
 const meetEvery = 10 * time.Second
 
-// FindAgain sends a hello to every configured address from time to time. So this node finds the others again
-// even after all nodes have changed their addresses.
+// Rediscover periodically sends a hello to every configured address, so that the nodes find each other even if
+// all their addresses have changed.
 func (m *Membership) FindAgain() {
-	refused := map[string]string{} // the last reasons, by address
+	refused := map[string]string{} // the last rejection reason, by address
 	for {
 		for _, r := range m.Config.Regions {
 			for _, addr := range r.Hosts {
@@ -22,14 +22,14 @@ func (m *Membership) FindAgain() {
 				}
 				h, err := m.Greet(m.Tasks.Ctx, addr)
 				reason := ""
-				if h.Cluster != "" { // a node without a cluster is about to join this one, and compares settings that do not matter then
+				if h.Cluster != "" { // a node without a cluster is about to join this one, so its complaints about bootstrap settings are irrelevant
 					reason = h.Refused
 				}
 				if errors.Is(err, transport.ErrWrongCluster) {
 					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
 				}
 				if reason != "" && reason != refused[addr] {
-					m.Log.Error("another node refuses this one", "addr", addr, "reason", reason)
+					m.Log.Error("rejected by another node", "addr", addr, "reason", reason)
 				}
 				if refused[addr] = reason; reason == "" {
 					delete(refused, addr)

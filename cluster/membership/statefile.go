@@ -8,11 +8,12 @@ import (
 	"phonond/fsm/system"
 )
 
-// stateFile has the last state of the system group that the node has used. A node starts with it, and follows the
-// system group when that has a leader. So the other groups start without it, and keys are looked for where they are.
+// stateFile caches the last metadata that the node applied. A node starts from it until the system group has a
+// leader, so that the data groups can start, and keys are routed correctly, without the system group.
 const stateFile = "state.json"
 
-// LastState returns the last state that was stored in the data directory, or the first one of the cluster.
+// LoadState returns the metadata saved in the data directory, or the genesis metadata if there is nothing
+// newer.
 func LastState(dir string, g *Genesis) (*system.State, error) {
 	s := new(system.State)
 	err := readJSON(filepath.Join(dir, stateFile), s)
@@ -28,8 +29,8 @@ func LastState(dir string, g *Genesis) (*system.State, error) {
 	return s, nil
 }
 
-// StateIn returns the last state in a data directory. It returns nil if there is no cluster yet, or if its description is
-// damaged, which the node reports when it starts.
+// SavedState returns the metadata saved in a data directory. It returns nil if there is no cluster yet, or if
+// the genesis file is corrupt, which the node reports at startup.
 func StateIn(dir string) *system.State {
 	g := new(Genesis)
 	if err := readJSON(filepath.Join(dir, genesisFile), g); err != nil {
@@ -39,12 +40,12 @@ func StateIn(dir string) *system.State {
 	return s
 }
 
-// KeepState stores the state that this node uses from then on.
+// SaveState saves the metadata to the data directory, unless the disk is full.
 func (m *Membership) KeepState(s *system.State) {
 	if m.DiskFull() {
 		return
 	}
 	if err := writeJSON(filepath.Join(m.Config.DataDir, stateFile), s); err != nil {
-		m.Log.Warn("could not store the state of the system group", "error", err)
+		m.Log.Warn("failed to save the cluster metadata", "error", err)
 	}
 }

@@ -1,5 +1,8 @@
-// Package metadata has what the nodes have agreed on: the state of the group system, with its nodes, regions, groups, users and
-// settings. Each node knows a state, which may be old. To change anything, it reads the latest one from the group's leader.
+// Package metadata manages the cluster metadata, which is the state of the system group: nodes, regions,
+// groups, key placement, users, settings and the feature level. [State] caches it on each node and changes it
+// by compare-and-swap through the system group's leader. The other functions are pure: they plan a change on a
+// [system.State]. Packages admin, membership, rebalance and replica call it. It never moves a replica or a key
+// itself.
 package metadata
 
 import (
@@ -20,11 +23,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// State is the state of the group system. Load returns the one that this node uses, which is never changed. It is nil until the
-// node has found its cluster.
+// State gives access to the cluster metadata. Load returns this node's cached copy, which may be stale and must
+// not be modified. It is nil until the node has joined its cluster.
 type State struct {
 	atomic.Pointer[system.State]
-	// Run executes calls in a group.
+	// Run executes commands in a group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
 	// Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
 	Follow func(text resp.Value)
@@ -44,13 +47,14 @@ func (s *State) Supports(level int) bool {
 	return now != nil && now.Features >= level
 }
 
-// ErrNotUp is returned while the node has not opened its groups.
+// ErrStarting is returned until the node has opened its replicas.
 var ErrNotUp = errors.New("the node is starting: it has not found its cluster yet")
 
-// Call returns a call for the group system.
+// Call builds a request with one command for the system group.
 func Call(args ...string) []command.Call { return []command.Call{system.Commands().Call(args...)} }
 
-// Read reads the state as text from the group's leader. The text is nil if there is none yet.
+// Read returns the encoded metadata from the system group's leader. The value is null if there is no metadata
+// yet.
 func (s *State) Read(ctx context.Context) (resp.Value, error) {
 	replies, err := s.Run(ctx, placement.System, Call("SYS.STATE"))
 	if err != nil {
@@ -59,11 +63,11 @@ func (s *State) Read(ctx context.Context) (resp.Value, error) {
 	return replies[0], nil
 }
 
-// Latest returns the state with everything that was acknowledged before.
+// Latest returns the metadata by a linearizable read.
 func (s *State) Latest(ctx context.Context) (*system.State, error) {
 	text, err := s.Read(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this cannot be changed while the group system has no leader: start its nodes again, with their data directories; if most of these are lost, phononctl recover system (%w)", err)
+		return nil, fmt.Errorf("this cannot be changed while group system has no leader: restart its nodes with their data directories; if most are lost, run phononctl recover system (%w)", err)
 	}
 	if text.Kind != resp.Bulk {
 		return nil, ErrNotUp
@@ -71,9 +75,10 @@ func (s *State) Latest(ctx context.Context) (*system.State, error) {
 	return system.Decode(text.Str)
 }
 
-// Change changes the state, and returns the new one. change may be called several times, each time with the latest state. If it
-// changes nothing, nothing is written. After a change, Change waits until this node uses the new state, or ctx ends: an
-// operator's next command often goes to the same node, and has to see the change.
+// Change applies change to the latest metadata, stores the result by compare-and-swap, and returns it. change
+// is called again after each conflict. If it modifies nothing, nothing is written. Change then waits until this
+// node has applied the result or ctx is done, because an operator's next command often goes to the same node
+// and must see it.
 func (s *State) Change(ctx context.Context, change func(now *system.State) error) (*system.State, error) {
 	for {
 		now, err := s.Latest(ctx)
@@ -104,7 +109,8 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 	}
 }
 
-// Compare does the same, and returns the state before and after the change. With dry, the change is not stored.
+// ChangeOrPreview is like Change, but returns the metadata from both before and after. With dry, it stores
+// nothing.
 func (s *State) Compare(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
 	_, err = s.Change(ctx, func(now *system.State) (err error) {
 		if before, err = system.Decode(now.Encode()); err != nil {
@@ -113,7 +119,7 @@ func (s *State) Compare(ctx context.Context, dry bool, change func(before, now *
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // else Decode may refuse the state with a text that is not for operators
+		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // otherwise Decode may reject the metadata with an error not meant for operators
 			return early
 		}
 		if after, err = system.Decode(now.Encode()); dry && err == nil {
@@ -124,7 +130,8 @@ func (s *State) Compare(ctx context.Context, dry bool, change func(before, now *
 	return before, after, err
 }
 
-// Set stores a setting of all nodes, and returns the epoch of a state that has it. Nodes apply it later.
+// Set stores a cluster-wide setting, and returns the epoch of metadata that includes it. It does not wait for
+// nodes to apply it.
 func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err error) {
 	replies, err := s.Run(ctx, placement.System, Call("SYS.SETTING", name, value))
 	if err != nil {
@@ -136,7 +143,8 @@ func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err 
 	return uint64(replies[0].Int), nil
 }
 
-// Share stores a setting and waits until all nodes that can be reached use it. It returns the others.
+// Share stores a cluster-wide setting and waits until every reachable node has applied it. It returns the nodes
+// that have not confirmed.
 func (s *State) Share(ctx context.Context, name, value string) (missing []string, err error) {
 	epoch, err := s.Set(ctx, name, value)
 	if err != nil {
@@ -145,7 +153,7 @@ func (s *State) Share(ctx context.Context, name, value string) (missing []string
 	return s.AwaitAll(ctx, epoch), nil
 }
 
-// NoGroup is the reply to a command that names a group which there is not.
+// NoGroup returns the error reply for an unknown group name.
 func (s *State) NoGroup(name []byte) resp.Value {
 	names := []string{}
 	for _, g := range s.Load().Groups {

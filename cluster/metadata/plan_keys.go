@@ -8,26 +8,26 @@ import (
 	"phonond/fsm/system"
 )
 
-// Where keys live, besides the names of regions.
+// Placement targets other than a region name.
 const (
-	Spread  = "spread"  // in all regions, each by its slot
-	Default = "default" // where the keys without a rule live
+	Spread  = "spread"  // across all regions, by slot
+	Default = "default" // with the keys that match no rule
 )
 
-// Home is the opposite of [placement.Everywhere]: the keys are only read in the region in which they live.
+// Home is the opposite of [placement.Everywhere]: keys are read only in their home region.
 const Home = "home"
 
-// Reserved reports whether a word cannot be the name of a new region, because phononctl place has another use for it.
+// IsReservedName reports whether word is a keyword of phononctl place, and so cannot name a new region.
 func Reserved(word string) bool {
 	return slices.Contains([]string{Spread, Default, placement.Everywhere, Home}, strings.ToLower(word))
 }
 
-// ReadIn changes whether the keys with a prefix are read in every region. where is [placement.Everywhere] or [Home].
+// SetReadScope sets where the keys with a prefix are read: [placement.Everywhere] or [Home].
 func ReadIn(s *system.State, prefix, where string) error {
 	is, wanted := slices.Contains(s.Everywhere, prefix), where == placement.Everywhere
 	switch {
 	case prefix == "":
-		return refuse("an empty prefix would take every key: write the beginning of those that are read in every region")
+		return refuse("an empty prefix matches every key: give the prefix of the keys to read in every region")
 	case is && wanted:
 		return refuse("the keys that begin with %q are read in every region already", prefix)
 	case !is && !wanted:
@@ -36,23 +36,24 @@ func ReadIn(s *system.State, prefix, where string) error {
 		s.Everywhere = without(s.Everywhere, prefix)
 		return nil
 	case len(s.Everywhere) >= placement.MaxRules:
-		return refuse("there are %d prefixes whose keys are read in every region, which is the highest number", len(s.Everywhere))
+		return refuse("%d prefixes are already read in every region, which is the maximum", len(s.Everywhere))
 	}
 	s.Everywhere = slices.Sorted(slices.Values(append(slices.Clone(s.Everywhere), prefix)))
 	return nil
 }
 
-// errMoving refuses a change before the present rules are looked at: the operator sees those that hold after the move.
-var errMoving = refuse("keys are being moved already: phononctl place --list says how far they are, and phononctl place --cancel moves them back")
+// errMigrating is checked before the current rules, because during a migration operators see the rules that
+// will apply after it.
+var errMoving = refuse("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
 
-// Place changes where the keys with a prefix live, and begins the move of those that there are. where is a region, Spread
-// or Default, which also ends reads in every region.
+// PlacePrefix changes the placement of the keys with a prefix, and starts migrating them. where is a region,
+// Spread or Default. Default also stops reading the prefix everywhere.
 func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 	to := clonePlaces(s)
 	i := slices.IndexFunc(to.Rules, func(r system.Rule) bool { return r.Prefix == prefix })
 	switch {
 	case prefix == "":
-		return refuse("an empty prefix would take every key: phononctl place --default says where the keys without a rule live")
+		return refuse("an empty prefix matches every key: use phononctl place --default to place the keys without a rule")
 	case where == Default && i < 0 && slices.Contains(s.Everywhere, prefix):
 		return ReadIn(s, prefix, Home)
 	case where == Default && i < 0 && s.Migration != nil:
@@ -60,7 +61,7 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 	case where == Default && i < 0:
 		return refuse("there is no rule for %q", prefix)
 	case i < 0 && len(to.Rules) >= placement.MaxRules:
-		return refuse("there are %d rules, which is the highest number", len(to.Rules))
+		return refuse("there are already %d rules, which is the maximum", len(to.Rules))
 	case i >= 0:
 		to.Rules = slices.Delete(to.Rules, i, i+1)
 	}
@@ -70,7 +71,7 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 		s.Everywhere = without(s.Everywhere, prefix)
 		return begin(s, to)
 	case Spread:
-		to.Spread = deal(s) // also over regions that were added since
+		to.Spread = deal(s) // includes regions added since the last spread
 	default:
 		var err error
 		if rule.Region, err = groupAt(s, where, mirrors); err != nil {
@@ -81,7 +82,7 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 	return begin(s, to)
 }
 
-// PlaceDefault changes where the keys without a rule live, and begins their move.
+// PlaceDefault changes the placement of keys that match no rule, and starts migrating them.
 func PlaceDefault(s *system.State, where placement.Default, mirrors Mirrors) error {
 	if s.Migration != nil {
 		return errMoving
@@ -108,7 +109,7 @@ func clonePlaces(s *system.State) system.KeyPlacement {
 	return to
 }
 
-// begin begins a move.
+// startMigration starts a migration to the given placement.
 func begin(s *system.State, to system.KeyPlacement) error {
 	if s.Migration != nil {
 		return errMoving
@@ -126,10 +127,11 @@ func begin(s *system.State, to system.KeyPlacement) error {
 	return nil
 }
 
-// CancelMove begins the rollback of the present move, unless that has begun. It also ends a pause, which would hold up the rollback.
+// CancelMigration starts rolling back the current migration, unless a rollback is already in progress. It also
+// lifts a pause, which would block the rollback.
 func CancelMove(s *system.State, mirrors Mirrors) error {
 	if s.Migration == nil {
-		return refuse("no keys are being moved: phononctl place --list says where they live. To undo a move that has ended, place the keys again")
+		return refuse("no keys are being moved: phononctl place --list shows the current placement. To undo a finished migration, place the keys again")
 	}
 	if s.Settings[MovesPaused] != "" {
 		s.Settings[MovesPaused] = ""
@@ -142,11 +144,11 @@ func CancelMove(s *system.State, mirrors Mirrors) error {
 	if owner == nil || owner.Home == primary {
 		return nil
 	}
-	owner.Home = primary // the primary region has changed during the move
+	owner.Home = primary // the primary region changed during the migration
 	return plan(s, mirrors)
 }
 
-// deal spreads the slots over the groups in which keys can be at home.
+// spreadSlots divides the slots among the groups that are homed in their own region.
 func deal(s *system.State) (ranges []system.Slots) {
 	var groups []string
 	for _, region := range s.Homes() {
@@ -160,13 +162,13 @@ func deal(s *system.State) (ranges []system.Slots) {
 	return ranges
 }
 
-// groupAt returns the group whose home a region is. If there are several, it is the one with the keys without a rule, so that
-// commands can use them together. After the primary region has changed, there may be none: then a group without keys moves
-// there.
+// groupAt returns a group whose home is region. Of several, it prefers the default owner, so that commands can
+// combine their keys. After a change of the primary region there may be none; it then rehomes a group that owns
+// no keys.
 func groupAt(s *system.State, region string, mirrors Mirrors) (string, error) {
 	switch {
 	case slices.Contains(s.Witnesses, region):
-		return "", refuse("region %s is a witness region, where no key can be at home", region)
+		return "", refuse("region %s is a witness region and cannot be home to keys", region)
 	case !slices.Contains(s.Homes(), region):
 		return "", unknownRegion(s, region)
 	case CommonOwner(s) != "" && s.Group(CommonOwner(s)).Home == region:
@@ -187,11 +189,11 @@ func groupAt(s *system.State, region string, mirrors Mirrors) (string, error) {
 		s.Groups[i].Home = region
 		return g.Name, plan(s, mirrors)
 	}
-	for _, r := range s.Rules { // a region with two groups has one too many
+	for _, r := range s.Rules { // look for a region with two groups, one of which could be freed
 		if owner := CommonOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
-			return "", refuse("all groups have keys, and none is at home in region %s. Region %s has two: phononctl place %q %s brings their keys together, and frees one",
+			return "", refuse("all groups own keys, and none is homed in region %s. Region %s has two: phononctl place %q %s merges their keys and frees one",
 				region, s.Group(owner).Home, r.Prefix, s.Group(owner).Home)
 		}
 	}
-	return "", refuse("all groups have keys, and none is at home in region %s: bring the keys of two regions together before", region)
+	return "", refuse("all groups own keys, and none is homed in region %s: first free a group by moving its keys to another region", region)
 }

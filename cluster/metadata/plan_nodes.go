@@ -1,9 +1,5 @@
 package metadata
 
-// This part changes the nodes of a cluster in the state of the system group, and plans where the
-// replicas go. It computes only: package cluster stores the state, and the leader of each group then
-// moves the replicas.
-
 import (
 	"errors"
 	"fmt"
@@ -15,42 +11,43 @@ import (
 	"phonond/fsm/system"
 )
 
-// Mirrors reports whether a region has a mirror.
+// HasMirror reports whether a region has a mirror.
 type Mirrors func(region string) bool
 
-// ErrRefused is returned for a change that would harm the cluster. The text says how, and what to do.
+// ErrRejected is wrapped by the error for a change that would harm the cluster. That error says why, and what
+// to do. Older nodes strip this text from errors that they receive, so it must not change.
 var ErrRefused = errors.New("refused")
 
 func refuse(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// maxGone is how many seats of nodes that are gone are remembered.
+// maxRevoked is how many revoked member identities are retained.
 const maxGone = 1000
 
-// Join adds a node.
+// AddNode adds a node and replans the replicas.
 func Join(s *system.State, n system.Node, mirrors Mirrors) error {
 	if regions := nodeRegions(s); !slices.Contains(regions, n.Region) {
-		return refuse("there is no region %s, only %s: correct region, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
+		return refuse("there is no region %s, only %s: correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
 	}
 	n.Incarnation = firstStart(s)
 	s.Nodes = append(slices.Clone(s.Nodes), n)
 	return plan(s, mirrors)
 }
 
-// Replace gives a node that has lost its data directory a new seat for its empty directory. All replicas
-// of the node get new numbers, because they begin without votes and entries.
+// ReplaceNode registers a new member identity for a node that has lost its data directory. All its replicas get
+// new numbers, because they start without votes or entries.
 func Replace(s *system.State, n system.Node) error {
 	old := s.Node(n.ID)
 	if old.Region != n.Region {
-		return refuse("node %s is in region %s, not %s: correct region, or give the new node another id", n.ID, old.Region, n.Region)
+		return refuse("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
 	}
 	retire(s, *old)
 	n.Incarnation, n.Leaving = firstStart(s), old.Leaving
 	*old = n
 	for i := range s.Groups {
 		g := &s.Groups[i]
-		if g.Name == placement.System && !slices.Contains(g.Replicas(), n.ID) { // it was recovered without the node
+		if g.Name == placement.System && !slices.Contains(g.Replicas(), n.ID) { // the system group was recovered without this node
 			g.Learners = append(slices.Clone(g.Learners), n.ID)
 		}
 		if slices.Contains(g.Replicas(), n.ID) {
@@ -60,19 +57,19 @@ func Replace(s *system.State, n system.Node) error {
 	return nil
 }
 
-// seatBits is how many bits the starts with one seat have.
+// incarnationBits is the number of low bits of an incarnation that count restarts under one member identity.
 const seatBits = 32
 
-// firstStart returns the number of starts with which a node begins to count that gets a new seat. Nodes
-// believe the addresses with the higher number. So this number has to be higher than any that a process
-// with an older seat of the node reaches: a supervisor may start such a process again and again. Its high bits are
-// a number that no replica has: those with lower numbers belong to an older seat.
+// firstIncarnation returns the initial incarnation for a new member identity. Nodes trust the addresses with
+// the higher incarnation, so it must exceed any that a process with an older identity can reach, even if a
+// supervisor keeps restarting it. Its high bits are an unused replica number: the node's replicas with lower
+// numbers belong to an older identity.
 func firstStart(s *system.State) uint64 {
 	s.LastNumber++
 	return s.LastNumber << seatBits
 }
 
-// Leave plans the replicas of a node elsewhere. The node stays in the cluster until they have moved.
+// StartLeave reassigns a node's replicas to other nodes. The node stays in the cluster until they have moved.
 func Leave(s *system.State, id string, mirrors Mirrors) error {
 	n := s.Node(id)
 	if n == nil {
@@ -82,8 +79,8 @@ func Leave(s *system.State, id string, mirrors Mirrors) error {
 	return plan(s, mirrors)
 }
 
-// Stay ends what Leave began. Call Adopt before: then the node keeps the replicas that have not been removed yet, with
-// their votes.
+// CancelLeave undoes StartLeave. Call [AdoptMembers] first, so that the node keeps any replicas and votes that
+// it still has.
 func Stay(s *system.State, id string, mirrors Mirrors) error {
 	n := s.Node(id)
 	switch {
@@ -98,12 +95,12 @@ func Stay(s *system.State, id string, mirrors Mirrors) error {
 	return plan(s, mirrors)
 }
 
-// Members are the names of the replicas that a group has.
+// Members is a group's current Raft configuration, by replica name.
 type Members struct{ Voters, Learners []string }
 
-// Adopt notes the replicas that the groups have now, as far as that is known. Call it before a change: replicas that were
-// to be removed, and are still there, keep their votes if they are wanted again. Without it, they would be replaced by new
-// ones, and the group would survive fewer failures meanwhile.
+// AdoptMembers resets each group's assignment to its current Raft configuration, where known. Call it before
+// planning a change, so that replicas which are pending removal keep their votes if the new plan wants them.
+// Otherwise they would be replaced by empty ones, reducing fault tolerance meanwhile.
 func Adopt(s *system.State, members map[string]Members) {
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
@@ -113,8 +110,8 @@ func Adopt(s *system.State, members map[string]Members) {
 	}
 }
 
-// take notes the replicas that a group has, except those of nodes that were removed, and those that nodes have lost with
-// their disks: an empty replica must not get the name of a lost one.
+// adopt sets a group's assignment to its current members, except for replicas of removed nodes and replicas
+// lost with a disk: an empty replica must never reuse a lost one's name.
 func take(s *system.State, g *system.Group, now Members) {
 	g.Numbers = map[string]uint64{}
 	nodes := func(names []string) (list []string) {
@@ -133,8 +130,7 @@ func take(s *system.State, g *system.Group, now Members) {
 	g.Voters, g.Learners = nodes(now.Voters), nodes(now.Learners)
 }
 
-// Renumber gives a node's replica of a group a new number, because the node has deleted the data of the
-// replica with this name.
+// RenumberReplica assigns a new number to a replica whose node has deleted its data.
 func Renumber(s *system.State, group, name string) error {
 	if g, node := s.Group(group), placement.ReplicaNode(name); g != nil && slices.Contains(g.Replicas(), node) && placement.ReplicaName(node, g.Numbers[node]) == name {
 		number(s, g, node)
@@ -142,7 +138,7 @@ func Renumber(s *system.State, group, name string) error {
 	return nil
 }
 
-// Remove removes a node that is down for good, or that has no more replicas of regions' groups.
+// RemoveNode removes a node that is permanently down or that no longer has replicas of any data group.
 func Remove(s *system.State, id string, mirrors Mirrors) error {
 	n := s.Node(id)
 	if n == nil {
@@ -161,13 +157,13 @@ func unknown(s *system.State, id string) error {
 	return refuse("there is no node %q, only %s", id, strings.Join(ids, ", "))
 }
 
-// retire notes that a seat must not be used again.
+// revoke records that a node's member identity must never be used again.
 func retire(s *system.State, n system.Node) {
 	s.Revoked = append(slices.Clone(s.Revoked), system.Identity{Node: n.ID, DirID: n.Identity})
 	s.Revoked = s.Revoked[max(len(s.Revoked)-maxGone, 0):]
 }
 
-// number gives a node's replica of a group a number that no replica has had.
+// assignNumber gives a node's replica of a group a number that has never been used.
 func number(s *system.State, g *system.Group, node string) {
 	g.Numbers = maps.Clone(g.Numbers)
 	if g.Numbers == nil {
@@ -177,8 +173,8 @@ func number(s *system.State, g *system.Group, node string) {
 	g.Numbers[node] = s.LastNumber
 }
 
-// plan places the replicas on the nodes that stay. Where it can, a node keeps the replicas that it has,
-// except those of the group afresh.
+// plan assigns replicas to the nodes that are not leaving. Nodes keep their replicas where possible, except in
+// the groups listed in afresh.
 func plan(s *system.State, mirrors Mirrors, afresh ...string) error {
 	err := planGoal(s, mirrors, afresh...)
 	if errors.Is(err, placement.ErrImpossible) {
@@ -187,7 +183,8 @@ func plan(s *system.State, mirrors Mirrors, afresh ...string) error {
 	return err
 }
 
-// planGoal does the same, and returns [placement.ErrImpossible] if the nodes cannot meet the goal.
+// planGoal is like plan, but returns [placement.ErrImpossible] unchanged if the nodes cannot meet the survival
+// goal.
 func planGoal(s *system.State, mirrors Mirrors, afresh ...string) error {
 	var staying []system.Node
 	for _, n := range s.Nodes {
@@ -214,16 +211,16 @@ func planGoal(s *system.State, mirrors Mirrors, afresh ...string) error {
 	return nil
 }
 
-// place gives a group the replicas of a placement.
+// place assigns a group the replicas that p gives it.
 func place(s *system.State, g *system.Group, p placement.Placement) error {
 	next, ok := p.Group(g.Name)
 	switch {
 	case !ok:
-		return refuse("group %s has no place", g.Name)
+		return refuse("no placement found for group %s", g.Name)
 	case len(next.Leaders) == 0:
 		return refuse("only nodes of witness regions would be left, which cannot lead group %s: start another node first", g.Name)
 	}
-	if g.Name == placement.System { // a node that leaves follows the state until it is removed
+	if g.Name == placement.System { // a leaving node keeps following the metadata until it is removed
 		for _, n := range s.Nodes {
 			if n.Leaving {
 				next.Learners = append(next.Learners, n.ID)
@@ -233,7 +230,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	had := g.Replicas()
 	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
 	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
-		g.Learners = append(slices.Clone(g.Learners), first) // which may be the only one that has the data
+		g.Learners = append(slices.Clone(g.Learners), first) // it may hold the only copy of the data
 	}
 	now := g.Replicas()
 	g.Numbers = maps.Clone(g.Numbers)
@@ -246,7 +243,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	return nil
 }
 
-// groups converts the groups for package placement. Those afresh keep only their homes.
+// groups converts the groups for package placement. Those listed in afresh keep only their home.
 func groups(s *system.State, afresh ...string) (list []placement.Group) {
 	for _, g := range s.Groups {
 		p := placement.Group{Name: g.Name, Home: g.Home}
@@ -258,7 +255,7 @@ func groups(s *system.State, afresh ...string) (list []placement.Group) {
 	return list
 }
 
-// Seats converts nodes for package placement.
+// PlacementNodes converts nodes for package placement.
 func Seats(nodes []system.Node, witnesses []string, mirrors Mirrors) (seats []placement.Node) {
 	for _, n := range nodes {
 		seats = append(seats, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region)})
@@ -266,7 +263,7 @@ func Seats(nodes []system.Node, witnesses []string, mirrors Mirrors) (seats []pl
 	return seats
 }
 
-// Weaker returns the warnings about the cluster that are true after a change and were not before.
+// AddedWarnings returns the [ResilienceWarnings] that a change introduces.
 func Weaker(before, after *system.State, mirrors Mirrors) (list []string) {
 	old := Warnings(before, mirrors)
 	for _, w := range Warnings(after, mirrors) {
@@ -277,18 +274,19 @@ func Weaker(before, after *system.State, mirrors Mirrors) (list []string) {
 	return list
 }
 
-// Warnings returns sentences about failures that the cluster does not survive.
+// ResilienceWarnings describes the failures that the cluster would not survive.
 func Warnings(s *system.State, mirrors Mirrors) []string {
 	recovered, _ := recovering(s)
 	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool { return Vacant(s, g.Name) || slices.Contains(recovered, g.Name) })
 	warnings := placement.Existing(Seats(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
 	if len(recovered) > 0 {
-		warnings = append(warnings, "these groups were recovered, and survive fewer failures until all nodes are up: "+strings.Join(recovered, ", "))
+		warnings = append(warnings, "these groups were recovered and have reduced fault tolerance until all nodes are up: "+strings.Join(recovered, ", "))
 	}
 	return warnings
 }
 
-// Moves describes how two states differ in their regions and replicas, a line for each region and group.
+// DescribeChanges describes the differences in regions and replicas between two states, one line per region or
+// group.
 func Moves(before, after *system.State) (list []string) {
 	for _, region := range before.Witnesses {
 		if !slices.Contains(after.Witnesses, region) && after.Region(region) != nil {
@@ -296,21 +294,21 @@ func Moves(before, after *system.State) (list []string) {
 		}
 	}
 	for _, region := range after.Witnesses {
-		if !slices.Contains(before.Witnesses, region) && before.Region(region) == nil { // perhaps a mistyped name
+		if !slices.Contains(before.Witnesses, region) && before.Region(region) == nil { // worth pointing out, since the name may be a typo
 			list = append(list, "region "+region+" is new: a witness region without nodes, until some join there")
 		}
 	}
 	for _, now := range after.Groups {
 		was := before.Group(now.Name)
 		if was == nil {
-			list = append(list, fmt.Sprintf("group %s begins on the nodes %s", now.Name, strings.Join(now.Voters, ", ")))
+			list = append(list, fmt.Sprintf("group %s starts on the nodes %s", now.Name, strings.Join(now.Voters, ", ")))
 			continue
 		}
 		nodes := slices.Concat(was.Replicas(), now.Replicas())
 		slices.Sort(nodes)
 		var moves []string
 		if was.Home != now.Home {
-			moves = append(moves, "it is at home in region "+now.Home)
+			moves = append(moves, "its home becomes region "+now.Home)
 		}
 		for _, node := range slices.Compact(nodes) {
 			voted, votes := slices.Contains(was.Voters, node), slices.Contains(now.Voters, node)
@@ -318,7 +316,7 @@ func Moves(before, after *system.State) (list []string) {
 			switch {
 			case votes && !voted:
 				moves = append(moves, node+" becomes a voter")
-			case learns && !learned && leaving(after, node): // it follows the system group until it is gone
+			case learns && !learned && leaving(after, node): // it stays a learner of the system group until it is removed
 				moves = append(moves, node+" leaves")
 			case learns && !learned:
 				moves = append(moves, node+" becomes a learner")

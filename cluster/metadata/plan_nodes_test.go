@@ -18,7 +18,8 @@ func node(id string) system.Node {
 	return system.Node{ID: id, Region: id[:1], Identity: "disk of " + id, Incarnation: 3}
 }
 
-// made returns the state of a new cluster with the given nodes. The first letter of a node is its region.
+// newState returns the metadata of a new cluster with the given nodes. The first letter of a node's id is its
+// region.
 func made(t *testing.T, ids ...string) *system.State {
 	t.Helper()
 	s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
@@ -41,7 +42,7 @@ func made(t *testing.T, ids ...string) *system.State {
 	return s
 }
 
-// valid checks a state as the system group does.
+// mustBeValid fails the test if the system group would reject s.
 func valid(t *testing.T, s *system.State) {
 	t.Helper()
 	if _, err := system.Decode(s.Encode()); err != nil {
@@ -49,7 +50,7 @@ func valid(t *testing.T, s *system.State) {
 	}
 }
 
-// describe prints the replicas of a group with their numbers.
+// describe formats a group's voters and learners with their replica numbers.
 func describe(g *system.Group) string {
 	var parts []string
 	for _, list := range [][]string{g.Voters, g.Learners} {
@@ -70,16 +71,16 @@ func TestChanges(t *testing.T) {
 	for _, tt := range []struct {
 		what   string
 		change func() error
-		group  string // the group of region a afterwards
+		group  string // the replicas of group a after the change
 	}{
-		{"a fourth node follows", func() error { return Join(s, node("a4"), noMirrors) }, "a1 a2 a3 / a4#3"},
-		{"it gets the vote of one that leaves", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
-		{"it loses it if that one stays at once", func() error {
+		{"a4 joins as a learner", func() error { return Join(s, node("a4"), noMirrors) }, "a1 a2 a3 / a4#3"},
+		{"a4 gets the vote of the leaving a1", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"a4 loses the vote if a1 cancels in time", func() error {
 			Adopt(s, map[string]Members{"a": {[]string{"a1", "a2", "a3"}, []string{"a4#3"}}})
 			return Stay(s, "a1", noMirrors)
 		}, "a1 a2 a3 / a4#3"},
-		{"and gets it again", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
-		{"who stays later gets a new replica", func() error {
+		{"a1 leaves again", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"a1 cancels late and gets a new replica", func() error {
 			Adopt(s, map[string]Members{"a": {[]string{"a2", "a3", "a4#3"}, nil}})
 			return Stay(s, "a1", noMirrors)
 		}, "a2 a3 a4#3 / a1#4"},
@@ -95,11 +96,11 @@ func TestChanges(t *testing.T) {
 		}
 	}
 	if a2, a4 := s.Node("a2").Incarnation, s.Node("a4").Incarnation; a4 < 1<<32 || a2 < a4+1<<32 {
-		t.Errorf("a4 and the new disk of a2 count from %d and %d", a4, a2)
+		t.Errorf("incarnations of a4 and the replaced a2 = %d and %d, want each 1<<32 above the previous", a4, a2)
 	}
 	want := []system.Identity{{Node: "a2", DirID: "disk of a2"}, {Node: "a3", DirID: "disk of a3"}}
 	if !slices.Equal(s.Revoked, want) {
-		t.Errorf("gone are %v, want %v", s.Revoked, want)
+		t.Errorf("revoked identities = %v, want %v", s.Revoked, want)
 	}
 }
 
@@ -125,12 +126,12 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if weaker := Weaker(before, s, noMirrors); len(weaker) != 1 || !strings.Contains(weaker[0], "no node to spare") {
-		t.Errorf("weaker: %q", weaker)
+		t.Errorf("AddedWarnings = %q, want one about fault tolerance", weaker)
 	}
 }
 
-// TestOneNodeMovesOneVoter changes random clusters node by node. One more or one fewer node may change one
-// voter of a group at most, unless the number of voters changes.
+// Adding or removing one node in a random cluster replaces at most one voter per group, unless the number of
+// voters changes.
 func TestOneNodeMovesOneVoter(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
@@ -178,7 +179,7 @@ func TestRecover(t *testing.T) {
 	for _, tt := range []struct {
 		what          string
 		change        func() error
-		system, group string // the system group and that of region a afterwards, by their nodes
+		system, group string // the nodes of groups system and a after the change
 	}{
 		{"region a is lost", func() error { return Recover(s, "system", "b1", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "a1 a2 b2 / "},
 		{"and its group recovered", func() error { return Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "b1 b2 / "},
@@ -198,11 +199,11 @@ func TestRecover(t *testing.T) {
 		}
 	}
 	if a := s.Group("a"); a.RecoveredFrom != "" || !Outdated(s, "a", "b2") || Outdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
-		t.Errorf("%+v", a)
+		t.Errorf("unexpected recovered group %+v", a)
 	}
 }
 
-// TestTheOnlyDataStays: a change of the nodes must not take a recovered group from the node on which it goes on.
+// A node change must not take a recovered group off the node that it is being recovered from.
 func TestTheOnlyDataStays(t *testing.T) {
 	s := made(t, "a1", "a2", "b1", "b2")
 	if err := errors.Join(Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors), Leave(s, "b2", noMirrors)); err != nil {
@@ -210,12 +211,12 @@ func TestTheOnlyDataStays(t *testing.T) {
 	}
 	valid(t, s)
 	if a := s.Group("a"); !slices.Contains(a.Learners, "b2") || a.Numbers["b2"] < a.RecoveryGen {
-		t.Errorf("%+v", a)
+		t.Errorf("unexpected recovered group %+v", a)
 	}
 }
 
-// TestAdoptLostReplica: the group still has the replica that a node has lost with its disk. The node must not get that
-// name again.
+// The Raft configuration still lists a replica that was lost with its disk. The node must not get that name
+// again.
 func TestAdoptLostReplica(t *testing.T) {
 	s := made(t, "a1", "a2", "a3")
 	now := map[string]Members{"a": {[]string{"a1", "a2", "a3"}, nil}}
@@ -226,7 +227,7 @@ func TestAdoptLostReplica(t *testing.T) {
 	}
 	Adopt(s, now)
 	if got := describe(s.Group("a")); got != "a1 a3 / " {
-		t.Errorf("it adopts %s", got)
+		t.Errorf("adopted replicas = %s, want a1 and a3", got)
 	}
 	if err := Primary(s, "a", noMirrors); !errors.Is(err, ErrRefused) {
 		t.Fatal(err)
@@ -235,7 +236,7 @@ func TestAdoptLostReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := describe(s.Group("a")); !strings.Contains(got, "a2#") {
-		t.Errorf("the group has %s", got)
+		t.Errorf("replicas = %s, want a renumbered a2", got)
 	}
 }
 

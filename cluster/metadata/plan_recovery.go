@@ -8,13 +8,13 @@ import (
 	"phonond/fsm/system"
 )
 
-// lifeNumbers is how many numbers are left out when the system group is recovered. The lost majority may
-// still be up, cut off from the others, and give numbers to replicas.
+// voidNumbers is the minimum count of replica numbers skipped when the system group is recovered. The lost
+// quorum may still be running behind a partition, and assigning numbers.
 const lifeNumbers = 1 << 20
 
-// Recover plans the next life of a group that has lost the majority of its voters for good. It goes on from
-// one of its replicas, on the nodes that are up. Nodes that are down get replicas again when they come back:
-// see Return.
+// RecoverGroup plans a new recovery generation for a group that has permanently lost quorum. The group restarts
+// from the replica named from, on the nodes that are up. Nodes that are down get new replicas when they return:
+// see [ReplanRecovered].
 func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) error {
 	g := s.Group(name)
 	if g == nil {
@@ -28,15 +28,15 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 	}
 	next, ok := p.Group(name)
 	if !ok {
-		return refuse("group %s has no place", name)
+		return refuse("no placement found for group %s", name)
 	}
 	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
-		g.Learners = append(g.Learners, first) // which has the data
+		g.Learners = append(g.Learners, first) // it holds the data
 	}
 	if name == placement.System {
 		void := system.Numbers{First: s.LastNumber + 1}
-		s.LastNumber += lifeNumbers + rand.Uint64N(lifeNumbers) // on two sides of a cut, two lives must not have the same number
+		s.LastNumber += lifeNumbers + rand.Uint64N(lifeNumbers) // random, so that recoveries on both sides of a partition get different generations
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
@@ -47,10 +47,10 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 	return nil
 }
 
-// Return plans the recovered groups again when nodes have come back. up has the nodes that are up. When these are
-// all nodes, the recovery is complete, and the groups are placed as if they were new. Before that, nodes that got
-// replicas since the recovery keep them while they are away, as in any other group. Every recovered group must have a leader:
-// until then, the data may be on one node only.
+// ReplanRecovered reassigns the replicas of recovered groups after nodes have returned. up lists the nodes that
+// are up. If that is all of them, the recovery is complete and the groups are placed from scratch. Until then,
+// a node that got a replica since the recovery keeps it while it is down, as in any other group. Every
+// recovered group must have a leader, because before that its data may exist on only one node.
 func Return(s *system.State, up []string, mirrors Mirrors) error {
 	recovered, members := recovering(s)
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
@@ -73,7 +73,8 @@ func Return(s *system.State, up []string, mirrors Mirrors) error {
 	return nil
 }
 
-// recovering returns the groups whose recovery is not complete, and the nodes that have got replicas of them since it began.
+// recovering returns the groups whose recovery is incomplete, and the nodes that have been assigned replicas of
+// them.
 func recovering(s *system.State) (names, members []string) {
 	for _, g := range s.Groups {
 		if g.RecoveredFrom != "" {
@@ -83,7 +84,8 @@ func recovering(s *system.State) (names, members []string) {
 	return names, members
 }
 
-// Awaits returns a recovered group in which a node will get a replica or a vote because it is up again, "" if there is none.
+// PendingRecoveredGroup returns a recovered group in which a returning node is about to get a replica or a
+// vote, or "".
 func Awaits(s *system.State, node string, mirrors Mirrors) string {
 	recovered, members := recovering(s)
 	if len(recovered) == 0 {
@@ -105,8 +107,9 @@ func Awaits(s *system.State, node string, mirrors Mirrors) string {
 	return ""
 }
 
-// Outdated reports whether a replica is from an earlier life of its group, or from a life that an operator began on the lost side
-// of a cut, while another one recovered the system group on this side.
+// ReplicaOutdated reports whether a replica belongs to an earlier recovery generation of its group. That
+// includes a generation started on the far side of a partition while the system group was being recovered on
+// this side.
 func Outdated(s *system.State, group, replica string) bool {
 	g, number := s.Group(group), placement.ReplicaNumber(replica)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }

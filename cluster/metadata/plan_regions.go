@@ -9,21 +9,21 @@ import (
 	"phonond/fsm/system"
 )
 
-// AddRegion adds a region, which gets a group of its own. The keys stay where they are. The new group begins on nodes
-// of other regions, because there are none in the region yet; up are those that answer. A witness region, or one that
-// was removed, becomes an ordinary region again, and its keys are at home there.
+// AddRegion adds a region with its own group. No keys move. The region has no nodes yet, so the group starts on
+// nodes of other regions; up lists the reachable nodes. A witness region or a removed region becomes an
+// ordinary region again, and the home of its keys.
 func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error {
 	r := s.Region(name)
 	switch {
 	case r != nil && !r.Removed:
 		return refuse("there is a region %s already", name)
 	case r == nil && len(s.Regions) >= placement.MaxRegions:
-		return refuse("there are %d regions, which is the highest number", len(s.Regions))
+		return refuse("there are already %d regions, which is the maximum", len(s.Regions))
 	}
 	s.Witnesses = without(s.Witnesses, name)
 	if r != nil {
 		r.Removed = false
-		if name != CommonOwner(s) { // whose keys are at home in the primary region
+		if name != CommonOwner(s) { // the default owner stays in the primary region
 			s.Group(name).Home = name
 		}
 		return plan(s, mirrors)
@@ -42,17 +42,17 @@ func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error
 		}
 	}
 	if len(ready) <= len(g.Voters)/2 {
-		return refuse("more than half of the nodes that would vote in its group have to be up: %s", strings.Join(g.Voters, ", "))
+		return refuse("a quorum of the new group's voters must be up: %s", strings.Join(g.Voters, ", "))
 	}
 	return nil
 }
 
-// RemoveRegion removes a region. Its nodes leave the cluster, and its keys get the nearest region as their home.
+// RemoveRegion removes a region. Its nodes leave the cluster, and its groups are rehomed to the nearest region.
 func RemoveRegion(s *system.State, name string, mirrors Mirrors) error {
 	if slices.Contains(s.Witnesses, name) {
 		for _, n := range s.Nodes {
 			if n.Region == name {
-				return refuse("witness region %s has the node %s: have it leave first: phononctl node leave %s", name, n.ID, n.ID)
+				return refuse("witness region %s has the node %s, which must leave first: phononctl node leave %s", name, n.ID, n.ID)
 			}
 		}
 		s.Witnesses = without(s.Witnesses, name)
@@ -70,8 +70,7 @@ func RemoveRegion(s *system.State, name string, mirrors Mirrors) error {
 	return plan(s, mirrors)
 }
 
-// Witness makes a region a witness region, which votes but is the home of no group. There need not be a region with
-// this name yet.
+// MakeWitness makes a region a witness, which votes but is home to no group. The region need not exist yet.
 func Witness(s *system.State, name string, mirrors Mirrors) error {
 	if slices.Contains(s.Witnesses, name) {
 		return refuse("region %s is a witness region already", name)
@@ -85,7 +84,7 @@ func Witness(s *system.State, name string, mirrors Mirrors) error {
 	return plan(s, mirrors)
 }
 
-// vacate gives the groups that are at home in a region the nearest other region as their home.
+// vacate marks a region as removed and rehomes its groups to the nearest other region.
 func vacate(s *system.State, name string) error {
 	homes := s.Homes()
 	switch {
@@ -109,13 +108,13 @@ func vacate(s *system.State, name string) error {
 	return nil
 }
 
-// Primary makes a region the home of the system group, and of the keys that no rule places if one group has all of
-// them. Keys that a rule places in that group move with them.
+// SetPrimary makes a region the home of the system group and of the [DefaultOwner], if there is one. Keys that
+// a rule places in that group move with it.
 func Primary(s *system.State, name string, mirrors Mirrors) error {
 	first := s.Group(placement.System)
 	switch {
 	case slices.Contains(s.Witnesses, name):
-		return refuse("region %s is a witness region, where no key can be at home: phononctl region add %s makes it an ordinary one", name, name)
+		return refuse("region %s is a witness region and cannot be home to keys: phononctl region add %s makes it an ordinary one", name, name)
 	case !slices.Contains(s.Homes(), name):
 		return unknownRegion(s, name)
 	case first.Home == name:
@@ -126,7 +125,7 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 	s.Groups = slices.Clone(s.Groups)
 	s.Group(placement.System).Home = name
 	to := s.KeyPlacement()
-	if s.Migration != nil { // the keys have to be in the primary region when they have moved
+	if s.Migration != nil { // the keys must end up in the primary region after the migration
 		to = s.Migration.KeyPlacement
 	}
 	if owner := commonOwner(to); owner != "" {
@@ -135,8 +134,8 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 	return plan(s, mirrors)
 }
 
-// CommonOwner returns the group that has all keys that no rule places, or "" if they are spread. It is at home in the
-// primary region, like the system group.
+// DefaultOwner returns the group that owns all keys matching no rule, or "" if those keys are spread. Like the
+// system group, it is homed in the primary region.
 func CommonOwner(s *system.State) string { return commonOwner(s.KeyPlacement()) }
 
 func commonOwner(p system.KeyPlacement) string {
@@ -147,13 +146,13 @@ func commonOwner(p system.KeyPlacement) string {
 	return owner
 }
 
-// Vacant reports whether a region was removed and its group can have no keys.
+// RegionVacant reports whether a region was removed and its group can own no keys.
 func Vacant(s *system.State, name string) bool {
 	r := s.Region(name)
 	return r != nil && r.Removed && !ownsKeys(s, name)
 }
 
-// ownsKeys reports whether a group can have keys, or is about to.
+// ownsKeys reports whether a group can own keys now or after the current migration.
 func ownsKeys(s *system.State, name string) bool {
 	owns := func(ranges []system.Slots) bool {
 		return slices.ContainsFunc(ranges, func(o system.Slots) bool { return o.Region == name })
@@ -167,7 +166,7 @@ func ownsKeys(s *system.State, name string) bool {
 	})
 }
 
-// Survive changes what the cluster survives.
+// SetSurvivalGoal changes the survival goal and replans the replicas.
 func Survive(s *system.State, goal string, mirrors Mirrors) error {
 	g, err := placement.ParseGoal(strings.ToLower(goal))
 	if err != nil {
@@ -175,12 +174,12 @@ func Survive(s *system.State, goal string, mirrors Mirrors) error {
 	}
 	s.Goal = string(g)
 	if err = planGoal(s, mirrors); errors.Is(err, placement.ErrImpossible) {
-		return refuse("%v", err) // the advice to choose the other goal would be of no use
+		return refuse("%v", err) // without plan's advice to choose the other goal
 	}
 	return err
 }
 
-// nodeRegions returns the regions in which nodes can be.
+// nodeRegions returns the regions that may contain nodes.
 func nodeRegions(s *system.State) []string { return append(s.Homes(), s.Witnesses...) }
 
 func unknownRegion(s *system.State, name string) error {

@@ -51,7 +51,7 @@ func TestRegions(t *testing.T) {
 		}
 	}
 	if g := s.Group("c"); len(g.InitialVoters) != 3 || describe(g) != "c1#6 c2#8 c3#10 / b1#1" && len(g.Voters) != 3 {
-		t.Errorf("group c has %s, and began with %v", describe(g), g.InitialVoters)
+		t.Errorf("group c has replicas %s and initial voters %v, want 3 voters", describe(g), g.InitialVoters)
 	}
 
 	for _, tt := range []struct {
@@ -59,12 +59,12 @@ func TestRegions(t *testing.T) {
 		says string
 	}{
 		{AddRegion(s, "c", up, noMirrors), "there is a region c already"},
-		{AddRegion(made(t, "a1"), "d", nil, noMirrors), "more than half of the nodes that would vote in its group have to be up"},
+		{AddRegion(made(t, "a1"), "d", nil, noMirrors), "a quorum of the new group's voters must be up"},
 		{RemoveRegion(s, "c", noMirrors), "region c is the primary region: choose another one first"},
-		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1: have it leave first"},
+		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1, which must leave first"},
 		{RemoveRegion(s, "x", noMirrors), `there is no region "x", only b, c, a`},
 		{RemoveRegion(made(t, "a1"), "a", noMirrors), "region a is the only one that can have keys"},
-		{Primary(s, "a", noMirrors), "region a is a witness region, where no key can be at home"},
+		{Primary(s, "a", noMirrors), "region a is a witness region and cannot be home to keys"},
 		{Primary(s, "x", noMirrors), `there is no region "x", only b, c, a`},
 		{Primary(s, "c", noMirrors), "region c is the primary region already"},
 		{Witness(s, "a", noMirrors), "region a is a witness region already"},
@@ -72,7 +72,7 @@ func TestRegions(t *testing.T) {
 		{Survive(made(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
 	} {
 		if strings.Contains(tt.err.Error(), "phononctl survive") {
-			t.Errorf("%v: the goal is node already", tt.err)
+			t.Errorf("error %q suggests the survival goal that is already set", tt.err)
 		}
 		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
 			t.Errorf("%v, want %q", tt.err, tt.says)
@@ -80,8 +80,7 @@ func TestRegions(t *testing.T) {
 	}
 }
 
-// TestThePrimaryRegionChangesWhileKeysMove: the keys without a rule are at home there when they have moved, and a second move
-// is refused whatever it asks for.
+// Keys without a rule end up in the new primary region, and any second migration is rejected meanwhile.
 func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
 	s := made(t, "a1", "a2", "b1", "b2")
 	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {
@@ -90,7 +89,7 @@ func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
 		}
 		for _, err := range []error{PlaceDefault(s, where, noMirrors), Place(s, "x:", Default, noMirrors), Place(s, "x:", "a", noMirrors)} {
 			if !errors.Is(err, errMoving) {
-				t.Errorf("a second move is answered with %v", err)
+				t.Errorf("second migration = %v, want errMigrating", err)
 			}
 		}
 		primary := "b"
@@ -103,12 +102,12 @@ func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
 		s.FinishMigration()
 		valid(t, s)
 		if owner := CommonOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
-			t.Errorf("the keys are in region %s, and the primary region is %s", s.Group(owner).Home, primary)
+			t.Errorf("default owner is homed in %s, want primary region %s", s.Group(owner).Home, primary)
 		}
 	}
 }
 
-// TestPlace follows the places of keys through changes of regions.
+// The placement rules stay consistent as regions are added and the primary region changes.
 func TestPlace(t *testing.T) {
 	s := made(t, "a1", "a2", "b1", "b2", "c1", "c2")
 	place := func(prefix, where string) func() error {
@@ -123,7 +122,7 @@ func TestPlace(t *testing.T) {
 	for _, tt := range []struct {
 		what   string
 		change func() error
-		want   string // the rules, or the beginning of the refusal
+		want   string // the rules, or the error
 	}{
 		{"keys are spread", place("jobs:", Spread), "jobs:= over a,b,c"},
 		{"and spread again", place("jobs:", Spread), "refused: these keys live there already"},
@@ -155,8 +154,8 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// TestRegionsStayConsistent changes random clusters. Each accepted change has to lead to a valid state in which every group
-// has voters and a leader on nodes that stay.
+// Every accepted random change must yield valid metadata in which each group has voters and a preferred leader
+// on nodes that are not leaving.
 func TestRegionsStayConsistent(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 7))

@@ -8,17 +8,16 @@ import (
 	"phonond/fsm/system"
 )
 
-// The settings of the system group that stop changes while they are not empty: all changes of the groups' members, and the moves
-// of keys.
+// These settings, while not empty, pause membership changes and key migration respectively.
 const (
 	MembersPaused = "members-paused"
 	MovesPaused   = "moves-paused"
 )
 
-// Reason returns the text of a refusal for people.
+// Reason returns the text of err for operators, without the prefix of [ErrRejected].
 func Reason(err error) string { return strings.TrimPrefix(err.Error(), ErrRefused.Error()+": ") }
 
-// Names returns the names of the replicas that a group should have.
+// ReplicaNames returns the names of the replicas assigned to a group.
 func Names(g *system.Group) (voters, learners []string) {
 	for _, node := range g.Voters {
 		voters = append(voters, placement.ReplicaName(node, g.Numbers[node]))
@@ -29,7 +28,7 @@ func Names(g *system.Group) (voters, learners []string) {
 	return voters, learners
 }
 
-// Placed reports whether these members of a group are those that a state wants.
+// MembersMatch reports whether a group's Raft configuration matches its assignment in s.
 func Placed(s *system.State, group string, members []placement.Member) bool {
 	spec := s.Group(group)
 	if s.Features < system.FeatureMembers || spec == nil {
@@ -44,7 +43,7 @@ func Placed(s *system.State, group string, members []placement.Member) bool {
 	return len(members) == len(voters)+len(learners)
 }
 
-// DefaultPlacement returns where the cluster keeps keys that no placement rule matches.
+// DefaultPlacement returns the placement of keys that match no rule.
 func DefaultPlacement(s *system.State) placement.Default {
 	if CommonOwner(s) == "" {
 		return placement.DefaultSpread
@@ -52,7 +51,7 @@ func DefaultPlacement(s *system.State) placement.Default {
 	return placement.DefaultPrimary
 }
 
-// Rules returns the placement rules of the cluster, which name groups, or [placement.Everywhere].
+// PlacementRules returns the cluster's placement rules. Each names a group or [placement.Everywhere].
 func Rules(s *system.State) (rules []placement.Rule) {
 	for _, r := range s.Rules {
 		rules = append(rules, placement.Rule(r))

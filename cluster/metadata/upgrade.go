@@ -1,8 +1,5 @@
 package metadata
 
-// This part decides when a cluster may begin to use what only a new release knows. From then on, no node can go back to
-// its old release. All functions are pure: they work on the state of the system group.
-
 import (
 	"errors"
 	"fmt"
@@ -11,35 +8,36 @@ import (
 	"phonond/fsm/system"
 )
 
-// UpgradeHeldSetting is the setting of the system group that keeps an upgrade open while it is not empty. Nodes of every release store
-// it, but only those that support [system.FeatureChunks] obey it.
+// UpgradeHeldSetting, while not empty, holds an upgrade open: the feature level is not raised, so nodes can
+// still roll back. Every release stores it, but only those that support [system.FeatureChunks] honor it.
 const UpgradeHeldSetting = "upgrade-held"
 
-// releases has the oldest release that works at each feature level before the highest one.
+// releases maps each feature level below the highest to the oldest release that supports it.
 var releases = map[int]string{
 	system.FeatureBase: "0.1.0", system.FeatureSpread: "0.2.0", system.FeatureMembers: "0.2.0", system.FeatureChunks: "b77a793",
 }
 
-// RollbackRelease returns the oldest release that all nodes could go back to, "" if that is the present one.
+// RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.
 func RollbackRelease(s *system.State) string { return releases[s.Features] }
 
-// UpgradeHeld reports whether an operator keeps the upgrade of a cluster open.
+// UpgradeHeld reports whether an operator is holding an upgrade open.
 func UpgradeHeld(s *system.State) bool {
 	return s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features
 }
 
-// RaiseFeatureLevel makes the cluster work at a level that all nodes support, unless the upgrade is held open.
+// RaiseFeatureLevel raises the feature level to level, which all nodes must support, unless the upgrade is
+// held.
 func RaiseFeatureLevel(s *system.State, level int) {
 	if !UpgradeHeld(s) {
 		s.Features = max(s.Features, level)
 	}
 }
 
-// FeatureLevels are the highest feature levels that nodes support, by node. A node is missing if it does not answer, or runs release
-// 0.1.0.
+// FeatureLevels maps each node to the highest feature level that it supports. Nodes that are unreachable or run
+// release 0.1.0 are missing.
 type FeatureLevels map[string]int
 
-// Supported returns the highest level that all nodes support. The node lost does not count; lost is "" if all nodes count.
+// Supported returns the highest level that all nodes support, ignoring the node named lost, if any.
 func (l FeatureLevels) Supported(s *system.State, lost string) int {
 	lowest := system.Features
 	for _, node := range s.Nodes {
@@ -50,7 +48,7 @@ func (l FeatureLevels) Supported(s *system.State, lost string) int {
 	return lowest
 }
 
-// Behind returns the nodes that have not confirmed the highest level.
+// Behind returns the nodes that have not confirmed this release's highest level.
 func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
 	for _, node := range s.Nodes {
 		if l[node.ID] < system.Features {
@@ -60,31 +58,32 @@ func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
 	return nodes
 }
 
-// CheckHold returns an error if the upgrade of a cluster cannot be held open.
+// CheckHold returns an error if the upgrade cannot be held open.
 func (l FeatureLevels) CheckHold(s *system.State) error {
 	if s.Features >= system.Features {
-		return fmt.Errorf("it is too late to go back to release %s: the cluster already uses what only newer releases know. Hold the next upgrade as soon as its first node runs the new release",
+		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
 			releases[system.Features-1])
 	}
-	var deaf []string // they raise the level if they lead the system group
+	var deaf []string // they ignore the hold, and raise the level if they lead the system group
 	for _, node := range s.Nodes {
 		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
 			deaf = append(deaf, node.ID)
 		}
 	}
 	if len(deaf) > 0 {
-		return fmt.Errorf("these nodes run a release between the oldest and the newest one, which does not know how to hold an upgrade: upgrade them first: %s", strings.Join(deaf, ", "))
+		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s", strings.Join(deaf, ", "))
 	}
 	return nil
 }
 
-// ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held open.
-var ErrUpgradeHeld = errors.New("no node could go back to its old release afterwards, and an operator holds the upgrade open: end it with phononctl upgrade finish")
+// ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held.
+var ErrUpgradeHeld = errors.New("this would rule out a rollback, and an operator is holding the upgrade open: end it with phononctl upgrade finish")
 
-// errLevel is returned for some seconds after an upgrade, too: no node knows yet what the others run.
-var errLevel = errors.New("the nodes are still finding out whether all of them run a release that can do this: try again in some seconds; if this stays, phononctl status names those that run an older one or do not answer")
+// errLevel is also returned for a few seconds after an upgrade, until the nodes have learned each other's
+// levels.
+var errLevel = errors.New("not all nodes have confirmed that their release supports this: try again in a few seconds; if this persists, phononctl status lists the nodes that run an older release or do not answer")
 
-// CheckFeatureLevel returns an error while a cluster works below a level.
+// CheckFeatureLevel returns an error if the cluster's feature level is below level.
 func CheckFeatureLevel(s *system.State, level int) error {
 	switch {
 	case s.Features >= level:
@@ -95,19 +94,19 @@ func CheckFeatureLevel(s *system.State, level int) error {
 	return errLevel
 }
 
-// RequiredFeatureLevel returns the feature level from which on a command may be in the log that release 0.1.0 does not know.
+// RequiredFeatureLevel returns the feature level needed to log a command that release 0.1.0 does not support.
 func RequiredFeatureLevel(command string) int {
 	switch command {
-	case "move.tokens", "backup.load": // release 0.2.0 knows them
+	case "move.tokens", "backup.load": // added in release 0.2.0
 		return system.FeatureMembers
 	}
 	return system.FeatureChunks
 }
 
-// Warning says what an operator should know of an upgrade that is under way, "" for nothing.
+// Warning describes an upgrade in progress for PHONON.STATUS, or returns "".
 func (l FeatureLevels) Warning(s *system.State) string {
 	behind := strings.Join(l.Behind(s), ", ")
-	missing := "the cluster does not use what only the newest release can do"
+	missing := "the newest release's features are disabled"
 	if s.Features < system.FeatureMembers {
 		missing = "members cannot be changed and backups cannot be restored"
 	}

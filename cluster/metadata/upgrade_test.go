@@ -12,7 +12,7 @@ func stateOf(level int, held string) *system.State {
 	return &system.State{Features: level, Settings: map[string]string{UpgradeHeldSetting: held}, Nodes: []system.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
 }
 
-// TestUpgrade goes through the steps of upgrades from each older release.
+// Each case is one stage of an upgrade from an older release.
 func TestUpgrade(t *testing.T) {
 	newest := system.Features
 	all := FeatureLevels{"a": newest, "b": newest, "c": newest}
@@ -21,42 +21,42 @@ func TestUpgrade(t *testing.T) {
 		held    string
 		levels  FeatureLevels
 		back    string
-		raised  int    // what Raise makes of the level
-		hold    string // a part of the error of CheckHold
+		raised  int    // the level after RaiseFeatureLevel
+		hold    string // substring of the error from CheckHold
 		warning string
 	}{
 		"first node":                  {1, "", FeatureLevels{"a": newest}, "0.1.0", 1, "", "backups cannot be restored: b, c"},
-		"first node, from 0.2.0":      {3, "", FeatureLevels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "only the newest release can do: b, c"},
+		"first node, from 0.2.0":      {3, "", FeatureLevels{"a": newest, "b": 3, "c": 3}, "0.2.0", 3, "", "features are disabled: b, c"},
 		"three releases":              {1, "", FeatureLevels{"a": newest, "b": 3}, "0.1.0", 1, "upgrade them first: b", "restored: b, c"},
-		"first node, from b77a793":    {4, "", FeatureLevels{"a": newest, "b": 4, "c": 4}, "b77a793", 4, "", "only the newest release can do: b, c"},
+		"first node, from b77a793":    {4, "", FeatureLevels{"a": newest, "b": 4, "c": 4}, "b77a793", 4, "", "features are disabled: b, c"},
 		"last node from b77a793 held": {4, "yes", all, "b77a793", 4, "", "phononctl upgrade finish"},
-		"from 0.2.0, beside b77a793":  {3, "", FeatureLevels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "can do: b, c"},
+		"from 0.2.0, beside b77a793":  {3, "", FeatureLevels{"a": newest, "b": 4, "c": 3}, "0.2.0", 3, "", "are disabled: b, c"},
 		"last node, not held":         {3, "", all, "0.2.0", newest, "", ""},
 		"last node, held":             {3, "yes", all, "0.2.0", 3, "", "phononctl upgrade finish"},
 		"last node from 0.1.0 held":   {1, "yes", all, "0.1.0", 1, "", "members cannot be changed and backups cannot be restored: \"phononctl upgrade finish\""},
-		"ended":                       {newest, "", all, "", newest, "too late to go back to release b77a793", ""},
+		"ended":                       {newest, "", all, "", newest, "too late to roll back to release b77a793", ""},
 		"ended, a node is down":       {newest, "", FeatureLevels{"a": newest}, "", newest, "too late", ""},
 		"ended, an old setting":       {newest, "yes", all, "", newest, "too late", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := stateOf(tt.level, tt.held)
 			if back := RollbackRelease(s); back != tt.back {
-				t.Errorf("back to %q", back)
+				t.Errorf("RollbackRelease = %q, want %q", back, tt.back)
 			}
 			if w := tt.levels.Warning(s); (w == "") != (tt.warning == "") || !strings.Contains(w, tt.warning) {
-				t.Errorf("warning %q", w)
+				t.Errorf("Warning = %q, want %q", w, tt.warning)
 			}
 			if err := tt.levels.CheckHold(s); (err == nil) != (tt.hold == "") || err != nil && !strings.Contains(err.Error(), tt.hold) {
-				t.Errorf("hold: %v, not %q", err, tt.hold)
+				t.Errorf("CheckHold = %v, want %q", err, tt.hold)
 			}
 			if RaiseFeatureLevel(s, tt.levels.Supported(s, "")); s.Features != tt.raised {
-				t.Errorf("raised to %d, not %d", s.Features, tt.raised)
+				t.Errorf("feature level = %d, want %d", s.Features, tt.raised)
 			}
 		})
 	}
 }
 
-// TestCheck: what needs a higher level names the command that ends an upgrade only if that is what is missing.
+// The error suggests finishing the upgrade only if a hold is what blocks the change.
 func TestCheck(t *testing.T) {
 	if err := CheckFeatureLevel(stateOf(3, "yes"), 3); err != nil {
 		t.Error(err)

@@ -12,26 +12,26 @@ import (
 	"phonond/redisproto"
 )
 
-// maxDenials is how many denied calls of one user are recorded in each period of [Every]. Further ones are only counted: they need
-// no right, so any client could fill the log with them.
+// maxDenials is how many denied commands per user are recorded in each [SampleInterval]. The rest are only
+// counted: being denied takes no permission, so any client could otherwise flood the log.
 const maxDenials = 20
 
-// Audit writes the audit log of a node: to its log, and to its history.
+// Audit writes a node's audit entries to its log and its history.
 type Audit struct {
 	Log     *slog.Logger
 	History *Recorder
 
 	mu      sync.Mutex
-	denials map[string]int // in this period, by user
+	denials map[string]int // in the current interval, by user
 }
 
-// Record records a call. It is safe for concurrent use.
+// Record records an audited command. It is safe for concurrent use.
 func (a *Audit) Record(e redisproto.AuditEntry) {
 	if e.Outcome == redisproto.AuditDenied && !a.admit(e.User) {
 		return
 	}
 	attrs := []any{"user", e.User, "client", e.Client, "command", e.Command, "db", e.DB, "outcome", e.Outcome}
-	// What has to tell the whole story: readers of released versions do not know the other fields.
+	// Event.What must be self-contained, because older releases ignore the other fields.
 	what := e.Command
 	if e.DB != 0 {
 		what += fmt.Sprintf(" (database %d)", e.DB)
@@ -46,7 +46,7 @@ func (a *Audit) Record(e redisproto.AuditEntry) {
 	a.write(Event{What: what, Who: e.User, Client: e.Client, Outcome: e.Outcome, command: e.Name}, attrs...)
 }
 
-// admit counts a denied call, and reports whether it is recorded.
+// admit counts a denied command, and reports whether to record it.
 func (a *Audit) admit(user string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -57,16 +57,16 @@ func (a *Audit) admit(user string) bool {
 	return a.denials[user] <= maxDenials
 }
 
-// write bypasses the level of the log, or CONFIG SET loglevel would turn the audit log off.
+// write bypasses the log level, so that CONFIG SET loglevel cannot turn off auditing.
 func (a *Audit) write(e Event, attrs ...any) {
 	line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	line.Add(attrs...)
-	_ = a.Log.Handler().Handle(context.Background(), line) // there is no other place to report an error of the log
+	_ = a.Log.Handler().Handle(context.Background(), line) // there is nowhere else to report a logging error
 	e.At = line.Time.UnixMilli()
 	a.History.tellAudit(e)
 }
 
-// Run ends each period, until ctx ends.
+// Run flushes the denial counts once per [SampleInterval], until ctx is done.
 func (a *Audit) Run(ctx context.Context) {
 	period := time.NewTicker(Every)
 	defer period.Stop()
@@ -79,7 +79,7 @@ func (a *Audit) Run(ctx context.Context) {
 	}
 }
 
-// endPeriod records how many denied calls were left out.
+// flushDenials records how many denied commands were suppressed, and resets the counts.
 func (a *Audit) endPeriod() {
 	a.mu.Lock()
 	denials := a.denials
@@ -93,8 +93,9 @@ func (a *Audit) endPeriod() {
 	}
 }
 
-// tellAudit notes an entry of the audit log. If there are too many, it drops the oldest call of the most frequent command of the
-// most active user, whose denied calls count separately. So a flood displaces only itself.
+// addAudit adds an audit entry to the history. When the history is full, it evicts the oldest entry of the most
+// frequent command of the most active user, counting a user's denied commands separately. So a flood evicts
+// only its own entries.
 func (r *Recorder) tellAudit(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,7 +114,8 @@ func (r *Recorder) tellAudit(e Event) {
 	r.audit = slices.Delete(r.audit, i, i+1)
 }
 
-// firstOfLargest returns the index of the first event of the largest class. class returns false for an event that does not count.
+// firstOfLargest returns the index of the first event in the largest class. class returns false for events to
+// ignore.
 func firstOfLargest[K comparable](events []Event, class func(*Event) (K, bool)) (first int) {
 	sizes, largest := map[K]int{}, 0
 	for i := len(events) - 1; i >= 0; i-- {

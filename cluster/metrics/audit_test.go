@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto"
 )
 
-// TestAuditFloodDisplacesOnlyItself also checks that the level of the log does not matter.
+// The test also checks that audit entries are logged regardless of the log level.
 func TestAuditFloodDisplacesOnlyItself(t *testing.T) {
 	var log strings.Builder
 	a := Audit{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(Recorder)}
@@ -40,7 +40,7 @@ func TestAuditFloodDisplacesOnlyItself(t *testing.T) {
 		}
 	}
 	if len(events) != maxEvents+1 {
-		t.Errorf("%d events are kept", len(events))
+		t.Errorf("%d events are kept, want maxEvents+1", len(events))
 	}
 	for text, want := range map[string]int{"command=flushdb": 2 * maxEvents, "user=guest": maxDenials + 2, "suppressed=980": 1} {
 		if n := strings.Count(log.String(), text); n != want {

@@ -12,10 +12,10 @@ import (
 	"phonond/redisproto"
 )
 
-// collector reads a Source for each scrape.
+// collector reads a Source on each scrape.
 type collector struct{ Source }
 
-// Describe sends the rows that Collect has values for.
+// Describe implements [prometheus.Collector]. It omits the histograms that are registered separately.
 func (c collector) Describe(to chan<- *prometheus.Desc) {
 	for _, r := range rows {
 		if r != logWrite && r != apply && r != commit {
@@ -24,7 +24,7 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends the present values.
+// Collect implements [prometheus.Collector].
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	out := sink(to)
 	out.set(info, 1, c.Node, c.Region, c.Version)
@@ -77,7 +77,7 @@ func truth(b bool) float64 {
 	return 0
 }
 
-// unix returns 0 for the zero time.
+// unix converts t to Unix seconds, and the zero time to 0.
 func unix(t time.Time) float64 {
 	if t.IsZero() {
 		return 0
@@ -85,7 +85,7 @@ func unix(t time.Time) float64 {
 	return float64(t.UnixMilli()) / 1000
 }
 
-// sink gets the metrics of one scrape.
+// sink receives the metrics of one scrape.
 type sink chan<- prometheus.Metric
 
 func (s sink) set(r *Row, value float64, labels ...string) {
@@ -96,7 +96,7 @@ func (s sink) set(r *Row, value float64, labels ...string) {
 	s <- prometheus.MustNewConstMetric(r.desc, kind, value, labels...)
 }
 
-// spread sends a histogram. counts has one more number than bounds: that of the values above all of them.
+// histogram sends a histogram. counts has one more element than bounds, for the values above the last bound.
 func (s sink) spread(r *Row, sum time.Duration, bounds []time.Duration, counts []int64, labels ...string) {
 	total, below := uint64(0), make(map[float64]uint64, len(bounds))
 	for i, n := range counts {

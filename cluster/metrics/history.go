@@ -1,8 +1,5 @@
 package metrics
 
-// This part keeps what a node has measured in the last hour, and what happened there. It needs no other program, and a bounded piece
-// of memory.
-
 import (
 	"cmp"
 	"maps"
@@ -12,62 +9,62 @@ import (
 )
 
 const (
-	// Every is the time between two values of a series.
+	// SampleInterval is the time between two values of a series.
 	Every = 10 * time.Second
 	kept  = int(time.Hour / Every)
-	// maxEvents is how many events are kept, and how many entries of the audit log besides.
+	// maxEvents is how many events are retained, and separately how many audit entries.
 	maxEvents = 500
 )
 
-// Missing stands for a value that was not measured: the node did not run, or did not do this.
+// Missing marks a value that was not measured, because the node was down or the series did not apply.
 const Missing = -1
 
-// Name names a series. Group is "" if it is about the whole node.
+// SeriesKey identifies a series. Group is "" for node-wide series.
 type Name struct {
 	What  string `json:"what"`
 	Group string `json:"group"`
 }
 
-// Series has the values of one measure, the oldest first.
+// Series holds the values of one time series, oldest first.
 type Series struct {
 	Name
 	Values []int64 `json:"values"`
 }
 
-// Event is something that happened on a node.
+// Event is an entry in a node's history.
 type Event struct {
 	At    int64  `json:"at"` // Unix time in ms
 	What  string `json:"what"`
-	Group string `json:"group"` // "" if it is about the whole node
-	Who   string `json:"who"`   // the user, for what an operator did
-	Node  string `json:"node"`  // the node that it is about, "" if it is this one
+	Group string `json:"group"` // "" for node-wide events
+	Who   string `json:"who"`   // the user, for audit entries
+	Node  string `json:"node"`  // the node concerned, or "" for this node
 
-	// Only entries of the audit log have these: see [redisproto.AuditEntry].
+	// These fields are set only in audit entries: see [redisproto.AuditEntry].
 	Client  string `json:"client,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
-	command string // the name
+	command string // the command name
 }
 
-// History is what a node tells of its last hour.
+// History is a node's series and events from the last hour.
 type History struct {
-	From   int64    `json:"from"` // Unix time in seconds of the first values
+	From   int64    `json:"from"` // Unix time, in seconds, of the first value
 	Series []Series `json:"series"`
 	Events []Event  `json:"events"`
 }
 
-// Recorder keeps the last hour of a node.
+// Recorder keeps the last hour of a node's series and events in bounded memory.
 type Recorder struct {
-	Uptime func() time.Duration // goes on while the machine sleeps
+	Uptime func() time.Duration // a monotonic clock that keeps running during suspend
 
 	mu     sync.Mutex
-	slot   int64     // the number of the latest values, in steps of Every since the machine has started
-	at     time.Time // when these values came
+	slot   int64     // index of the latest sample: uptime divided by SampleInterval
+	at     time.Time // wall-clock time of the latest sample
 	series map[Name]*[kept]int64
 	events []Event
 	audit  []Event
 }
 
-// Note stores the present values. A series that is not among them gets [Missing].
+// Record stores one sample. Series absent from values get [Missing].
 func (r *Recorder) Note(now time.Time, values map[Name]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,11 +90,11 @@ func (r *Recorder) Note(now time.Time, values map[Name]int64) {
 		s[slot%int64(kept)] = v
 	}
 	maps.DeleteFunc(r.series, func(_ Name, s *[kept]int64) bool {
-		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing }) // of a group that has left the node
+		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing }) // such as the series of a replica that has left the node
 	})
 }
 
-// Tell notes that something happened.
+// AddEvent appends an event, evicting the oldest if necessary.
 func (r *Recorder) Tell(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,7 +104,7 @@ func (r *Recorder) Tell(e Event) {
 	r.events = append(r.events, e)
 }
 
-// Since returns the values that came after a Unix time in seconds, and the events.
+// Since returns the values and events after a Unix time in seconds.
 func (r *Recorder) Since(after int64) (h History) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

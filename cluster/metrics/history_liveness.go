@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// lookEvery is the time between two looks at which nodes answer.
+// livenessInterval is how often the nodes' reachability is checked.
 const lookEvery = 2 * time.Second
 
-// Watch notes which nodes stop answering, and which answer again, until ctx ends. Only one node of the cluster at a time does it: the one
-// for which Silent returns true.
+// Watch records nodes becoming unreachable and reachable again, until ctx is done. Only one node of the cluster
+// does so at a time: see [SampleSource].
 func (s *Sampler) Watch(ctx context.Context) {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
@@ -31,7 +31,7 @@ func (s *Sampler) Watch(ctx context.Context) {
 	}
 }
 
-// compare notes how the nodes that do not answer have changed.
+// compare records the differences between two sets of unreachable nodes as events.
 func (s *Sampler) compare(before, silent []string, now time.Time) {
 	for _, node := range silent {
 		if !slices.Contains(before, node) {

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// Spread collects durations, and tells their percentiles since it was last asked. It is an observer of package group. A percentile is at
-// most an eighth too high.
+// Percentiles is a [group.Observer] that reports percentiles of the durations observed since the last
+// [Percentiles.Take]. It overestimates by at most an eighth.
 type Spread struct{ counts [spreadBuckets]atomic.Int64 }
 
-// Each power of two, in µs, has eight buckets. The last one is for more than half an hour.
+// There are eight buckets per power of two of microseconds. The last holds everything above half an hour.
 const spreadBuckets = 32 * 8
 
 func bucketOf(us uint64) int {
 	if us < 8 {
 		return int(us)
 	}
-	power := bits.Len64(us) - 4 // so that us>>power is from 8 to 15
+	power := bits.Len64(us) - 4 // so that us>>power is in [8, 15]
 	return min((power+1)*8+int(us>>power)-8, spreadBuckets-1)
 }
 
-// topOf returns the longest duration in a bucket, in µs.
+// upperBound returns the longest duration in a bucket, in µs.
 func topOf(bucket int) int64 {
 	if bucket < 8 {
 		return int64(bucket)
@@ -35,7 +35,7 @@ func (s *Spread) Observe(seconds float64) {
 	s.counts[bucketOf(uint64(max(seconds, 0)*float64(time.Second/time.Microsecond)))].Add(1)
 }
 
-// Take returns how many durations there were, and the percentiles 50 and 99 in µs.
+// Take returns the number of durations and their p50 and p99 in µs, and resets the counts.
 func (s *Spread) Take() (count, middle, slow int64) {
 	var counts [spreadBuckets]int64
 	for i := range counts {
@@ -45,7 +45,8 @@ func (s *Spread) Take() (count, middle, slow int64) {
 	return count, percentile(counts[:], topOf, 50), percentile(counts[:], topOf, 99)
 }
 
-// percentile returns the top of the bucket that has a percentile of all that was counted, [Missing] if nothing was.
+// percentile returns the upper bound of the bucket that contains the given percentile, or [Missing] if all
+// counts are 0.
 func percentile(counts []int64, top func(bucket int) int64, percent int64) int64 {
 	total := int64(0)
 	for _, n := range counts {

@@ -10,16 +10,17 @@ import (
 	"phonond/redisproto"
 )
 
-// SampleSource is what a node tells of itself. All functions but Silent return at once.
+// SampleSource provides a node's values for the history. Only Unreachable may block.
 type SampleSource struct {
-	Server func() *redisproto.Server // nil before the port for clients is open
+	Server func() *redisproto.Server // returns nil until the client port is open
 	Groups func() map[string]*group.Group
 	Memory func() int64
-	// Silent asks all nodes, and returns those that do not answer. mine is false if another node of the cluster notes them.
+	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
+	// recording them.
 	Silent func() (nodes []string, mine bool)
 }
 
-// Sampler measures a node for a [Recorder].
+// Sampler periodically samples a node into a [Recorder].
 type Sampler struct {
 	SampleSource
 	Recorder
@@ -28,18 +29,18 @@ type Sampler struct {
 	commits map[string]*Spread // by group
 	syncs   map[string]*Spread
 
-	calls   []int64 // of clients, by how long they took, at the last look
+	calls   []int64 // the command latency histogram at the previous sample
 	waits   map[string]group.Histogram
 	entries map[string]int64
 	elected map[string]int64
 }
 
-// NewSampler returns a sampler that measures nothing yet.
+// NewSampler returns a sampler. Call [Sampler.Run] to start it.
 func NewSampler(s SampleSource, uptime func() time.Duration) *Sampler {
 	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Spread{}, syncs: map[string]*Spread{}}
 }
 
-// Timers returns what measures the commits of a group, and its writes to the disk.
+// Timers returns the observers of a group's commit latency and log sync latency.
 func (s *Sampler) Timers(name string) (commits, syncs *Spread) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,11 +50,11 @@ func (s *Sampler) Timers(name string) (commits, syncs *Spread) {
 	return s.commits[name], s.syncs[name]
 }
 
-// Run measures until ctx ends.
+// Run samples until ctx is done.
 func (s *Sampler) Run(ctx context.Context) {
 	s.waits, s.entries, s.elected = map[string]group.Histogram{}, map[string]int64{}, map[string]int64{}
 	s.Tell(Event{At: time.Now().UnixMilli(), What: "the node has started"})
-	s.values() // later values are differences
+	s.values() // sets the baseline for the first deltas
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
 	for last := s.Uptime() / Every; ; {
@@ -70,7 +71,7 @@ func (s *Sampler) Run(ctx context.Context) {
 	}
 }
 
-// elections notes which groups this node has begun to lead.
+// elections records an event for each group that has elected this node since the last call.
 func (s *Sampler) elections(now time.Time) {
 	for name, g := range s.Groups() {
 		elected, term := g.Elections()
@@ -81,7 +82,7 @@ func (s *Sampler) elections(now time.Time) {
 	}
 }
 
-// values measures what has happened since the last call.
+// values returns a sample that covers the time since the last call.
 func (s *Sampler) values() map[Name]int64 {
 	seconds := int64(Every / time.Second)
 	v := map[Name]int64{{What: "memory"}: s.Memory()}
@@ -91,7 +92,7 @@ func (s *Sampler) values() map[Name]int64 {
 		total := int64(0)
 		for i, n := range calls {
 			if i < len(s.calls) {
-				since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT sets them to 0
+				since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT resets the counters
 			}
 			total += since[i]
 		}
@@ -116,7 +117,7 @@ func (s *Sampler) values() map[Name]int64 {
 	return v
 }
 
-// lockWait returns for how long clients have waited for locks lately, in µs.
+// lockWait returns the p99 lock wait time since the last call, in µs.
 func (s *Sampler) lockWait(name string, now group.Histogram) int64 {
 	since, last := make([]int64, len(now.Counts)), s.waits[name]
 	for i, n := range now.Counts {

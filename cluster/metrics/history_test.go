@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// hour is a recorder whose clock a test sets.
+// fakeRecorder is a Recorder with a manual clock.
 type hour struct {
 	Recorder
 	now time.Duration
@@ -20,7 +20,7 @@ func newHour() *hour {
 
 func (h *hour) wall() time.Time { return time.Unix(1_800_000_000, 0).Add(h.now) }
 
-// note stores a value after a while.
+// record advances the clock and stores a value.
 func (h *hour) note(after time.Duration, v int64) {
 	h.now += after
 	h.Note(h.wall(), map[Name]int64{{What: "commands"}: v})
@@ -33,13 +33,13 @@ func TestAnHourIsKept(t *testing.T) {
 	}
 	got := h.Since(0)
 	if len(got.Series) != 1 || len(got.Series[0].Values) != kept || got.Series[0].Values[0] != 5 || got.Series[0].Values[kept-1] != int64(kept+4) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("history = %+v, want one series with the last hour's values", got)
 	}
 	if want := h.wall().Add(-time.Hour + Every).Unix(); got.From != want {
-		t.Errorf("the values begin at %d, want %d", got.From, want)
+		t.Errorf("From = %d, want %d", got.From, want)
 	}
 	if later := h.Since(h.wall().Add(-3 * Every).Unix()); !slices.Equal(later.Series[0].Values, []int64{int64(kept + 2), int64(kept + 3), int64(kept + 4)}) {
-		t.Errorf("the values of the last 30 s are %+v", later)
+		t.Errorf("last 30 s = %+v, want the last three values", later)
 	}
 }
 
@@ -48,13 +48,13 @@ func TestGapsStayEmpty(t *testing.T) {
 	h.note(Every, 1)
 	h.note(3*Every, 2)
 	if got := h.Since(h.wall().Add(-4 * Every).Unix()).Series[0].Values; !slices.Equal(got, []int64{1, Missing, Missing, 2}) {
-		t.Errorf("%d", got)
+		t.Errorf("values = %d, want two Missing between 1 and 2", got)
 	}
-	h.now += 2 * time.Hour // the machine slept
+	h.now += 2 * time.Hour // the machine was suspended
 	h.Note(h.wall(), map[Name]int64{{What: "memory"}: 3})
 	got := h.Since(0)
 	if len(got.Series) != 1 || got.Series[0].What != "memory" || slices.Max(got.Series[0].Values[:kept-1]) != Missing {
-		t.Errorf("%+v", got)
+		t.Errorf("history after a suspend = %+v, want only the new value", got)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestEventsOfAnHour(t *testing.T) {
 	}
 	h.note(Every, 1)
 	if got := h.Since(0).Events; len(got) != maxEvents || got[0].At != h.wall().Add(-Every+10*time.Millisecond).UnixMilli() {
-		t.Errorf("%d events since %d", len(got), got[0].At)
+		t.Errorf("got %d events from %d on, want the newest maxEvents", len(got), got[0].At)
 	}
 	h.note(2*time.Hour, 1)
 	if got := h.Since(0).Events; len(got) != 0 {
@@ -76,27 +76,27 @@ func TestEventsOfAnHour(t *testing.T) {
 func TestPercentiles(t *testing.T) {
 	var s Spread
 	if n, middle, slow := s.Take(); n != 0 || middle != Missing || slow != Missing {
-		t.Errorf("of nothing: %d %d %d", n, middle, slow)
+		t.Errorf("Take() without observations = %d, %d, %d; want 0 and Missing", n, middle, slow)
 	}
 	for us := range 1000 {
 		s.Observe(float64(us+1) / 1e6)
 	}
 	n, middle, slow := s.Take()
 	if n != 1000 || middle < 500 || middle > 563 || slow < 990 || slow > 1114 {
-		t.Errorf("%d durations, half of them below %d µs and 99 %% below %d µs", n, middle, slow)
+		t.Errorf("Take() = %d, p50 %d µs, p99 %d µs; want 1000, about 500 and about 990", n, middle, slow)
 	}
 	for us := range uint64(1 << 20) {
 		if top := topOf(bucketOf(us)); top < int64(us) || top > int64(us+us/8) {
-			t.Fatalf("%d µs count as %d", us, top)
+			t.Fatalf("upper bound for %d µs = %d, want at most an eighth more", us, top)
 		}
 	}
 	s.Observe(1e6)
 	if _, middle, _ = s.Take(); middle < 1800e6 {
-		t.Errorf("very long durations count as %d µs", middle)
+		t.Errorf("p50 of a very long duration = %d µs, want at least half an hour", middle)
 	}
 }
 
-// A node that does not answer is noted once, and so is its return.
+// Each outage of a node is recorded once, and so is its return.
 func TestNodesThatDoNotAnswer(t *testing.T) {
 	h := newHour()
 	s := Sampler{Recorder: Recorder{Uptime: h.Uptime}}
@@ -111,6 +111,6 @@ func TestNodesThatDoNotAnswer(t *testing.T) {
 		got = append(got, e.Node+": "+e.What)
 	}
 	if want := []string{"a: the node does not answer", "b: the node does not answer", "a: the node answers again", "b: the node answers again"}; !slices.Equal(got, want) {
-		t.Errorf("%q", got)
+		t.Errorf("events = %q, want %q", got, want)
 	}
 }

@@ -1,5 +1,7 @@
-// Package metrics describes a node to Prometheus. A scrape reads the counters that the node has anyway; only the durations of
-// [Metrics.Timers] are measured for it.
+// Package metrics exports a node's Prometheus metrics, keeps a one-hour in-memory history for PHONON.HISTORY
+// and the console, and writes the audit log. Package cluster wires it to the node. A scrape reads counters that
+// the node maintains anyway; only the durations in [Metrics.Timers] are measured for it. The package never
+// affects how requests are served.
 package metrics
 
 import (
@@ -18,30 +20,31 @@ import (
 	"phonond/redisproto"
 )
 
-// Source is what a node tells about itself. Only Serves and Ready may wait for other nodes, and only briefly.
+// Source provides a node's values for the metrics. Only Serves and Ready may block on other nodes, and only
+// briefly.
 type Source struct {
 	Node, Region, Version string
 
-	Serves       func() error // as the probes
+	Serves       func() error // Serves and Ready run the probes
 	Ready        func() error
-	Closed       func() error              // why all groups reject the commands of clients, nil if they do not
-	Server       func() *redisproto.Server // nil before the port for clients is open
+	Closed       func() error              // why all groups reject client commands, or nil
+	Server       func() *redisproto.Server // returns nil until the client port is open
 	Groups       func() map[string]*group.Group
 	Restoring    func() bool
 	Mirrors      func() []mirror.Status
 	Disk         func() (space storage.Space, watched bool)
 	Memory       func() (used, limit int64)
 	MemoryFull   func() bool
-	Certificates func() map[string]time.Time // when they end, by what they are for
-	Backup       func() time.Time            // the last one; zero if there was none
+	Certificates func() map[string]time.Time // expiry times, by use
+	Backup       func() time.Time            // time of the last backup; zero if there is none
 	Clocks       func() *clock.Comparison
 
-	// These count since the start.
+	// Counters since the process started.
 	FencingRejects, MessagesLost, EventsDropped, ReadsEverywhere func() int64
 	NearReads                                                    func() (calls int64, ages time.Duration)
 }
 
-// Metrics are the metrics of one node.
+// Metrics is the Prometheus registry of one node.
 type Metrics struct {
 	registry                *prometheus.Registry
 	logWrite, apply, commit *prometheus.HistogramVec
@@ -59,12 +62,12 @@ func New(s Source) *Metrics {
 	return m
 }
 
-// Timers returns the histograms for the steps of a group's writes.
+// Timers returns the histograms for the stages of a group's writes.
 func (m *Metrics) Timers(name string) group.Timers {
 	return group.Timers{LogWrite: m.logWrite.WithLabelValues(name), Apply: m.apply.WithLabelValues(name), Commit: m.commit.WithLabelValues(name)}
 }
 
-// Handler answers scrapes.
+// Handler returns the HTTP handler for scrapes.
 func (m *Metrics) Handler(log *slog.Logger) http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), ErrorHandling: promhttp.ContinueOnError, EnableOpenMetrics: true,

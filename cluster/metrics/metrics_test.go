@@ -52,7 +52,7 @@ func source() Source {
 	}
 }
 
-// TestNamesFollowTheRules: Prometheus's own checks find nothing wrong with the names and units.
+// Prometheus's linter finds no problem with the names and units.
 func TestNamesFollowTheRules(t *testing.T) {
 	m := New(source())
 	m.Timers("a").Apply.Observe(0.001)
@@ -83,7 +83,7 @@ func TestScrape(t *testing.T) {
 	}
 }
 
-// TestHistograms: a count of Prometheus includes those below it.
+// Each Prometheus bucket includes the counts of all lower buckets.
 func TestHistograms(t *testing.T) {
 	var h group.Histogram
 	h.Counts[0], h.Counts[2], h.Counts[len(h.Counts)-1], h.Sum = 2, 3, 1, 90*time.Minute
@@ -94,12 +94,12 @@ func TestHistograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, sum := got.Histogram.GetSampleCount(), got.Histogram.GetSampleSum(); n != 6 || sum != 5400 {
-		t.Errorf("%d values with the sum %v", n, sum)
+		t.Errorf("count = %d and sum = %v, want 6 and 5400", n, sum)
 	}
 	want := map[float64]uint64{0.001: 2, 0.005: 2, 0.01: 5, 600: 5}
 	for _, b := range got.Histogram.Bucket {
 		if n, ok := want[b.GetUpperBound()]; ok && b.GetCumulativeCount() != n {
-			t.Errorf("%d values are up to %v, want %d", b.GetCumulativeCount(), b.GetUpperBound(), n)
+			t.Errorf("count = %d in bucket le=%v, want %d", b.GetCumulativeCount(), b.GetUpperBound(), n)
 		}
 	}
 }

@@ -1,5 +1,7 @@
-// Package rebalance is what a node does for the groups that it leads. It hands a group over when another node should lead, and
-// changes the members of a group, one safe step after the other.
+// Package rebalance runs the background tasks with which a group's leader converges on the cluster metadata.
+// [Leader] transfers leadership to better nodes and changes Raft membership one safe step at a time. [Migrator]
+// moves keys between groups. Package cluster starts the tasks, and package admin queries them. It never decides
+// where replicas or keys belong: package metadata does.
 package rebalance
 
 import (
@@ -17,30 +19,30 @@ import (
 	"phonond/fsm/system"
 )
 
-// Lead has what a node needs for the groups that it leads.
+// Leader manages the leadership and membership of the groups that this node leads.
 type Lead struct {
 	Node, Region string        // of this node
-	Settle       time.Duration // how long a voter of the home region must have been healthy before it gets the leadership back
+	Settle       time.Duration // how long a home voter must stay healthy before leadership returns to it
 	Log          *slog.Logger
 	Tasks        *tasks.Tasks
 	State        *metadata.State
 	Peers        *rpc.Peers
 	Survey       *health.Survey
-	Writes       *storage.SlowDiskDetector // judges how long writes to this node's disk take
+	Writes       *storage.SlowDiskDetector // detects slow writes on this node's disk
 	Slow         SlowDisk
 
 	Space  func() storage.Space           // of this node's disk
-	Groups func() map[string]*group.Group // the replicas on this node, by the names of their groups
+	Groups func() map[string]*group.Group // returns the local replicas by group name
 }
 
 const (
-	// lookEvery is how often a leader checks whether another node should lead.
+	// checkInterval is how often a leader checks whether another node should lead.
 	lookEvery = time.Second
-	// transferTimeout is how long a leader may take to hand over.
+	// transferTimeout bounds a leadership transfer.
 	transferTimeout = 10 * time.Second
 )
 
-// Answers has what this node answers other nodes.
+// Handlers returns the RPC handlers for leadership transfers by method name.
 func (l *Lead) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// transfers the leadership of a group
@@ -48,31 +50,31 @@ func (l *Lead) Answers() map[string]rpc.Handler {
 	}
 }
 
-// HandOver transfers the leadership to a node, or to the best voter if to is "".
+// Transfer transfers the leadership of a locally led group to a node, or to the best voter if to is "".
 func (l *Lead) HandOver(ctx context.Context, g *group.Group, to string) error {
 	candidates := []string{to}
 	if to == "" {
 		candidates = l.State.Load().Group(g.Name()).Leaders
 	}
-	successor, err := l.successor(g, candidates, storage.SpaceFull) // a full disk is better than no leader
+	successor, err := l.successor(g, candidates, storage.SpaceFull) // a leader with a full disk is better than none
 	if err != nil {
 		return err
 	}
 	return g.TransferLeadership(ctx, successor)
 }
 
-// transfer has a node lead a group from now on that this node leads. All writes wait for the outcome.
+// transferTo transfers leadership to target and logs a failure. All writes block until it returns.
 func (l *Lead) transfer(g *group.Group, heir string) {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout)
 	defer cancel()
 	if err := g.TransferLeadership(ctx, heir); err != nil {
-		l.Log.Warn("could not transfer the leadership", "group", g.Name(), "to", heir, "error", err)
+		l.Log.Warn("failed to transfer leadership", "group", g.Name(), "to", heir, "error", err)
 	}
 }
 
-// Heirs returns the nodes which take over a group when the process of its leader has ended: those in its home region, which
-// are near each other, and then one other. Voters that are far from each other could ask for votes at the same time, and none
-// would be elected.
+// FailoverOrder returns the nodes that stand for election, in order, when a leader's process exits: the voters
+// in the home region, which are close to each other, and then one other. Distant voters could start elections
+// simultaneously and split the vote.
 func Heirs(state *system.State, name, leader string) (list []string) {
 	spec := state.Group(name)
 	if spec == nil {

@@ -7,9 +7,9 @@ import (
 	"phonond/cluster/storage"
 )
 
-// PreferHome transfers the leadership of groups that this node leads to their home region. If nobody
-// else has led since the group was started, it does so at once; else when a voter there has been
-// healthy for a while.
+// PreferHome transfers locally led groups back to their home region, until the node stops. It does so
+// immediately if this node is the group's first leader since startup, and otherwise once a home voter has been
+// healthy for HomeDelay.
 func (l *Lead) PreferHome() {
 	notBefore := map[string]time.Time{} // by group
 	for l.Tasks.Pause(lookEvery, false) {
@@ -25,16 +25,15 @@ func (l *Lead) PreferHome() {
 			if time.Now().Before(notBefore[name]) {
 				continue
 			}
-			l.Log.Info("transferring the leadership back to the home region", "group", name, "to", heir)
+			l.Log.Info("transferring leadership back to the home region", "group", name, "to", heir)
 			l.transfer(g, heir)
-			// Writes wait during an attempt, even if it fails. So do not try again at once.
+			// Even a failed attempt blocks writes, so do not retry immediately.
 			notBefore[name] = time.Now().Add(l.Settle)
 		}
 	}
 }
 
-// heir returns the best voter of the home region to lead the group instead of this node, or "" if none
-// can.
+// homeTarget returns the best transfer target in the group's home region, or "" if there is none.
 func (l *Lead) heir(name string, g *group.Group) string {
 	state := l.State.Load()
 	spec := state.Group(name)

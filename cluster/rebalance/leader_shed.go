@@ -7,13 +7,12 @@ import (
 	"phonond/cluster/storage"
 )
 
-// shedEvery is how long a leader that should not lead waits before it tries again to transfer the
-// leadership. Writes wait during each attempt.
+// transferBackoff is the delay between attempts to give up leadership. Each attempt blocks writes.
 const shedEvery = 10 * time.Second
 
-// Shed transfers the leadership of groups to voters with more room on their disks, while the disk
-// here is low or full. A node of a witness region always hands over to another region: it can be elected
-// when a leader is lost, but it may be small and far from all clients.
+// ShedUnfit transfers leadership to voters with more free space while the local disk is low or full. A node in
+// a witness region always transfers: it may be elected after a leader fails, but it may be small and far from
+// all clients.
 func (l *Lead) Shed() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(lookEvery, false) {
@@ -30,7 +29,7 @@ func (l *Lead) Shed() {
 			if err != nil {
 				continue
 			}
-			l.Log.Warn("transferring the leadership, which this node should not have", "group", name, "to", heir, "disk", level, "witness", witness)
+			l.Log.Warn("transferring leadership because this node is a witness or low on disk space", "group", name, "to", heir, "disk", level, "witness", witness)
 			l.transfer(g, heir)
 			notBefore[name] = time.Now().Add(shedEvery)
 		}

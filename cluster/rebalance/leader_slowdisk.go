@@ -10,28 +10,28 @@ import (
 )
 
 const (
-	// patience is how long clients may wait for a leader's disk alone. Then the leader hands over to a voter with a clearly
-	// faster disk.
+	// maxDiskWait is how long clients may be kept waiting solely by the leader's disk before it transfers
+	// leadership to a voter with a clearly faster one.
 	patience = 3 * time.Second
-	// slowMemory is how long a slow disk counts as slow after it was seen to be. So the lead does not go back and forth when a
-	// disk is slow again and again.
+	// slowDiskPenalty is how long a disk stays marked as slow, so that an intermittently slow disk does not
+	// make leadership flap.
 	slowMemory = 10 * time.Minute
-	// slowerThanFar is how long a write takes on a disk that is worse than a leader in another region.
+	// slowerThanRemote is the write latency above which a leader in another region is preferable.
 	slowerThanFar = storage.VerySlowWrite
 )
 
-// SlowDisk remembers that this node's disk was slow.
+// SlowDisk records that this node's disk was recently slow.
 type SlowDisk struct {
 	until atomic.Pointer[time.Time]
 }
 
-// Lately reports whether this node should lead no group if others can.
+// Recently reports whether the disk is marked as slow. If so, this node should lead only when no other can.
 func (s *SlowDisk) Lately() bool {
 	until := s.until.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-// note remembers that the disk is slow, and reports whether that is new.
+// mark marks the disk as slow, and reports whether it was unmarked before.
 func (s *SlowDisk) note() (news bool) {
 	news = !s.Lately()
 	until := time.Now().Add(slowMemory)
@@ -39,7 +39,7 @@ func (s *SlowDisk) note() (news bool) {
 	return news
 }
 
-// LeaveSlowDisk hands over the groups that this node leads when clients wait for its disk.
+// ShedSlowDisk transfers leadership away while this node's disk keeps clients waiting, until the node stops.
 func (l *Lead) LeaveSlowDisk() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(lookEvery, false) {
@@ -58,7 +58,7 @@ func (l *Lead) LeaveSlowDisk() {
 				continue
 			}
 			if heir := l.fasterHeir(name, g, write); heir != "" {
-				l.Log.Warn("transferring the leadership to a node with a faster disk", "group", name, "to", heir)
+				l.Log.Warn("transferring leadership to a node with a faster disk", "group", name, "to", heir)
 				l.transfer(g, heir)
 			}
 			notBefore[name] = time.Now().Add(shedEvery)
@@ -66,8 +66,8 @@ func (l *Lead) LeaveSlowDisk() {
 	}
 }
 
-// fasterHeir returns the voter that should lead a group instead of this node, whose disk takes so long for a write. It returns ""
-// if that would not help.
+// fasterTarget returns a transfer target with a faster disk than this node's, whose write latency is given. It
+// returns "" if a transfer would not help.
 func (l *Lead) fasterHeir(name string, g *group.Group, write time.Duration) string {
 	others := map[string]time.Duration{}
 	for _, id := range g.Status().Voters {

@@ -12,19 +12,19 @@ import (
 	"phonond/cluster/storage"
 )
 
-// maxSilence is how long ago a replica may last have heard from its leader to be accepted as the next one.
+// maxContactAge is how recently a transfer target must have heard from the leader.
 const maxSilence = time.Second
 
-// errNoSuccessor is returned if none of the asked nodes can take over.
-var errNoSuccessor = errors.New("no other voter is up to date and well")
+// errNoTarget is returned if no candidate can take over leadership.
+var errNoSuccessor = errors.New("no other voter is healthy and up to date")
 
-// successor returns the best candidate to take over the group: a voter in touch with the leader that
-// has all committed entries, and whose disk is at the given level or a better one. Check this before a
-// transfer: all requests wait while it is tried, even if the candidate cannot take over.
+// pickTarget returns the best transfer target among candidates: a voter that is in contact with the leader, has
+// all committed entries, and whose disk level is no worse than worst. Call it before every transfer, because
+// even a doomed attempt blocks all requests.
 func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Level) (string, error) {
 	mine := g.Status()
 	reason := errNoSuccessor
-	best := "" // the first candidate at the best level so far
+	best := "" // the first candidate with the best disk level so far
 	for _, id := range candidates {
 		if id == l.Node || !slices.Contains(mine.Voters, id) {
 			continue
@@ -44,7 +44,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Leve
 			switch {
 			case level <= worst:
 			case s.SlowDisk && s.Space.Level <= worst:
-				reason = fmt.Errorf("node %s: its disk was slow in the last minutes", id)
+				reason = fmt.Errorf("node %s: its disk was recently slow", id)
 				continue
 			default:
 				reason = fmt.Errorf("node %s: its disk is %s", id, s.Space.Describe())
@@ -58,7 +58,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Leve
 				continue
 			}
 			if s.Term > mine.Term {
-				reason = fmt.Errorf("node %s takes part in a later election: %w", id, group.ErrTransferUnconfirmed)
+				reason = fmt.Errorf("node %s is in a later term: %w", id, group.ErrTransferUnconfirmed)
 				continue
 			}
 			reason = fmt.Errorf("node %s is not up to date: its last entry is %d, the group has committed %d, and it heard from the leader %v ago", id, s.LastLog, mine.Commit, s.LastContact)
@@ -70,7 +70,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Leve
 	return "", reason
 }
 
-// diskLevel returns how well a replica's disk suits a leader. A slow disk counts as one that is low.
+// diskLevel ranks a replica's disk for leadership. A slow disk ranks like a low one.
 func diskLevel(s group.Status) storage.Level {
 	if s.SlowDisk {
 		return max(s.Space.Level, storage.SpaceLow)

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// takeoverTime is how long the next leader may take until it serves clients. Together with transferTimeout and
-	// peers.Timeout it is less than clients wait for a reply.
+	// takeoverTimeout is how long the new leader has to start serving. Added to transferTimeout and
+	// rpc.Timeout, it must stay below the time that clients wait for a reply.
 	takeoverTime = 2 * time.Second
 	takeoverLook = 50 * time.Millisecond
 )
 
-// transfer asks a leader to transfer its leadership.
+// transferRequest is the request of the "transfer" RPC.
 type transfer struct {
 	Group string `json:"group"`
-	To    string `json:"to"` // "" for the best voter
+	To    string `json:"to"` // "" selects the best voter
 }
 
-// Give gives the lead of a group to a voter, or to the best one if to is "". It returns when that serves clients, or says why it
-// does not.
+// TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
+// if to is "". It returns nil once the new leader is serving.
 func (l *Lead) Give(name, to string) error {
 	spec := l.State.Load().Group(name)
 	switch {
 	case to != "" && !slices.Contains(spec.Voters, to):
-		return fmt.Errorf("node %s is no voter of group %s, only %s", to, name, strings.Join(spec.Voters, ", "))
+		return fmt.Errorf("node %s is not a voter of group %s; its voters are %s", to, name, strings.Join(spec.Voters, ", "))
 	case to != "" && !slices.Contains(spec.Leaders, to):
-		return fmt.Errorf("node %s is in a witness region, which leads no group: choose %s", to, strings.Join(spec.Leaders, ", "))
+		return fmt.Errorf("node %s is in a witness region and cannot lead: choose one of %s", to, strings.Join(spec.Leaders, ", "))
 	}
 	leader, term := "", uint64(0)
 	for _, g := range l.Survey.Groups() {
@@ -45,24 +45,24 @@ func (l *Lead) Give(name, to string) error {
 	}
 	switch {
 	case leader == "":
-		return fmt.Errorf("group %s has no leader that could hand over", name)
+		return fmt.Errorf("group %s has no leader to transfer from", name)
 	case leader == to:
 		return nil
 	}
 	if err := l.askToHandOver(leader, transfer{name, to}); err != nil {
-		return fmt.Errorf("the lead was not handed over: %w", err)
+		return fmt.Errorf("leadership was not transferred: %w", err)
 	}
 	switch next := l.leaderAfter(term, name, spec.Voters); {
 	case next == "":
-		return fmt.Errorf("no other node than %s leads group %s yet: phononctl groups shows when one does", leader, name)
+		return fmt.Errorf("no node has taken over from %s as leader of group %s yet: check phononctl groups", leader, name)
 	case to != "" && next != to:
 		return fmt.Errorf("node %s was elected to lead group %s, not node %s", next, name, to)
 	}
 	return nil
 }
 
-// askToHandOver asks a leader to transfer its leadership. It returns the reason if the node still leads. If the node does not
-// answer, that is not known.
+// requestTransfer asks a leader to transfer leadership. It returns an error only if that node replies that it
+// failed; without a reply, the outcome is unknown.
 func (l *Lead) askToHandOver(leader string, t transfer) error {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout)
 	defer cancel()
@@ -76,7 +76,7 @@ func (l *Lead) askToHandOver(leader string, t transfer) error {
 	return nil
 }
 
-// leaderAfter waits for a leader of a group in a later term that serves clients. It returns "" if there is none soon.
+// leaderAfter waits for a serving leader of the group in a later term. It returns "" after takeoverTimeout.
 func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, takeoverTime)
 	defer cancel()
@@ -104,7 +104,7 @@ func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
 	}
 }
 
-// answerTransfer answers the question "transfer".
+// handleTransfer handles the "transfer" RPC.
 func (l *Lead) answerTransfer(t transfer) error {
 	g := l.Groups()[t.Group]
 	if g == nil || !g.IsLeader() {
@@ -113,17 +113,17 @@ func (l *Lead) answerTransfer(t transfer) error {
 	return l.handOverNow(g, t.To)
 }
 
-// handOverNow transfers the leadership as [Lead.HandOver] does, and waits for the outcome. It returns nil if this node does not
-// lead the group any more.
+// transferAndWait is like [Leader.Transfer], but waits for the outcome. It returns nil if this node is no
+// longer the leader.
 func (l *Lead) handOverNow(g *group.Group, to string) error {
-	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second) // the node that asks should get the reason
+	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second) // leave time to report the error to the caller
 	defer cancel()
 	err := l.HandOver(ctx, g, to)
-	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil { // this node leaves a slow disk, for example
+	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil { // another transfer is in progress, for example away from a slow disk
 		time.Sleep(takeoverLook)
 		err = l.HandOver(ctx, g, to)
 	}
-	if errors.Is(err, group.ErrTransferUnconfirmed) { // clients are served meanwhile
+	if errors.Is(err, group.ErrTransferUnconfirmed) { // clients are still served while waiting
 		awaitLoss(ctx, g)
 	}
 	if !g.IsLeader() {
@@ -132,7 +132,7 @@ func (l *Lead) handOverNow(g *group.Group, to string) error {
 	return err
 }
 
-// awaitLoss waits until this node does not lead a group any more, or ctx ends.
+// awaitStepDown blocks until this node no longer leads g, or ctx is done.
 func awaitLoss(ctx context.Context, g *group.Group) {
 	for {
 		changed := g.LeaderChanged()

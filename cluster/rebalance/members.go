@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// stepEvery is how often a leader compares the members of its group with those that the system group
-// wants. A replica has to keep up for this long to get a vote.
+// stepInterval is how often a leader compares its Raft configuration with the metadata. A learner must keep up
+// for this long before it is promoted.
 const stepEvery = time.Second
 
-// ChangeMembers changes the members of the groups that this node leads, one step at a time. Each
-// group's leader does that alone: it knows which replicas have all entries, and nobody else can take a
-// step at the same time. A change that is cut off is taken up by the next leader.
+// ChangeMembers converges the Raft configuration of each locally led group on the metadata, one step at a time,
+// until the node stops. Only the leader does this, because it alone tracks which replicas are caught up, and no
+// other node can then take a concurrent step. The next leader resumes an interrupted change.
 func (l *Lead) ChangeMembers() {
 	changers := map[string]*changer{}
 	for l.Tasks.Pause(stepEvery, false) {
@@ -27,7 +27,7 @@ func (l *Lead) ChangeMembers() {
 				c = new(changer)
 				changers[name] = c
 			}
-			if !c.busy.Swap(true) { // a step of one group may take long, and must not hold up the others
+			if !c.busy.Swap(true) { // a slow step in one group must not block the others
 				l.Tasks.Go(func() {
 					defer c.busy.Store(false)
 					c.look(l, g)
@@ -37,20 +37,19 @@ func (l *Lead) ChangeMembers() {
 	}
 }
 
-// changer changes the members of one group while this node leads it.
+// changer changes the membership of one group while this node leads it.
 type changer struct {
 	busy atomic.Bool
-	// led says whether this node led the group at the last look, and applied is the last entry that it had
-	// applied then. A replica that has this entry keeps up. If this node did not lead at the last look,
-	// applied is not used: a node that has just started has applied few entries, and a replica that is far
-	// behind may have them, too.
+	// led records whether this node led the group at the previous check, and applied its applied index at that
+	// time. A replica that has reached applied is caught up. applied is ignored unless led is set: a node that
+	// has just started has applied so few entries that even a lagging replica may have them.
 	led     bool
 	applied uint64
-	waits   string    // what the next step waits for
-	later   time.Time // until when the leadership is not handed over, after an attempt has failed
+	waits   string    // what the next step is waiting for
+	later   time.Time // earliest time to retry a failed leadership transfer
 }
 
-// look takes the next step if one is due.
+// check takes the next step if one is due.
 func (c *changer) look(l *Lead, g *group.Group) {
 	led, since := c.led, c.applied
 	c.led = g.IsLeader()
@@ -66,34 +65,34 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	step, err := l.changeMember(g, since)
 	switch {
 	case err != nil:
-		l.Log.Warn("could not change the members of the group", "group", g.Name(), "step", step, "error", err)
+		l.Log.Warn("membership change failed", "group", g.Name(), "step", step, "error", err)
 	case step.Action != "":
-		l.Log.Info("changed the members of the group", "group", g.Name(), "step", step.Action, "replica", step.Name)
+		l.Log.Info("changed group membership", "group", g.Name(), "step", step.Action, "replica", step.Name)
 	case step.Blocker != c.waits:
-		l.Log.Info("the members of the group have to be changed, which waits", "group", g.Name(), "until", step.Blocker)
+		l.Log.Info("membership change is waiting", "group", g.Name(), "until", step.Blocker)
 	}
 	c.waits = step.Blocker
 	g.SetChangeBlocker(step.Blocker)
 	if step.TransferLeadership && time.Now().After(c.later) {
 		if err := l.HandOver(l.Tasks.Ctx, g, ""); err != nil {
-			l.Log.Warn("could not hand over the leadership of a group that this node leaves", "group", g.Name(), "error", err)
-			c.later = time.Now().Add(shedEvery) // writes wait during each attempt
+			l.Log.Warn("failed to transfer leadership of a group that this node is leaving", "group", g.Name(), "error", err)
+			c.later = time.Now().Add(shedEvery) // each attempt blocks writes
 		}
 	}
 }
 
-// changeMember takes the next step. It asks the leader of the system group what is wanted, because an
-// older state may want a replica that is lost.
+// changeMember takes the next step. It reads the latest metadata, because a stale copy may still list a replica
+// that has been lost.
 func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, err error) {
 	s, err := l.State.Latest(l.Tasks.Ctx)
 	if err != nil {
 		return step, err
 	}
 	if s.Settings[metadata.MembersPaused] != "" {
-		return placement.Step{Blocker: "changes of members are paused: phononctl node resume"}, nil
+		return placement.Step{Blocker: "membership changes are paused: phononctl node resume"}, nil
 	}
 	if metadata.Outdated(s, g.Name(), g.Replica()) {
-		l.State.Follow(resp.Str(s.Encode())) // which ends the use of this replica: what it leads is not the group that the state describes
+		l.State.Follow(resp.Str(s.Encode())) // retires this replica, which leads an earlier recovery generation of the group
 		return step, metadata.ErrNotUp
 	}
 	voters, learners := metadata.Names(s.Group(g.Name()))

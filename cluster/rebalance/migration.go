@@ -16,41 +16,43 @@ import (
 )
 
 const (
-	// pieceBytes is about how much is moved at a time. Clients wait for these keys meanwhile.
+	// chunkBytes is the approximate amount of data migrated at a time. Commands on those keys block meanwhile.
 	pieceBytes = 256 << 10
-	keyBytes   = 64 // what a key counts besides its value
-	// knownKeys is how many names of keys a leader keeps in memory. For more it reads the state several times.
+	keyBytes   = 64 // per-key overhead added to the size of its value
+	// maxScannedKeys is how many key names a leader keeps in memory. With more keys, it scans the state
+	// repeatedly.
 	knownKeys = 500_000
-	// clearAtOnce is how many keys an entry deletes after they have moved. No other entry is applied meanwhile.
+	// clearBatch is how many migrated keys one entry deletes. No other entry is applied meanwhile.
 	clearAtOnce = 4000
-	// giveWay is how much longer than for moving keys a leader then leaves the disks and processors to clients. It has to be
-	// long: the state machines of all replicas are busy with a piece, and clients get next to nothing meanwhile.
+	// throttleFactor is the pause after each chunk, as a multiple of the work it took, which leaves disks and
+	// CPUs to clients. It must be large: a chunk occupies the state machines of all replicas, and clients get
+	// almost nothing done meanwhile.
 	giveWay = 9
-	// moveTimeout bounds a step. The next one tries it again.
+	// stepTimeout bounds one step of a migration. The next pass retries it.
 	moveTimeout = 30 * time.Second
 )
 
-// mover moves the keys that leave one group.
+// migration moves the keys that leave one source group.
 type mover struct {
 	*Moves
 	from   *group.Group
-	move   uint64 // its number
-	text   string // where keys live before and after the move
+	move   uint64 // the migration's number
+	text   string // the encoded migrationPlan
 	places fsm.MigrationPlan
-	// returning is set if the keys go back after a cancel. They do so without the room and the copies that a move waits for,
-	// or there would be no way out of such a wait.
+	// returning is set during a rollback, which skips the waits for capacity and offsite copies. Otherwise a
+	// migration stuck on one of them could not be cancelled.
 	returning bool
-	uncopied  bool // the mover has given up waiting for copies
+	uncopied  bool // the wait for offsite copies has been abandoned
 
 	mu       sync.Mutex
-	changed  map[int]map[fsm.KeyName]string // keys that have changed since keys was made: by slot, with their new groups
-	replaced bool                           // changed lacks some keys, because a snapshot has replaced the state since
+	changed  map[int]map[fsm.KeyName]string // keys changed since the last scan, by slot, with their destination groups
+	replaced bool                           // changed is incomplete, because a snapshot has replaced the state since the scan
 	keys     map[int][]leavingKey           // by slot
-	known    int                            // the slots below are in keys
-	// idle is the least time that the two steps of a piece took that do no work. So much of the other steps is waiting for
-	// other nodes, too.
+	known    int                            // keys covers the slots below this one
+	// idle is the shortest observed duration of a chunk's two steps that do no work. It estimates how much of
+	// the other steps is network latency.
 	idle time.Duration
-	// waited is the part of the present piece that was only waiting for copies.
+	// waited is the time that the current chunk spent waiting for offsite copies.
 	waited time.Duration
 }
 
@@ -60,9 +62,9 @@ type leavingKey struct {
 	size int64
 }
 
-// run moves keys until none is left. It stops half-way if an operator has paused moves and no key is closed, if this node leads the group
-// no longer or stops, if the move is cancelled, or after an error, such as a group that does not answer or has no room. [Moves.Run] calls it again a second later,
-// on the node that leads then.
+// run migrates keys until none are left. It returns early if migration is paused and no slot is closed, if this
+// node stops or loses leadership, if the migration is cancelled, or on an error such as an unreachable or full
+// destination. [Migrator.Run] calls it again a second later, on whichever node then leads.
 func (m *mover) run() error {
 	if m.progress().Cleared == fsm.AllSlots {
 		return nil
@@ -71,7 +73,7 @@ func (m *mover) run() error {
 	if m.places, err = ParsePlaces(m.text); err != nil {
 		return err
 	}
-	for _, name := range m.State.Load().RegionNames() { // before any key is closed, all groups have to know where it goes
+	for _, name := range m.State.Load().RegionNames() { // every group must have the plan before any slot is closed
 		if err := m.tell(name, "move.begin", m.number(), m.text); err != nil {
 			return err
 		}
@@ -104,20 +106,20 @@ func (m *mover) run() error {
 	}
 }
 
-// superseded reports whether the move was cancelled, or the node stops.
+// superseded reports whether the migration was cancelled or the node is stopping.
 func (m *mover) superseded() bool {
 	return m.State.Load().LastMigration != m.move || m.Tasks.Ctx.Err() != nil
 }
 
-// number returns the number of the move for commands.
+// number returns the migration's number as a command argument.
 func (m *mover) number() string { return strconv.FormatUint(m.move, 10) }
 
-// others returns the groups of all regions except the one that the keys leave.
+// others returns all data groups except the source.
 func (m *mover) others() []string {
 	return slices.DeleteFunc(m.State.Load().RegionNames(), func(name string) bool { return name == m.from.Name() })
 }
 
-// progress returns how far the group is with this move.
+// progress returns the source group's progress in this migration.
 func (m *mover) progress() (s fsm.MigrationState) {
 	m.from.View(func(machine *fsm.Machine) { s = machine.Migration() })
 	if s.Number != m.move {
@@ -126,7 +128,7 @@ func (m *mover) progress() (s fsm.MigrationState) {
 	return s
 }
 
-// note is called for each key that changes in the group.
+// onChange is called for each key that changes in the source group.
 func (m *mover) note(db int, key string) {
 	from, to, slot := m.places.Of([]byte(key))
 	if from != m.from.Name() || to == from {
@@ -140,37 +142,37 @@ func (m *mover) note(db int, key string) {
 	m.changed[slot][fsm.KeyName{DB: db, Key: key}] = to
 }
 
-// noteSnapshot is called when this node has lost the lead, and another leader sends it a snapshot. A step that has begun before goes on,
-// because its commands reach that leader.
+// onSnapshot is called when this node has lost leadership and installs a snapshot from the new leader. A step
+// in progress continues, because its commands are routed to that leader.
 func (m *mover) noteSnapshot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.replaced = true
 }
 
-// lacksChanges reports whether keys may have changed without being noted.
+// missedChanges reports whether keys may have changed without a call to onChange.
 func (m *mover) lacksChanges() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.replaced
 }
 
-// forget forgets the changes so far.
+// resetChanges discards the changes recorded so far.
 func (m *mover) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.changed, m.replaced = map[int]map[fsm.KeyName]string{}, false
 }
 
-// content returns the present state of the group.
+// snapshot returns a copy-on-write snapshot of the source group.
 func (m *mover) content() (b *fsm.Backup) {
 	m.from.View(func(machine *fsm.Machine) { b = machine.Backup() })
 	return b
 }
 
-// look finds the names of the keys that leave the group, from a slot on, as many as it may keep.
+// scan collects the names of the keys that leave the group, from the given slot on, up to about maxScannedKeys.
 func (m *mover) look(from int) {
-	m.forget() // before the state is read, so that no change is missing in both
+	m.forget() // before taking the snapshot, so that no change is missed by both
 	m.keys, m.known = map[int][]leavingKey{}, fsm.AllSlots
 	total := 0
 	m.content().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
@@ -187,9 +189,9 @@ func (m *mover) look(from int) {
 	})
 }
 
-// piece moves the keys of the next slots.
+// migrateChunk migrates the keys of the next slots.
 func (m *mover) piece(at fsm.MigrationState) error {
-	resumed := at.Closed > at.Cleared // clients wait for the closed keys, so nothing may hold them up, and no others join them
+	resumed := at.Closed > at.Cleared // clients are blocked on the closed slots, so finish those without delay and close no more
 	end, size, to := at.Cleared, int64(0), map[string]int64{}
 	for end < m.known && (end < at.Closed || !resumed && size < pieceBytes) {
 		for _, k := range m.keys[end] {
@@ -220,7 +222,7 @@ func (m *mover) piece(at fsm.MigrationState) error {
 	if took := time.Since(began); m.idle == 0 || took < m.idle {
 		m.idle = took
 	}
-	if m.lacksChanges() { // the keys in the closed slots do not change any more
+	if m.lacksChanges() { // rescanning is safe: keys in closed slots no longer change
 		m.look(at.Cleared)
 		end = min(end, m.known)
 		slot = strconv.Itoa(end)
@@ -237,15 +239,15 @@ func (m *mover) piece(at fsm.MigrationState) error {
 	}); err != nil {
 		return err
 	}
-	for name := range leaving { // keys may have come since the last look
+	for name := range leaving { // keys may have been added since the last scan
 		to[name] += keyBytes
 	}
 	m.awaitCopies(to)
 	return m.clear(leaving, slot)
 }
 
-// leaving returns the keys that leave the group in some slots, by their new groups and in the order of slots. These slots
-// are closed, so the keys do not change any more.
+// leaving returns the keys that leave the group in the slots [from, end), by destination and in slot order.
+// Those slots are closed, so the keys no longer change.
 func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -265,7 +267,7 @@ func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 	return keys
 }
 
-// load stores keys in their new group, where they stay invisible until their slots are opened.
+// load stores keys in their destination group, where they stay invisible until their slots are opened.
 func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
@@ -274,9 +276,9 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 			return err
 		}
 	}
-	for _, id := range state.Sessions(keys) { // after the keys: then a group without room accepts their sessions
+	for _, id := range state.Sessions(keys) { // after the keys, so that even a full group accepts their sessions
 		refusal := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
-		if session.Lost(refusal) { // a part that was opened too late would hold the keys until its time is over
+		if session.Lost(refusal) { // a sub-session opened after its session closed would hold the keys until its TTL expires
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
 			refusal = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
 			cancel()
@@ -293,7 +295,7 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 	return nil
 }
 
-// clear deletes keys that have moved. The last of its entries also says that no others are left in the slots below slot.
+// clear deletes migrated keys from the source. Its last entry also records that all slots below slot are done.
 func (m *mover) clear(moved map[string][]fsm.KeyName, slot string) error {
 	byDB := map[int][]string{}
 	for _, keys := range moved {

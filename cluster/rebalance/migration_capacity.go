@@ -15,10 +15,11 @@ import (
 	"phonond/fsm/system"
 )
 
-// Check returns an error if the move of a state, which has not begun, could not be completed as things are.
+// Check returns an error if the migration planned in s, which has not started yet, could not complete under
+// current conditions.
 func (m *Moves) Check(ctx context.Context, s *system.State) error {
 	if down := m.askLeaders(ctx, 0).Unreachable; len(down) > 0 {
-		return fmt.Errorf("a move needs all groups, and group %s has no leader that can be reached: see phononctl status", strings.Join(down, ", "))
+		return fmt.Errorf("a migration needs all groups, but group %s has no reachable leader: see phononctl status", strings.Join(down, ", "))
 	}
 	before, err := newTable(0, s.KeyPlacement())
 	if err != nil {
@@ -41,7 +42,8 @@ func (m *Moves) Check(ctx context.Context, s *system.State) error {
 	return m.Survey.CheckMove(arriving, leaving)
 }
 
-// sizesFrom asks all nodes, of which the leader of the group answers.
+// sizesFrom returns the bytes that would leave a group, by destination. It calls all nodes, and only the
+// group's leader replies.
 func (m *Moves) sizesFrom(ctx context.Context, s *system.State, from string) (map[string]int64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -58,10 +60,10 @@ func (m *Moves) sizesFrom(ctx context.Context, s *system.State, from string) (ma
 			return sizes, nil
 		}
 	}
-	if s.Features < system.FeatureMerge { // the leader may run a release that cannot measure
+	if s.Features < system.FeatureMerge { // the leader may run a release without this RPC
 		return nil, nil
 	}
-	return nil, fmt.Errorf("the leader of group %s did not say in time how large its keys are: try again", from)
+	return nil, fmt.Errorf("timed out waiting for the leader of group %s to measure its keys: try again", from)
 }
 
 type sizesQuery struct {
@@ -69,7 +71,7 @@ type sizesQuery struct {
 	Places placesText
 }
 
-// sizesSample is how many keys of a database are measured. The sizes of the others are extrapolated.
+// sizesSample is how many keys per database are measured. The rest is extrapolated.
 const sizesSample = 1 << 20
 
 func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
@@ -86,14 +88,15 @@ func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
 	return content.OutgoingBytes(places, sizesSample), nil
 }
 
-// largePiece is the size from which a piece may not fit on a disk that is not low yet.
+// largeChunk is the size from which a chunk might not fit even on a disk that is not low.
 const largePiece = 4 * pieceBytes
 
-// room returns an error if keys of some size must not be closed for a group, because it would not store them. A group that gets no keys
-// only has to open the slots. Keys that return may use a low disk and exceed max_memory, but must not fill the disk.
+// checkCapacity returns an error if the destination group would not store size bytes, in which case the keys
+// must not be closed. A group that receives no keys only needs to open the slots. A rollback may use a low disk
+// and exceed max_memory, but must not fill the disk.
 func (m *mover) room(name string, size int64) error {
 	if size == 0 {
-		return m.tell(name, "move.open", m.number(), m.from.Name(), "0") // a write that changes nothing
+		return m.tell(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
 	}
 	err := m.tell(name, "move.room")
 	why, noSpace := errors.AsType[*group.NoSpaceError](err)
@@ -106,10 +109,12 @@ func (m *mover) room(name string, size int64) error {
 	return err
 }
 
-// diskFactor is how many times its size a piece may take on a disk: in the log, whose pages are half full, and in a snapshot.
+// diskFactor bounds the disk space that a chunk takes, as a multiple of its size: in the log, whose pages are
+// half full, and in a snapshot.
 const diskFactor = 4
 
-// fitsOnDisks returns an error if a piece would fill the disk of a group's leader, or those of so many voters that no quorum is left.
+// fitsOnDisks returns an error if a chunk would fill the disk of the group's leader, or of so many voters that
+// no quorum remains.
 func (m *mover) fitsOnDisks(name string, size int64) error {
 	spec := m.State.Load().Group(name)
 	var short []string

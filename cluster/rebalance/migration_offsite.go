@@ -11,8 +11,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// copied waits until the latest entries of some groups are also outside their home regions. A region that is lost must not take
-// keys with it that were written long ago, and have just moved there.
+// requireOffsite waits until the latest entries of the given groups are replicated outside their home regions.
+// Otherwise losing a region could lose keys that were written long ago and have only just migrated there.
 func (m *mover) copied(groups map[string]int64) error {
 	if m.uncopied {
 		return nil
@@ -29,16 +29,16 @@ func (m *mover) copied(groups map[string]int64) error {
 	return nil
 }
 
-// awaitCopies does the same before the old copies of keys are deleted. It gives up after [copyTimeout], because commands on all
-// keys wait for that step.
+// awaitOffsite is like requireOffsite, and is called before the source deletes migrated keys. It only logs a
+// timeout, because commands on all keys wait for that step.
 func (m *mover) awaitCopies(groups map[string]int64) {
 	if err := m.copied(groups); err != nil {
 		m.uncopied = m.returning
-		m.Log.Warn("some keys have moved without a copy outside their region", "group", m.from.Name(), "error", err)
+		m.Log.Warn("some keys were migrated without a replica outside their new region", "group", m.from.Name(), "error", err)
 	}
 }
 
-// copyTimeout is how long a piece waits for the copies of the one before.
+// offsiteTimeout is how long a chunk waits for the previous one to be replicated to another region.
 const copyTimeout = 5 * time.Second
 
 func (m *mover) copiedAway(ctx context.Context, name string) error {
@@ -53,7 +53,7 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 			away = append(away, id)
 		}
 	}
-	want := uint64(0) // the last entry of the leader when this began
+	want := uint64(0) // the leader's last index when the wait started
 	for len(away) > 0 {
 		logs := map[string]uint64{}
 		if m.askReplicas(ctx, spec, func(node string, s group.Status) bool {
@@ -65,19 +65,19 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("group %s has no copy of its latest entries outside region %s, so that the loss of the region would take the keys that move: "+
-				"start %s again, or phononctl node remove", name, spec.Home, strings.Join(away, " or "))
+			return fmt.Errorf("group %s has no copy of its latest entries outside region %s, so losing that region would lose the migrated keys: "+
+				"restart %s, or run phononctl node remove", name, spec.Home, strings.Join(away, " or "))
 		}
 		m.Tasks.Pause(retryCopies, false)
 	}
 	return nil
 }
 
-// retryCopies is the time between two looks at the logs of other nodes.
+// offsitePollInterval is how often the other replicas' log positions are polled.
 const retryCopies = 20 * time.Millisecond
 
-// askReplicas asks the nodes with replicas of a group for their status, until enough returns true. The status is zero for a node that
-// has not answered within a second. askReplicas returns false if enough never returns true.
+// queryReplicas passes the status of each of a group's replicas to enough, until that returns true, and reports
+// whether it did. The status is zero for a node that does not respond within a second.
 func (m *mover) askReplicas(ctx context.Context, spec *system.Group, enough func(node string, s group.Status) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

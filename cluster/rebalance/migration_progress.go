@@ -13,15 +13,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Progress says how far the groups are with a move.
+// Progress is the progress of a migration across all groups.
 type Progress struct {
-	Slots       int      // how many slots they are done with, all together
-	Least       int      // the same for the group that is behind, because it has most keys to move
+	Slots       int      // finished slots, summed over all groups
+	Least       int      // finished slots of the slowest group
 	Still       bool     // no key is in transit
-	Unreachable []string // the groups that did not answer; they count as not having begun
+	Unreachable []string // groups that did not respond; they count as not started
 }
 
-// Progress asks the leaders of all groups how far they are with a move.
+// Progress queries the leaders of all groups for their progress in a migration.
 func (m *Moves) Progress(move uint64) Progress {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 	defer cancel()
@@ -51,30 +51,30 @@ func (m *Moves) askLeaders(ctx context.Context, move uint64) Progress {
 	return p
 }
 
-// Answers returns the handlers of the RPCs about moves.
+// Handlers returns the RPC handlers for migrations by method name.
 func (m *Moves) Answers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the slots that groups have closed, as far as the replicas here know
+		// the slots that groups have closed, according to the local replicas
 		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.closedHere(), nil }),
-		// why this node does not get on with a move
+		// why the migration is stalled on this node
 		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.stallsHere(move), nil }),
 		// how many bytes would leave a group
 		"move-sizes": rpc.JSON(m.sizesHere),
 	}
 }
 
-// followEvery is how often a node asks the others how far a move is.
+// progressPollInterval is how often a node polls the others for migration progress.
 const followEvery = 500 * time.Millisecond
 
-// followProgress keeps the routing table up to date during a move. Otherwise only the old group of a key would redirect this node, and
-// keys that have moved would be unavailable whenever that group is.
+// followProgress keeps the routing table current during a migration. Otherwise this node would depend on
+// redirects from a key's old group, and migrated keys would be unavailable whenever that group is.
 func (m *Moves) followProgress() {
 	for m.Tasks.Pause(followEvery, false) {
 		if !m.Table.Load().Migrating() {
 			continue
 		}
 		for _, node := range m.Peers.Nodes() {
-			m.Tasks.Go(func() { // a node that does not answer must not delay the next round
+			m.Tasks.Go(func() { // an unreachable node must not delay the next poll
 				ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 				defer cancel()
 				closed, _ := rpc.CallJSON[[]fsm.WrongGroup](ctx, m.Peers, node, "move-closed", nil)
@@ -100,13 +100,13 @@ func (m *Moves) closedHere() (list []fsm.WrongGroup) {
 	return list
 }
 
-// stall is why the leader of a group does not get on with a move.
+// stall records why a group's leader is making no progress in a migration.
 type stall struct {
 	move uint64
 	why  string
 }
 
-// noteResult records the result of an attempt to get on with a move as the leader of a group. It logs an error once.
+// recordResult records the outcome of a migration attempt for a group. A repeated error is logged only once.
 func (m *Moves) noteResult(group string, move uint64, err error) {
 	if err == nil || m.Tasks.Ctx.Err() != nil || m.State.Load().LastMigration != move {
 		m.stalls.Delete(group)
@@ -114,7 +114,7 @@ func (m *Moves) noteResult(group string, move uint64, err error) {
 	}
 	now := stall{move, strings.ReplaceAll(err.Error(), "\n", "; ")}
 	if last, _ := m.stalls.Swap(group, now); last != now {
-		m.Log.Warn("keys could not be moved yet", "group", group, "error", now.why)
+		m.Log.Warn("migration is stalled", "group", group, "error", now.why)
 	}
 }
 
@@ -127,7 +127,7 @@ func (m *Moves) stallsHere(move uint64) (reasons []string) {
 	return reasons
 }
 
-// Stalls asks some nodes why the groups that they lead do not get on with a move.
+// Stalls queries the given leaders for the reasons why a migration is stalled.
 func (m *Moves) Stalls(move uint64, leaders []string) (reasons []string) {
 	for _, some := range rpc.CallAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
 		if !slices.Contains(leaders, node) {

@@ -10,8 +10,9 @@ import (
 	"phonond/fsm/system"
 )
 
-// halt stops a cancelled move in all groups that may own keys, and returns the next step of the rollback. A key has moved if and only
-// if its new group has opened it: only that group knows whether clients have changed it there.
+// halt stops a cancelled migration in all groups that may own keys, and returns the next step of the rollback.
+// A key counts as migrated if and only if its destination has opened its slot, because only the destination can
+// tell whether clients have changed it there.
 func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 	table, err := Table(s, nil)
 	if err != nil {
@@ -36,8 +37,9 @@ func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: moved}, err
 }
 
-// settleHalted has the group serve the keys that it had closed and no other group had opened. It deletes the copies of keys that other
-// groups have: else one that a client deletes there would be back after the rollback.
+// resolveHalted makes the source serve the keys that it had closed and that no destination had opened. It
+// deletes its copies of the keys that were opened elsewhere; otherwise a key deleted there would reappear after
+// the rollback.
 func (m *mover) settleHalted(r *system.Rollback) error {
 	var at fsm.MigrationState
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
@@ -53,7 +55,7 @@ func (m *mover) settleHalted(r *system.Rollback) error {
 	return m.settle()
 }
 
-// settle tells the group where keys live, and deletes those that it has stored and does not own.
+// resolve gives the group the final placement, and deletes the keys that it stores but does not own.
 func (m *mover) settle() error {
 	var at fsm.MigrationState
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })

@@ -10,7 +10,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// Table returns where keys live by a state. now is the present table, nil at first.
+// RoutingTable builds the routing table for s. now is the current table, or nil.
 func Table(s *system.State, now *route.Table) (*route.Table, error) {
 	table, err := placesOf(s, now)
 	if err != nil {
@@ -61,21 +61,21 @@ func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
 	return route.NewTable(epoch, ranges(p.Slots), ranges(p.Spread), rules)
 }
 
-// placesText is the text by which groups know a move. It stays in their logs and snapshots.
+// migrationPlan describes a migration to the groups. Its JSON form is stored in their logs and snapshots.
 type placesText struct {
 	Before system.KeyPlacement `json:"before"`
 	After  system.KeyPlacement `json:"after"`
-	// Halted and Return are set during a rollback: see [route.Places].
+	// Halted and Return are set during a rollback.
 	Halted map[string]map[string]int `json:"halted,omitzero"`
 	Return bool                      `json:"return,omitempty"`
 }
 
-// describe returns the places of the present move.
+// planOf returns the plan of the current migration.
 func describe(s *system.State) placesText {
 	t := placesText{Before: s.KeyPlacement(), After: s.Migration.Destination()}
 	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
 		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
-		maps.Copy(t.Halted, r.Moved) // which is nil if no key had moved
+		maps.Copy(t.Halted, r.Moved) // r.Moved is nil if no key had moved, but Halted must not be
 	}
 	return t
 }
@@ -96,7 +96,7 @@ func textOf(s *system.State) string {
 	return string(text)
 }
 
-// ParsePlaces reads the text by which groups know a move.
+// ParsePlan decodes a migration plan for the state machine.
 func ParsePlaces(text string) (fsm.MigrationPlan, error) {
 	var t placesText
 	if err := json.Unmarshal([]byte(text), &t); err != nil {

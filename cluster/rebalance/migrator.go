@@ -1,9 +1,5 @@
 package rebalance
 
-// This part moves keys to other groups after an operator has changed where they live. The leader of each group sends away
-// the keys that leave it, slot by slot. All steps may be repeated. So when another node leads, it goes on from what the
-// group's state says.
-
 import (
 	"context"
 	"errors"
@@ -27,7 +23,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Moves are the moves of keys out of the groups that a node leads.
+// Migrator moves keys out of the groups that this node leads, slot by slot, after an operator has changed their
+// placement. Every step is idempotent, so a new leader resumes from the progress recorded in the group's state.
 type Moves struct {
 	Log    *slog.Logger
 	Tasks  *tasks.Tasks
@@ -36,16 +33,16 @@ type Moves struct {
 	Peers  *rpc.Peers
 	Survey *health.Survey
 	Router func() *route.Router
-	Groups func() map[string]*group.Group // the replicas on this node
-	Ended  func()                         // is called when a move has ended
+	Groups func() map[string]*group.Group // returns the local replicas by group name
+	Ended  func()                         // called when a migration has finished
 
-	stalls sync.Map // a [stall] by the name of a group, while the latest attempt of this node for it has failed
+	stalls sync.Map // group name to [stall], for groups whose last attempt on this node failed
 }
 
-// migrationPollInterval is how often a node looks for keys that have to move.
+// migrationPollInterval is how often a node checks for keys to migrate.
 const migrationPollInterval = time.Second
 
-// Run moves keys until the node stops.
+// Run migrates keys until the node stops.
 func (m *Moves) Run() {
 	m.Tasks.Go(m.followProgress)
 	known := uint64(0)
@@ -56,7 +53,7 @@ func (m *Moves) Run() {
 			continue
 		}
 		if known != s.Migration.Number {
-			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // until then, other nodes would not look for keys in their new group
+			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // otherwise other nodes would not look for keys in their new group
 			known = s.Migration.Number
 		}
 		var moving sync.WaitGroup
@@ -73,7 +70,7 @@ func (m *Moves) Run() {
 	}
 }
 
-// work does the part of the present move that is up to the leader of a group.
+// work performs g's part of the current migration. This node must lead g.
 func (m *Moves) work(s *system.State, g *group.Group) error {
 	one := mover{Moves: m, from: g, move: s.Migration.Number, text: textOf(s)}
 	switch s.Migration.RollbackStep() {
@@ -87,8 +84,8 @@ func (m *Moves) work(s *system.State, g *group.Group) error {
 	return one.run()
 }
 
-// advance ends the present move, or begins the next step of a rollback, if all groups are ready for it. It is called on the
-// leader of the system group.
+// advance finishes the current migration, or starts the next step of a rollback, once all groups are ready. It
+// runs on the system group's leader.
 func (m *Moves) advance(s *system.State) (err error) {
 	var next *system.Rollback
 	if s.Migration.RollbackStep() == system.RollbackHalt {
@@ -115,12 +112,12 @@ func (m *Moves) advance(s *system.State) (err error) {
 	}); err != nil || !ended {
 		return err
 	}
-	m.Log.Info("keys have moved", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)
+	m.Log.Info("migration finished", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)
 	m.Ended()
 	return nil
 }
 
-// tell sends a command to a group, which has to accept it.
+// exec runs a command in a group, and treats an error reply as an error.
 func (m *Moves) tell(name string, args ...string) error {
 	_, err := m.send(name, fsm.DataCommands().Call(args...))
 	return err
@@ -132,14 +129,14 @@ func (m *Moves) send(name string, c command.Call) (resp.Value, error) {
 	replies, err := m.Router().Run(ctx, name, []command.Call{c})
 	switch {
 	case err != nil:
-		return resp.Value{}, err // it names the group
+		return resp.Value{}, err // already names the group
 	case replies[0].IsError():
 		return resp.Value{}, fmt.Errorf("group %s: %s", name, strings.TrimPrefix(replies[0].Str, "ERR "))
 	}
 	return replies[0], nil
 }
 
-// forEach calls f for some groups at once.
+// forEach calls f concurrently for each group, and joins the errors.
 func forEach(names []string, f func(name string) error) error {
 	errs := make([]error, len(names))
 	var running sync.WaitGroup
@@ -150,7 +147,8 @@ func forEach(names []string, f func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// settle ends the latest move in the groups that this node leads, and that were recovered from a state before its end.
+// resolveRecovered completes the last migration in locally led groups that were recovered from a state before
+// it finished.
 func (m *Moves) settle(s *system.State) {
 	if s.LastMigration == 0 {
 		return
@@ -164,7 +162,7 @@ func (m *Moves) settle(s *system.State) {
 		}
 		one := mover{Moves: m, from: g, move: s.LastMigration, text: text}
 		if err := one.settle(); err != nil && m.Tasks.Ctx.Err() == nil {
-			m.Log.Warn("a recovered group does not know yet which keys it has", "group", name, "error", err)
+			m.Log.Warn("failed to update key ownership in a recovered group", "group", name, "error", err)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package tasks has the goroutines of a node, which end when it stops.
+// Package tasks tracks the background goroutines of a node, so that stopping the node can cancel them and wait
+// for them. Package cluster and the services that it starts use it. It never restarts a goroutine.
 package tasks
 
 import (
@@ -7,13 +8,13 @@ import (
 	"time"
 )
 
-// Tasks are the goroutines of a node.
+// Tasks is the set of a node's background goroutines.
 type Tasks struct {
-	Ctx context.Context // ends when the node stops
+	Ctx context.Context // cancelled when the node stops
 	sync.WaitGroup
 }
 
-// Pause waits for d, or for a tenth of it if hurry is set. It returns false when the node stops.
+// Pause sleeps for d, or for a tenth of d if hurry is set. It returns false as soon as the node stops.
 func (t *Tasks) Pause(d time.Duration, hurry bool) bool {
 	if hurry {
 		d /= 10

@@ -1,10 +1,5 @@
 package backup
 
-// This part says how far a restore is, and what may follow. Settings of the system group have the state as text, so that all
-// nodes know it.
-//
-// A backup is restored into an empty cluster ([State]), or in place ([InPlace]).
-
 import (
 	"errors"
 	"fmt"
