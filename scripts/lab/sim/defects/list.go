@@ -20,7 +20,7 @@ var All = []Defect{
 	{
 		Name: "dedup-off", What: "a retried request is executed again",
 		Sign: anomaly,
-		File: "fsm/request.go",
+		File: "fsm/apply.go",
 		Edits: []Edit{{
 			"if replies, ok := o.replies(r.Seq); ok {",
 			"if replies, ok := o.replies(r.Seq); ok && false {",
@@ -30,7 +30,7 @@ var All = []Defect{
 	{
 		Name: "dedup-not-in-snapshot", What: "snapshots omit the deduplication table",
 		Sign: anomaly + `|` + diverged,
-		File: "fsm/snapshot.go",
+		File: "fsm/format_snapshot.go",
 		Edits: []Edit{
 			{"e.uvarint(uint64(o.done.Len()))", "e.uvarint(0)"},
 			{"o.done.Scan(func(seq uint64, replies []resp.Value) bool {", "o.done.Scan(func(seq uint64, replies []resp.Value) bool {\nif true {\nreturn false\n}"},
@@ -43,8 +43,8 @@ var All = []Defect{
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
 			"		a := r.try(q)\n",
-			`		if q.reached && !q.readOnly && q.wait == nil && r.number(ctx, q) == nil {
-			defer q.ids.finish(q.seq)
+			`		if q.maybeApplied && !q.readOnly && q.wait == nil && r.assignID(ctx, q) == nil {
+			defer q.ids.finish(q.decoded.Seq)
 		}
 		a := r.try(q)
 `,
@@ -54,7 +54,7 @@ var All = []Defect{
 	{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
 		Sign: staleOrAnomaly + `|stale cache|staleness bound exceeded|non-monotonic read`,
-		File: "cluster/group/read.go",
+		File: "cluster/group/read_index.go",
 		Edits: []Edit{{
 			"	next := g.nextDeadline.Load()\n",
 			"	next := g.nextDeadline.Load()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n",
@@ -64,7 +64,7 @@ var All = []Defect{
 	{
 		Name: "vote-in-two-writes", What: "a vote's term and candidate are stored non-atomically",
 		Sign: `voted for`,
-		File: "cluster/group/store.go",
+		File: "cluster/group/raftshim/store.go",
 		Edits: []Edit{
 			{"	if string(key) == keyVoteTerm {\n", "	if false {\n"},
 			{"	if string(key) != keyVoteCand {\n		return w.write", "	if true {\n		return w.write"},
@@ -78,7 +78,7 @@ var All = []Defect{
 		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
-			"Stamp: stamp,",
+			"Stamp: timestamp,",
 			"Stamp: wall,",
 		}},
 		MaxSeeds: 100,
@@ -86,9 +86,9 @@ var All = []Defect{
 	{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
 		Sign: anomaly + `|` + diverged,
-		File: "fsm/clock.go",
+		File: "fsm/apply_clock.go",
 		Edits: []Edit{
-			{"import \"github.com/tidwall/btree\"\n", "import (\n	\"time\"\n\n	\"github.com/tidwall/btree\"\n)\n"},
+			{"import (\n", "import (\n\t\"time\"\n"},
 			{"e.deadline() < m.clock }", "e.deadline() < m.clock+time.Now().UnixMilli()-m.wall }"},
 		},
 		MaxSeeds: 100,
@@ -96,7 +96,7 @@ var All = []Defect{
 	{
 		Name: "map-order", What: "a command depends on Go's map iteration order",
 		Sign: anomaly + `|` + diverged,
-		File: "fsm/list.go",
+		File: "fsm/cmd_list.go",
 		Edits: []Edit{{
 			"	for _, element := range args[2:] {\n		l.push(at, string(element))\n	}\n",
 			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.push(at, string(element))\n	}\n",
@@ -108,17 +108,17 @@ var All = []Defect{
 		Sign: anomaly,
 		File: "cluster/group/propose.go",
 		Edits: []Edit{{
-			"	if err := raftError(f.Error()); err != nil {\n		g.lostLead(lead)\n",
-			"	if err := raftError(f.Error()); err != nil {\n		g.lostLead(lead)\n		if errors.Is(err, ErrUncertain) {\n			err = ErrNotLeader\n		}\n",
+			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n",
+			"	if err := raftError(f.Error()); err != nil {\n		g.endLeadership(lead)\n		if errors.Is(err, ErrUncertain) {\n			err = ErrNotLeader\n		}\n",
 		}},
 		MaxSeeds: 100,
 	},
 	{
 		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
 		Sign: anomaly + `|log not found|deleted committed entry|` + lostEntries,
-		File: "cluster/group/store.go",
+		File: "cluster/group/raftshim/store.go",
 		Edits: []Edit{{
-			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failed(what, err)\n	}\n	return err\n",
+			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failOp(what, err)\n	}\n	return err\n",
 			"	_ = w.tryWrite(what, f)\n	return nil\n",
 		}},
 		MaxSeeds: 100,
@@ -126,24 +126,24 @@ var All = []Defect{
 	{
 		Name: "leader-not-waited-for", What: "a leader replies before the entry is on its own disk",
 		Sign:     anomaly + `|deleted committed entry|` + diverged + `|` + lostEntries,
-		File:     "cluster/group/machine.go",
-		Edits:    []Edit{{"	g.asyncLog.awaitCommitted(l.Index)\n", ""}},
+		File:     "cluster/group/apply.go",
+		Edits:    []Edit{{"	g.raft.AwaitDurable(l.Index)\n", ""}},
 		MaxSeeds: 200,
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
 		Sign: anomaly,
 		File: "cluster/group/leader.go",
-		Edits: []Edit{{
-			"		if err := f.Error(); err != nil {\n			return // the leadership is lost again\n		}\n		if done, ok := f.Response().(applied); !ok || done.void {\n			return\n		}\n",
-			"		_ = f\n",
-		}},
+		Edits: []Edit{
+			{"beginningTerm.Store(false)\n\t\tif err := f.Error(); err != nil {", "beginningTerm.Store(false)\n\t\tif false {"},
+			{"if done, ok := f.Response().(applied); !ok || done.void {", "if false {"},
+		},
 		MaxSeeds: 200,
 	},
 	{
 		Name: "replica-without-number", What: "a node with an empty disk votes under the identity of its lost replica",
 		Sign:     anomaly + `|regressed from term|voted for|` + diverged,
-		File:     "cluster/placement/names.go",
+		File:     "cluster/placement/replica_names.go",
 		Edits:    []Edit{{"	if number == 0 {\n", "	if number < 1<<63 {\n"}},
 		MaxSeeds: 200,
 	},
@@ -152,25 +152,22 @@ var All = []Defect{
 		Sign: anomaly,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{{
-			"		clock, start := g.agreeClock()\n",
-			"		clock, start := g.agreeClock()\n		clock += 2000\n",
+			"		clock, start := g.recoverClock()\n",
+			"		clock, start := g.recoverClock()\n		clock += 2000\n",
 		}},
 		MaxSeeds: 200,
 	},
 	{
 		Name: "refused-on-retry", What: "a retry of a possibly applied request takes the no-op fast path",
-		Sign: anomaly,
-		File: "cluster/route/request.go",
-		Edits: []Edit{{
-			"if _, ok := g.Refuse(q.calls); !ok || q.maybe || len(q.watched) > 0 {",
-			"if _, ok := g.Refuse(q.calls); !ok || len(q.watched) > 0 {",
-		}},
+		Sign:     anomaly,
+		File:     "cluster/group/submit.go",
+		Edits:    []Edit{{"!ok || r.Retry || ", "!ok || "}},
 		MaxSeeds: 300,
 	},
 	{
 		Name: "watch-ignored", What: "EXEC ignores WATCH",
 		Sign: anomaly,
-		File: "fsm/version.go",
+		File: "fsm/cmd_watch.go",
 		Edits: []Edit{{
 			"return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })",
 			"return !slices.ContainsFunc(r.Reads, func(command.KeyVersion) bool { return false })",
@@ -180,7 +177,7 @@ var All = []Defect{
 	{
 		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
 		Sign: anomaly,
-		File: "cluster/group/trial.go",
+		File: "cluster/group/script_speculate.go",
 		Edits: []Edit{{
 			"	if cmd.Has(command.DenyOOM) && !s.wrote {",
 			"	if cmd.Has(command.DenyOOM) {",
@@ -192,8 +189,11 @@ var All = []Defect{
 		Sign: queueAnomaly,
 		File: "cluster/route/request.go",
 		Edits: []Edit{{
-			"			q.wait.ended = q.wait.client.Err() != nil\n",
-			"			q.wait = r.waitIDs.begin(q.wait.client, q.group, q.calls[0])\n			q.body = q.wait.body\n			q.wait.ended = q.wait.client.Err() != nil\n",
+			"\t\t\tq.wait.Ended = q.wait.client.Err() != nil\n",
+			`			next := r.waitIDs.begin(q.wait.client, q.group, q.calls[0])
+			q.wait, q.decoded, q.body = next.wait, next.decoded, next.body
+			q.wait.Ended = q.wait.client.Err() != nil
+`,
 		}},
 		MaxSeeds: 200,
 	},
@@ -202,7 +202,7 @@ var All = []Defect{
 		Sign: queueAnomaly,
 		File: "cluster/group/wait.go",
 		Edits: []Edit{{
-			"	case ready:\n		g.queue.addOffers(w.keys...)\n",
+			"	case ready:\n		g.queue.addReadyKeys(w.keys...)\n",
 			"	case ready:\n",
 		}},
 		MaxSeeds: 50,
@@ -210,7 +210,7 @@ var All = []Defect{
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
 		Sign: queueAnomaly,
-		File: "fsm/stream_claim.go",
+		File: "fsm/cmd_stream_pending.go",
 		Edits: []Edit{{
 			"	if g.last.before(o.last) {\n",
 			"	if g.last != o.last {\n",
@@ -220,17 +220,17 @@ var All = []Defect{
 	{
 		Name: "caches-not-warned", What: "tracking clients are not invalidated when their node loses a group's change feed",
 		Sign: `stale cache`,
-		File: "cluster/hearing.go",
+		File: "cluster/pubsub/invalidate.go",
 		Edits: []Edit{{
-			"			h.warned[name], missed = time.Now(), true\n",
-			"			h.warned[name] = time.Now()\n",
+			"			h.flushedAt[name], missed = time.Now(), true\n",
+			"			h.flushedAt[name] = time.Now()\n",
 		}},
 		Faults: "cut", MaxSeeds: 50,
 	},
 	{
 		Name: "release-any-token", What: "LOCK.RELEASE ignores the fencing token",
 		Sign: anomaly,
-		File: "fsm/lock_commands.go",
+		File: "fsm/coord_lock_commands.go",
 		Edits: []Edit{{
 			"	return l, l.holders.byToken(n), lost\n",
 			"	_ = n\n	return l, l.holders.last(), lost\n",
@@ -240,7 +240,7 @@ var All = []Defect{
 	{
 		Name: "sessions-without-grace", What: "a new leader expires sessions without waiting for their TTL",
 		Sign: anomaly + `|session expired early`,
-		File: "cluster/group/keeper.go",
+		File: "cluster/group/session_expirer.go",
 		Edits: []Edit{{
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(s)\n",
 			"	m.Sessions(func(s fsm.Session) bool {\n		k.add(fsm.Session{ID: s.ID, TTL: 100})\n",
@@ -250,7 +250,7 @@ var All = []Defect{
 	{
 		Name: "permits-outlive-sessions", What: "the end of a session does not release its permits",
 		Sign: anomaly,
-		File: "fsm/session_end.go",
+		File: "fsm/coord_session_end.go",
 		Edits: []Edit{{
 			"	if e == nil || e.lock() == nil {\n		return\n	}\n	l := e.lock()",
 			"	if e == nil || e.lock() == nil || e.lock().mode == semaphore {\n		return\n	}\n	l := e.lock()",
@@ -260,17 +260,17 @@ var All = []Defect{
 	{
 		Name: "asked-again-is-new", What: "an owner that reacquires its lock gets a new token",
 		Sign: anomaly,
-		File: "fsm/claim.go",
+		File: "fsm/coord_lock_acquire.go",
 		Edits: []Edit{{
-			"		h.again++\n",
-			"		h.again++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.m.token(t.tokens)\n		}\n",
+			"		h.repeats++\n",
+			"		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.m.token(t.tokens)\n		}\n",
 		}},
 		MaxSeeds: 50,
 	},
 	{
 		Name: "permits-for-who-waits", What: "a blocking SEM.ACQUIRE ignores the limit",
 		Sign: anomaly,
-		File: "fsm/sem.go",
+		File: "fsm/coord_lock_acquire.go",
 		Edits: []Edit{{
 			"	case q.permits > l.limit-l.inUse():\n",
 			"	case q.permits > l.limit-l.inUse() && q.wait < 0:\n",
@@ -280,9 +280,9 @@ var All = []Defect{
 	{
 		Name: "undo-uncounted", What: "a disconnected client's grant is released although a retry has delivered it",
 		Sign: anomaly,
-		File: "fsm/lock_commands.go",
+		File: "fsm/coord_lock_commands.go",
 		Edits: []Edit{{
-			"		case h.again > 0:\n			l.holders.edit(h, func(h *holder) { h.again-- })\n",
+			"		case h.repeats > 0:\n			l.holders.edit(h, func(h *holder) { h.repeats-- })\n",
 			"		case false:\n",
 		}},
 		MaxSeeds: 300,
@@ -290,7 +290,7 @@ var All = []Defect{
 	{
 		Name: "crash-completes-nothing", What: "references lost with an expired session leave no completion",
 		Sign: anomaly,
-		File: "fsm/ref.go",
+		File: "fsm/coord_ref.go",
 		Edits: []Edit{{
 			"	t.complete(r, process, d)\n",
 			"	if reason != \"\" {\n		return d, true\n	}\n	t.complete(r, process, d)\n",
@@ -300,7 +300,7 @@ var All = []Defect{
 	{
 		Name: "two-executors", What: "REF.WAITLAST ignores the current executor",
 		Sign: anomaly,
-		File: "fsm/ref_commands.go",
+		File: "fsm/coord_ref_commands.go",
 		Edits: []Edit{{
 			"	free := l.holders.len() == 0 && v.hasCompletion(q.resource)\n",
 			"	free := l.holders.len() >= 0 && v.hasCompletion(q.resource)\n",
@@ -309,7 +309,7 @@ var All = []Defect{
 	},
 	{
 		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
-		File: "fsm/moves.go",
+		File: "fsm/migration.go",
 		Edits: []Edit{{
 			"		return to == group || slot >= s.closed\n",
 			"		return true\n",
@@ -318,16 +318,16 @@ var All = []Defect{
 	},
 	{
 		Name: "tokens-start-again", What: "fencing tokens of migrated keys restart below the old ones",
-		File: "fsm/token.go",
+		File: "fsm/coord_token.go",
 		Edits: []Edit{{
-			"	t.outranked = token\n",
-			"	t.outranked = token & 0\n",
+			"	t.minToken = token\n",
+			"	t.minToken = token & 0\n",
 		}},
 		Faults: "place", MaxSeeds: 50,
 	},
 	{
 		Name: "tokens-of-the-old-life", What: "fencing tokens of a recovered group restart below the old ones",
-		File: "cluster/group/successor.go",
+		File: "cluster/group/recovery.go",
 		Edits: []Edit{{
 			"	m.BeginEpoch(to.Token)\n",
 			"",
@@ -336,18 +336,18 @@ var All = []Defect{
 	},
 	{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
-		File: "cluster/running.go",
+		File: "cluster/replica/recovery.go",
 		Edits: []Edit{{
-			"		if roster.Outdated(s, name, g.Replica()) {\n",
-			"		if roster.Outdated(s, name, g.Replica()) && false {\n",
+			"		if metadata.Outdated(s, name, g.Replica()) {\n",
+			"		if metadata.Outdated(s, name, g.Replica()) && false {\n",
 		}},
 		Faults: "recover", MaxSeeds: 50,
 	},
 	{
 		Name: "empty-replica-wins", What: "cluster metadata from before a recovery makes a node discard a recovered replica",
-		File: "cluster/replicas.go",
+		File: "cluster/replica/reconcile.go",
 		Edits: []Edit{{
-			"	case old != nil && !roster.Outdated(s, spec.Name, old.Replica()):",
+			"	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()):",
 			"	case false:",
 		}},
 		Faults: "recover", MaxSeeds: 200,
@@ -357,7 +357,7 @@ var All = []Defect{
 		Sign: `restored keys differ from the backup`,
 		File: "fsm/restore_apply.go",
 		Edits: []Edit{{
-			"if t.db = db; Restores(s.Prefix, key) && !t.keeps(db, key, e) {",
+			"if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {",
 			"if t.db = db; false {",
 		}},
 		Faults: "restore", MaxSeeds: 20,
@@ -375,7 +375,7 @@ var All = []Defect{
 	{
 		Name: "time-stays-wrong", What: "PHONON.CLOCK SET always does a dry run",
 		Sign: `cannot correct the cluster wall time`,
-		File: "cluster/admin/clock.go",
+		File: "cluster/admin/cmd_clock.go",
 		Edits: []Edit{{
 			"	if !dry {\n",
 			"	if !dry && by == 0 {\n",
@@ -387,15 +387,15 @@ var All = []Defect{
 		Sign: `held upgrade finished on its own`,
 		File: "cluster/metadata/upgrade.go",
 		Edits: []Edit{{
-			`s.Settings[Setting] != "" && s.Features < system.Features`,
-			`s.Settings[Setting] != "" && s.Features < 0`,
+			`s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features`,
+			`s.Settings[UpgradeHeldSetting] != "" && s.Features < 0`,
 		}},
 		Faults: "upgrade-hold", MaxSeeds: 20,
 	},
 	{
 		Name: "expired-not-offered", What: "an expired lock is not granted to its waiters",
 		Sign: anomaly,
-		File: "cluster/group/waitqueues.go",
+		File: "cluster/group/wait_queues.go",
 		Edits: []Edit{{
 			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
 			"t.pops[k] != nil || t.streams[k] != nil {",
@@ -405,7 +405,7 @@ var All = []Defect{
 	{
 		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
 		Sign: `read-your-writes violated`,
-		File: "cluster/localread/near.go",
+		File: "cluster/localread/localread.go",
 		Edits: []Edit{{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
@@ -415,7 +415,7 @@ var All = []Defect{
 	{
 		Name: "near-goes-back", What: "local reads of one connection are not monotonic",
 		Sign: `non-monotonic read`,
-		File: "cluster/localread/near.go",
+		File: "cluster/localread/localread.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
 			{"least = max(least, seen.index)", "least = p.index"},
@@ -425,7 +425,7 @@ var All = []Defect{
 	{
 		Name: "near-too-old", What: "local reads ignore the staleness bound",
 		Sign: `staleness bound exceeded`,
-		File: "cluster/localread/near.go",
+		File: "cluster/localread/localread.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
 			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
@@ -445,9 +445,9 @@ var All = []Defect{
 	{
 		Name: "no-intent-check", What: "the state machine commits an unpredicted change without a write intent",
 		Sign: staleOrAnomaly,
-		File: "fsm/intent.go",
+		File: "fsm/everywhere_intent.go",
 		Edits: []Edit{
-			{"return m.everywhere.guarded && !m.forked", "return false"},
+			{"return m.everywhere.guarded && !m.speculative", "return false"},
 		},
 		Workload: "order", MaxSeeds: 100,
 	},
@@ -465,10 +465,10 @@ var All = []Defect{
 	{
 		Name: "lease-checked-before", What: "a replica checks its lease at renewal instead of at each read",
 		Sign: staleOrAnomaly,
-		File: "cluster/group/everywhere.go",
+		File: "cluster/group/everywhere_lease.go",
 		Edits: []Edit{
 			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(time.Duration(g.holder.checked.Load()), f)"},
-			{"\t\t\tg.holder.lease.Take(grant, asked)\n", "\t\t\tg.holder.lease.Take(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
+			{"\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n", "\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
 			{"type leaseholder struct {\n", "type leaseholder struct {\n\tchecked atomic.Int64\n"},
 		},
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
@@ -476,7 +476,7 @@ var All = []Defect{
 	{
 		Name: "two-step-transaction", What: "a transaction is applied as two log entries",
 		Sign: staleOrAnomaly,
-		File: "cluster/route/exec.go",
+		File: "cluster/route/transaction.go",
 		Edits: []Edit{
 			{"	\"slices\"\n", "	\"slices\"\n	\"time\"\n"},
 			{"	if reads := r.AsReads(calls); readOnly(reads) {\n", `	if len(watched) == 0 && len(calls) > 1 && !readOnly(calls) {
@@ -500,16 +500,16 @@ var All = []Defect{
 		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
-			{"earlier: uptime() + Length + Length/drift,", "earlier: 0,"},
+			{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"},
 		},
 		Faults: "region-cut,cut,transfer", Workload: "order", MaxSeeds: 200,
 	},
 	{
 		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
 		Sign: staleOrAnomaly,
-		File: "cluster/group/everywhere.go",
+		File: "cluster/group/everywhere_lease.go",
 		Edits: []Edit{
-			{"g.holder.lease.Take(grant, asked)", "g.holder.lease.Take(grant, max(asked, g.cfg.Uptime()))"},
+			{"g.holder.lease.ApplyGrant(grant, asked)", "g.holder.lease.ApplyGrant(grant, max(asked, g.cfg.Uptime()))"},
 		},
 		Faults: "slow-replies,cut,region-cut", Workload: "order", MaxSeeds: 400,
 	},
@@ -527,7 +527,7 @@ var All = []Defect{
 		Sign: staleOrAnomaly,
 		File: "cluster/localread/everywhere/ledger.go",
 		Edits: []Edit{
-			{"return now < h.until && ", "return now+Length/2 < h.until && "},
+			{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "},
 		},
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
@@ -552,8 +552,8 @@ var All = []Defect{
 	{
 		Name: "everywhere-tracked", What: "reads of a tracking client are served locally",
 		Sign:     `stale cache`,
-		File:     "redisproto/near.go",
-		Edits:    []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.near.from != nil:\n"}},
+		File:     "redisproto/conn_localread.go",
+		Edits:    []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.localReads.reader != nil:\n"}},
 		MaxSeeds: 200,
 	},
 	{
@@ -568,21 +568,21 @@ var All = []Defect{
 	{
 		Name: "no-receipt", What: "REF.MERGE writes no receipt",
 		Sign:     mergeAnomaly,
-		File:     "fsm/receipts.go",
+		File:     "fsm/coord_ref_receipts.go",
 		Edits:    []Edit{{"	for _, r := range t.receipts {\n", "	for _, r := range t.receipts[:0] {\n"}},
 		MaxSeeds: 5,
 	},
 	{
 		Name: "receipts-stay", What: "receipts do not migrate with their resource",
 		Sign:   mergeAnomaly,
-		File:   "cluster/rebalance/mover.go",
+		File:   "cluster/rebalance/migration.go",
 		Edits:  []Edit{{"state.ReceiptChunks(fsm.BackupBlock/4, keys)", "state.ReceiptChunks(fsm.BackupBlock/4, nil)"}},
 		Faults: "place", MaxSeeds: 50,
 	},
 	{
 		Name: "receipts-not-in-snapshot", What: "snapshots omit the receipts",
 		Sign:   mergeAnomaly + `|` + diverged,
-		File:   "fsm/snapshot.go",
+		File:   "fsm/format_snapshot.go",
 		Edits:  []Edit{{"if !m.receipts.empty() || ", "if "}},
 		Faults: "crash-all", MaxSeeds: 20,
 	},
