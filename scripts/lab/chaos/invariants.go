@@ -59,7 +59,13 @@ type tail struct {
 }
 
 // bugMarkers are texts that must not appear in any log. Every stack trace contains "goroutine ".
-var bugMarkers = []string{"DATA RACE", "panic", "goroutine ", "which is a defect", "differs from the leader"}
+var (
+	bugMarkers        = append([]string{"DATA RACE", "panic", "goroutine "}, productBugMarkers...)
+	productBugMarkers = []string{"which is a defect", "differs from the leader"}
+)
+
+// elected is the log message of a new leader.
+const elected = "leading"
 
 func (l *logWatcher) follow(ctx context.Context) {
 	tick := time.NewTicker(watchInterval)
@@ -122,7 +128,7 @@ func (l *logWatcher) line(node string, line []byte) {
 		Term       uint64
 	}
 	// During a recovery, the partitioned region may have its own leader in the same term.
-	if json.Unmarshal(line, &m) == nil && m.Msg == "leading" && l.r.splits.Load()%2 == 0 {
+	if json.Unmarshal(line, &m) == nil && m.Msg == elected && l.r.splits.Load()%2 == 0 {
 		l.r.safety.Leader(m.Group, node, m.Term)
 	}
 }

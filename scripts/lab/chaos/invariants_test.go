@@ -1,8 +1,12 @@
 package chaos
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -49,5 +53,28 @@ func TestFootprintMeasuresOwnProcess(t *testing.T) {
 	p, err := footprintOf(os.Getpid(), t.TempDir())
 	if err != nil || p.rss < 1<<20 || p.files < 3 || p.disk != 0 {
 		t.Errorf("implausible footprint of this process: %+v, %v", p, err)
+	}
+}
+
+// The checks match on log messages, so rewording one in the product would disable its check silently.
+func TestMatchedLogMessagesExistInProduct(t *testing.T) {
+	var source strings.Builder
+	for _, dir := range []string{"cluster", "cmd/phonond", "fsm"} {
+		err := filepath.WalkDir(filepath.Join("../../..", dir), func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			text, err := os.ReadFile(path)
+			source.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, text := range slices.Concat(productBugMarkers, exitMessages, []string{strconv.Quote(elected), fatalReasons[hung], fatalReasons[leaving]}) {
+		if !strings.Contains(source.String(), text) {
+			t.Errorf("the product's source does not contain %q", text)
+		}
 	}
 }
