@@ -10,24 +10,24 @@ import (
 
 // Warnings describes the skewed node clocks and group times for operators. The keys name what is skewed.
 func (f *Comparison) Warnings() map[string]string {
-	faults := map[string]string{}
+	warnings := map[string]string{}
 	for _, c := range f.Clocks {
 		if c.Wrong && f.Agreed {
-			faults["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the clocks of most nodes: correct it, with NTP", c.Node, ahead(c.Ahead))
+			warnings["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the majority of nodes; synchronize it with NTP", c.Node, ahead(c.Ahead))
 		} else if c.Wrong {
-			faults["the clocks of the nodes"] = "the clocks of the nodes differ, and it is not known which are right: " + describeSkew(f.Clocks) + ". Correct them, with NTP"
+			warnings["the clocks of the nodes"] = "node clocks disagree and there is no majority: " + describeSkew(f.Clocks) + "; synchronize them with NTP"
 		}
 	}
 	for _, g := range f.Groups {
 		switch {
 		case !g.Wrong:
 		case g.Ahead > 0:
-			faults["the time of group "+g.Name] = fmt.Sprintf("group %s: its time of day is %s the clocks of most nodes; this says what a correction means: phononctl clock set --dry-run", g.Name, ahead(g.Ahead))
+			warnings["the time of group "+g.Name] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; to preview a correction, run phononctl clock set --dry-run", g.Name, ahead(g.Ahead))
 		default:
-			faults["the time of group "+g.Name] = fmt.Sprintf("group %s: its time of day is %s the clocks of most nodes; it is set ahead when all nodes answer and run this release", g.Name, ahead(g.Ahead))
+			warnings["the time of group "+g.Name] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; it will be stepped forward once all nodes respond and run this release", g.Name, ahead(g.Ahead))
 		}
 	}
-	return faults
+	return warnings
 }
 
 // describeSkew describes clocks relative to the earliest one, for when there is no majority.
@@ -36,7 +36,7 @@ func describeSkew(list []Clock) string {
 	slices.SortFunc(list, func(a, b Clock) int { return cmp.Compare(a.Ahead, b.Ahead) })
 	var texts []string
 	for _, c := range list[1:] {
-		texts = append(texts, fmt.Sprintf("that of %s is %s that of %s", c.Node, ahead(c.Ahead-list[0].Ahead), list[0].Node))
+		texts = append(texts, fmt.Sprintf("%s is %s %s", c.Node, ahead(c.Ahead-list[0].Ahead), list[0].Node))
 	}
 	return strings.Join(texts, ", ")
 }

@@ -15,7 +15,7 @@ import (
 
 // ErrInvalidAddressBook is returned for a malformed address book file. The file can safely be deleted: without
 // it, a node uses the addresses in its configuration.
-var ErrInvalidAddressBook = errors.New("gossip: not an address book")
+var ErrInvalidAddressBook = errors.New("gossip: invalid address book")
 
 // AddressBook holds the last known addresses of all nodes. It merges those from the configuration, gossip and
 // its own file, so that nodes find each other even after all of them have moved. For each node, the entry with
@@ -55,7 +55,7 @@ func OpenAddressBook(path string, log *slog.Logger) (*AddressBook, error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrInvalidAddressBook, path, err)
 	}
 	if file.Version != bookVersion {
-		return nil, fmt.Errorf("%w: %s: version %d, not %d", ErrInvalidAddressBook, path, file.Version, bookVersion)
+		return nil, fmt.Errorf("%w: %s: version %d, want %d", ErrInvalidAddressBook, path, file.Version, bookVersion)
 	}
 	for _, m := range file.Members {
 		if err := m.check(); err != nil {
@@ -71,7 +71,7 @@ func OpenAddressBook(path string, log *slog.Logger) (*AddressBook, error) {
 func (b *AddressBook) Learn(m Member) (changed bool) {
 	m.Alive = false
 	if err := m.check(); err != nil {
-		b.log.Warn("gossip: address book: statement ignored", "node", m.ID, "err", err)
+		b.log.Warn("gossip: ignoring invalid address book entry", "node", m.ID, "err", err)
 		return false
 	}
 	b.mu.Lock()
@@ -129,6 +129,6 @@ func (b *AddressBook) save() {
 		err = atomicfile.Replace(b.path, append(data, '\n'))
 	}
 	if err != nil {
-		b.log.Warn("gossip: address book not written", "path", b.path, "err", err)
+		b.log.Warn("gossip: failed to write the address book", "path", b.path, "err", err)
 	}
 }

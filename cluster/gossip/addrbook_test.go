@@ -104,7 +104,7 @@ func TestUnwritableAddressBookStillWorksInMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !b.Learn(at("a", "host:1", 1)) || !strings.Contains(log.String(), "not written") {
+	if !b.Learn(at("a", "host:1", 1)) || !strings.Contains(log.String(), "failed to write") {
 		t.Errorf("log = %q, want a warning about the failed write", log.String())
 	}
 	if addr, _ := b.Addr("a"); addr != "host:1" {

@@ -16,7 +16,7 @@ import (
 
 // ErrKeyRequired is returned when gossip is configured on a non-loopback address without a key. Anyone who can
 // reach that address could otherwise inject false node addresses.
-var ErrKeyRequired = errors.New("gossip: a key is required off loopback")
+var ErrKeyRequired = errors.New("gossip: an encryption key is required on non-loopback addresses")
 
 // ErrKey is returned for a key of invalid length.
 var ErrKey = errors.New("gossip: a key must have 16, 24 or 32 bytes")
@@ -93,14 +93,14 @@ func (c Config) withDefaults() Config {
 
 func (c *Config) check() error {
 	if err := c.Self.check(); err != nil {
-		return fmt.Errorf("gossip: this node is %w", err)
+		return fmt.Errorf("gossip: local node: %w", err)
 	}
 	if c.ClusterName == "" || len(c.ClusterName) > maxName {
 		return fmt.Errorf("gossip: the cluster name must have 1 to %d bytes", maxName)
 	}
 	for i, key := range c.Keys {
 		if n := len(key); n != 16 && n != 24 && n != 32 {
-			return fmt.Errorf("%w: number %d has %d", ErrKey, i+1, n)
+			return fmt.Errorf("%w: key %d has %d", ErrKey, i+1, n)
 		}
 	}
 	if c.Transport == nil && len(c.Keys) == 0 && !(loopback(c.BindAddr) && (c.AdvertiseAddr == "" || loopback(c.AdvertiseAddr))) {
@@ -206,7 +206,7 @@ func (c *Config) memberlist(t *table, logger *log.Logger) (*memberlist.Config, e
 	}
 	conf.AdvertiseAddr = own.String()
 	if c.AdvertiseAddr != "" {
-		c.Log.Warn("gossip: the address to advertise is not known: another address of this machine is advertised", "address", c.AdvertiseAddr, "advertised", own, "error", unknown)
+		c.Log.Warn("gossip: cannot resolve the advertise address; advertising a local address instead", "address", c.AdvertiseAddr, "advertised", own, "error", unknown)
 	}
 	return conf, nil
 }
@@ -223,5 +223,5 @@ func (c *Config) advertised() (netip.AddrPort, error) {
 			return a, nil
 		}
 	}
-	return netip.AddrPort{}, fmt.Errorf("the name stands for %v on this machine", found[0].Addr())
+	return netip.AddrPort{}, fmt.Errorf("name resolves to loopback address %v", found[0].Addr())
 }

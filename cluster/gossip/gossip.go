@@ -54,7 +54,7 @@ func start(cfg Config) (*Gossip, error) {
 	}
 	meta, err := encodeMeta(cfg.Self)
 	if err != nil {
-		return nil, fmt.Errorf("gossip: this node is %w", err)
+		return nil, fmt.Errorf("gossip: local node: %w", err)
 	}
 	g := &Gossip{cfg: cfg, conflictDelay: conflictLAN, table: newTable(), lock: make(chan struct{}, 1)}
 	if cfg.WAN {

@@ -33,12 +33,12 @@ const (
 	maxAddress = 96
 )
 
-var errMember = errors.New("not a valid member")
+var errMember = errors.New("invalid member")
 
 // check validates a member, which is untrusted input.
 func (m *Member) check() error {
 	if m.ID == "" || m.Region == "" {
-		return fmt.Errorf("%w: it has no id or no region", errMember)
+		return fmt.Errorf("%w: missing id or region", errMember)
 	}
 	for _, name := range []string{m.ID, m.Region, m.Version} {
 		if len(name) > maxName || !printable(name) {
@@ -92,7 +92,7 @@ func encodeMeta(m Member) ([]byte, error) {
 		b = append(b, s...)
 	}
 	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("%w: its meta takes %d of %d bytes", errMember, len(b), memberlist.MetaMaxSize)
+		return nil, fmt.Errorf("%w: metadata has %d bytes, limit is %d", errMember, len(b), memberlist.MetaMaxSize)
 	}
 	return b, nil
 }
@@ -100,21 +100,21 @@ func encodeMeta(m Member) ([]byte, error) {
 // decodeMeta decodes and validates another node's metadata.
 func decodeMeta(b []byte) (m Member, err error) {
 	if len(b) < metaHead || len(b) > memberlist.MetaMaxSize {
-		return m, fmt.Errorf("%w: a meta of %d bytes", errMember, len(b))
+		return m, fmt.Errorf("%w: metadata has invalid length %d", errMember, len(b))
 	}
 	if b[0] != metaVersion || b[1] != 0 {
-		return m, fmt.Errorf("%w: a meta of version %d.%d", errMember, b[0], b[1])
+		return m, fmt.Errorf("%w: unknown metadata version %d.%d", errMember, b[0], b[1])
 	}
 	m.Incarnation = binary.BigEndian.Uint64(b[2:])
 	b = b[metaHead:]
 	for _, s := range []*string{&m.ID, &m.Region, &m.ClusterAddr, &m.RESPAddr, &m.Version} {
 		if len(b) == 0 || len(b) < 1+int(b[0]) {
-			return m, fmt.Errorf("%w: its meta is cut short", errMember)
+			return m, fmt.Errorf("%w: truncated metadata", errMember)
 		}
 		*s, b = string(b[1:1+int(b[0])]), b[1+int(b[0]):]
 	}
 	if len(b) > 0 {
-		return m, fmt.Errorf("%w: %d bytes follow its meta", errMember, len(b))
+		return m, fmt.Errorf("%w: %d trailing bytes after metadata", errMember, len(b))
 	}
 	return m, m.check()
 }
@@ -130,7 +130,7 @@ func fromNode(n *memberlist.Node) (m Member, err error) {
 		return m, err
 	}
 	if n.Name != m.name() {
-		return m, fmt.Errorf("%w: it calls itself %.200q and %q", errMember, n.Name, m.name())
+		return m, fmt.Errorf("%w: name %.200q does not match %q in its metadata", errMember, n.Name, m.name())
 	}
 	m.GossipAddr = n.Address()
 	return m, nil

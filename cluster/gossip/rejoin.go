@@ -21,7 +21,7 @@ func (g *Gossip) rejoinLoop() {
 	for {
 		g.join()
 		for _, c := range g.table.prune(time.Now(), g.conflictDelay) {
-			g.cfg.Log.Warn("gossip: two processes say that they are the same node", "node", c.ID, "addr", c.Addrs[0], "other", c.Addrs[1])
+			g.cfg.Log.Warn("gossip: two processes claim the same node id", "node", c.ID, "addr", c.Addrs[0], "other", c.Addrs[1])
 			if g.cfg.OnConflict != nil {
 				g.cfg.OnConflict(c)
 			}
@@ -56,7 +56,7 @@ func (g *Gossip) join() {
 		workers.Go(func() {
 			for addr := range next {
 				if _, err := g.list.Join([]string{addr}); err != nil {
-					g.cfg.Log.Debug("gossip: node not reached", "addr", addr, "err", err)
+					g.cfg.Log.Debug("gossip: failed to join node", "addr", addr, "err", err)
 				}
 			}
 		})
@@ -84,7 +84,7 @@ func (g *Gossip) missing() []string {
 	for _, addr := range wanted {
 		found, err := g.cfg.resolve(g.ctx, addr)
 		if err != nil {
-			g.cfg.Log.Info("gossip: an address cannot be resolved", "addr", addr, "err", err)
+			g.cfg.Log.Info("gossip: failed to resolve address", "addr", addr, "err", err)
 		}
 		for _, a := range found {
 			if !done[a.String()] {

@@ -21,12 +21,12 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	}{
 		"no key off loopback":    {func(c *gossip.Config) { c.BindAddr = "0.0.0.0:0" }, gossip.ErrKeyRequired, "0.0.0.0"},
 		"advertised elsewhere":   {func(c *gossip.Config) { c.AdvertiseAddr = "192.0.2.1:7946" }, gossip.ErrKeyRequired, "192.0.2.1"},
-		"a key of 15 bytes":      {func(c *gossip.Config) { c.Keys = [][]byte{make([]byte, 32), make([]byte, 15)} }, gossip.ErrKey, "number 2 has 15"},
-		"no id":                  {func(c *gossip.Config) { c.Self.ID = "" }, nil, "no id"},
+		"a key of 15 bytes":      {func(c *gossip.Config) { c.Keys = [][]byte{make([]byte, 32), make([]byte, 15)} }, gossip.ErrKey, "key 2 has 15"},
+		"no id":                  {func(c *gossip.Config) { c.Self.ID = "" }, nil, "missing id"},
 		"an address too long":    {func(c *gossip.Config) { c.Self.RESPAddr = strings.Repeat("x", 600) + ":1" }, nil, "host:port"},
-		"an address with no end": {func(c *gossip.Config) { c.Self.ClusterAddr = "host" }, nil, "host:port"},
+		"address without a port": {func(c *gossip.Config) { c.Self.ClusterAddr = "host" }, nil, "host:port"},
 		"no cluster name":        {func(c *gossip.Config) { c.ClusterName = "" }, nil, "cluster name"},
-		"not an address to bind": {func(c *gossip.Config) { c.BindAddr, c.Keys = "7946", [][]byte{make([]byte, 16)} }, nil, "bind address"},
+		"invalid bind address":   {func(c *gossip.Config) { c.BindAddr, c.Keys = "7946", [][]byte{make([]byte, 16)} }, nil, "bind address"},
 	} {
 		cfg := gossip.Config{Self: self("a", "us", 1), ClusterName: "test", BindAddr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)}
 		test.spoil(&cfg)
@@ -47,10 +47,10 @@ func TestAdvertisedHostnameResolvesToNonLoopbackAddress(t *testing.T) {
 		err   error
 		want  string // "" means any address other than those found
 	}{
-		"known":                    {[]netip.Addr{netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
-		"loopback in /etc/hosts":   {[]netip.Addr{netip.MustParseAddr("127.0.1.1"), netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
-		"nothing but loopback":     {[]netip.Addr{netip.MustParseAddr("127.0.1.1")}, nil, ""},
-		"not known, or not so far": {nil, errors.New("no such host"), ""},
+		"known":                  {[]netip.Addr{netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
+		"loopback in /etc/hosts": {[]netip.Addr{netip.MustParseAddr("127.0.1.1"), netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
+		"nothing but loopback":   {[]netip.Addr{netip.MustParseAddr("127.0.1.1")}, nil, ""},
+		"unresolvable":           {nil, errors.New("no such host"), ""},
 	} {
 		g, err := gossip.Start(gossip.Config{
 			Self: self("a", "us", 1), ClusterName: "test", BindAddr: "127.0.0.1:0", AdvertiseAddr: "a.example.com:7946",

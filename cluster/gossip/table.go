@@ -151,7 +151,7 @@ func (t *table) NotifyAlive(n *memberlist.Node) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, ok := t.known[m.ID]; !ok && len(t.known) >= maxMembers {
-		return fmt.Errorf("gossip: %d nodes are known, no more are let in", maxMembers)
+		return fmt.Errorf("gossip: member limit of %d reached", maxMembers)
 	}
 	return nil
 }

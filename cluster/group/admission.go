@@ -82,7 +82,7 @@ func (g *Group) watchSpace() {
 		if g.cfg.Space().Level == storage.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !unfilled {
 				unfilled = true // log it only once
-				g.log.Warn("could not reserve disk space for votes: this node cannot vote when its disk is full", "error", err)
+				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
 			}
 		}
 	}
@@ -151,9 +151,9 @@ func (g *Group) updateAdmission() *NoSpaceError {
 		switch {
 		case !g.IsLeader():
 		case now != nil:
-			g.log.Warn("the disks have too little room: the group refuses writes that make the state grow, or all writes if the level is full", "level", level, "disks", now.Where)
+			g.log.Warn("not enough disk space; rejecting writes that add data (level low) or all writes (level full)", "level", level, "disks", now.Where)
 		default:
-			g.log.Info("the disks have room: the group accepts all writes again")
+			g.log.Info("disk space recovered; accepting all writes again")
 		}
 	}
 	return now

@@ -195,7 +195,7 @@ func (u untilStopped) Read(b []byte) (int, error) {
 func (*snapshot) Release() {}
 
 // errChecksum is returned for an entry with a wrong checksum.
-var errChecksum = errors.New("its checksum is wrong, the log is damaged: " + storage.DamageAdvice)
+var errChecksum = errors.New("checksum mismatch, the log is damaged: " + storage.DamageAdvice)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -15,7 +15,7 @@ import (
 // group opens them and proposes the request again, so the error never leaves this package.
 type noIntentError struct{ missing fsm.Buckets }
 
-func (*noIntentError) Error() string { return "the request changes covered keys without an intent" }
+func (*noIntentError) Error() string { return "write to everywhere keys without a write intent" }
 
 // missingIntents returns the buckets of a [noIntentError], or nil for any other error.
 func missingIntents(err error) fsm.Buckets {

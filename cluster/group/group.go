@@ -59,19 +59,19 @@ var (
 	ErrNotLeader = errors.New("not the leader")
 	// ErrUncertain is returned when the leadership was lost after the request reached the log. The next leader
 	// may or may not apply it. Retrying with the same request ID is safe and reveals the outcome.
-	ErrUncertain = errors.New("the leader was lost, the outcome is unknown")
+	ErrUncertain = errors.New("leadership lost; outcome unknown")
 	// ErrBusy is returned when the proposal queue is full, or the request's proposer has too many
 	// unacknowledged requests. The request was not applied.
-	ErrBusy = errors.New("too many requests are waiting")
+	ErrBusy = errors.New("too many pending requests")
 	// ErrUnknownProposer is returned when the request's proposer ID is not registered with the group: see
 	// [fsm.Request]. This attempt was not applied.
-	ErrUnknownProposer = errors.New("the request's origin is not known to the group")
+	ErrUnknownProposer = errors.New("proposer is not registered with the group")
 	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
-	ErrConflict = errors.New("a key that was read has changed")
+	ErrConflict = errors.New("a key in the read set has changed")
 	// errNotServed is the outcome of a blocking call that was in an entry, but whose keys were not ready.
-	errNotServed = errors.New("the keys hold nothing for this call")
+	errNotServed = errors.New("blocking call not served")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
-	ErrStopped = errors.New("the group is stopped")
+	ErrStopped = errors.New("group is stopped")
 )
 
 // noReply is the reply that accompanies an error.
@@ -239,7 +239,7 @@ func (g *Group) reload(change func(*raft.ReloadableConfig)) {
 	conf := g.raft.ReloadableConfig() // start from the current values, because ReloadConfig sets every field
 	change(&conf)
 	if err := g.raft.ReloadConfig(conf); err != nil {
-		g.log.Error("raft rejected its configuration, which is a bug in phonond", "error", err)
+		g.log.Error("raft rejected a configuration reload; this is a bug in phonond", "error", err)
 	}
 }
 
@@ -379,7 +379,7 @@ func (g *Group) changed(db int, key string, by string) {
 	defer func() {
 		// The state machine would attribute the panic to the command, and roll it back on this replica only.
 		if p := recover(); p != nil {
-			g.cfg.Fatal(fmt.Errorf("group %s: a change could not be passed on, which is a defect: %v\n%s", g.cfg.Name, p, debug.Stack()))
+			g.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s", g.cfg.Name, p, debug.Stack()))
 		}
 	}()
 	g.waiters.changed(db, key)

@@ -31,7 +31,7 @@ func newDisk() *disk {
 }
 
 func (d *disk) storage() *storage.Storage {
-	return &storage.Storage{Path: "disk of the test", Logs: d, Stable: d, Snapshots: d.snapshots}
+	return &storage.Storage{Path: "test-disk", Logs: d, Stable: d, Snapshots: d.snapshots}
 }
 
 // after returns a disk with only the first n writes.

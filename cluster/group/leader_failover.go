@@ -69,7 +69,7 @@ func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	if g.raft.CurrentTerm() != term && !gone(election/turnDivisor) { // another candidate's election is in progress
 		return
 	}
-	g.log.Info("the leader's process has ended: asking for votes", "leader", dead)
+	g.log.Info("leader's process has exited; starting an election", "leader", dead)
 	g.raft.Campaign()
 	g.leaderless(dead, election/turnDivisor) // until raft has forgotten the old leader
 }

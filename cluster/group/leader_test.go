@@ -166,7 +166,7 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 		n := r.leader()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		for to, want := range map[string]string{"l1": "is no voter", "nobody": "has no replica"} {
+		for to, want := range map[string]string{"l1": "is not a voter", "nobody": "has no replica"} {
 			if err := n.TransferLeadership(ctx, to); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("TransferLeadership(%s) = %v, want a rejection", to, err)
 			}

@@ -20,11 +20,11 @@ const transferWrites = 8
 
 var (
 	// ErrTransferring is returned while a leadership transfer is in progress.
-	ErrTransferring = errors.New("the lead is being handed over already")
+	ErrTransferring = errors.New("a leadership transfer is already in progress")
 	// ErrTransferUnconfirmed is returned if the target was sent TimeoutNow but this replica is still the
 	// leader. The target may yet win its election.
-	ErrTransferUnconfirmed = errors.New("it has not been elected")
-	errTransferTimeout     = errors.New("that takes too long")
+	ErrTransferUnconfirmed = errors.New("target was not elected")
+	errTransferTimeout     = errors.New("timed out")
 )
 
 // TransferLeadership transfers the leadership to the voter on node, which should be up to date. Requests wait
@@ -65,16 +65,16 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 		}
 	}()
 	if err != nil {
-		err = fmt.Errorf("the entries in flight have to end before: %w", err)
+		err = fmt.Errorf("wait for entries in flight: %w", err)
 	} else if err = g.catchUp(ctx, lead, target); err != nil {
-		err = fmt.Errorf("it has to get all entries before: %w", err)
+		err = fmt.Errorf("wait for target to catch up: %w", err)
 	} else {
 		err = g.sendTimeoutNow(ctx, lead, target)
 	}
 	if g.lead.Load() != lead {
 		return nil
 	}
-	return fmt.Errorf("node %s does not take the lead: %w", node, err)
+	return fmt.Errorf("transfer leadership to node %s: %w", node, err)
 }
 
 // sendTimeoutNow makes the target start an election, and waits until this replica steps down.
@@ -92,7 +92,7 @@ func (g *Group) voter(node string) (raft.Server, error) {
 		switch {
 		case placement.ReplicaNode(string(s.ID)) != node:
 		case s.Suffrage != raft.Voter:
-			return s, fmt.Errorf("node %s is no voter of group %s", node, g.cfg.Name)
+			return s, fmt.Errorf("node %s is not a voter of group %s", node, g.cfg.Name)
 		default:
 			return s, nil
 		}

@@ -90,5 +90,5 @@ func (g *Group) ChangeMembership(s placement.Step) error {
 	case placement.Remove:
 		return g.raft.RemoveServer(id, 0, changeTimeout).Error()
 	}
-	return fmt.Errorf("unknown change of members %q", s.Action)
+	return fmt.Errorf("unknown membership change %q", s.Action)
 }

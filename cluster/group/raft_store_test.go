@@ -144,7 +144,7 @@ func TestFailedDiskWriteStopsReplica(t *testing.T) {
 		if more := r.disks[n.name].writes() - writes; more > 0 || r.disks[n.name].rejected != 1 {
 			t.Errorf("%d writes failed and %d followed the failure, want 1 and 0", r.disks[n.name].rejected, more)
 		}
-		wantFailure(t, n, errDisk, "writing the log in disk of the test failed")
+		wantFailure(t, n, errDisk, "writing the log in test-disk failed")
 		r.crash(n.name)
 	}, "n1", "n2", "n3")
 }
@@ -239,7 +239,7 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 					return tc.spoil(l)
 				})
 				wantFailure(t, n, tc.cause, tc.text)
-				if text := n.failures()[0].Error(); !strings.Contains(text, "disk of the test") || !strings.Contains(text, fmt.Sprint(at)) {
+				if text := n.failures()[0].Error(); !strings.Contains(text, "test-disk") || !strings.Contains(text, fmt.Sprint(at)) {
 					t.Errorf("error %q does not name the entry and the storage path", text)
 				}
 				if _, err := n.get("k"); err == nil {
@@ -264,7 +264,7 @@ func TestOpenFailsOnUnreadableLog(t *testing.T) {
 				r.crash("v")
 				r.disks["v"].onRead(read)
 				_, err := r.tryOpen("v")
-				if err == nil || !strings.Contains(err.Error(), "disk of the test") || !strings.Contains(err.Error(), "last log at index") {
+				if err == nil || !strings.Contains(err.Error(), "test-disk") || !strings.Contains(err.Error(), "last log at index") {
 					t.Errorf("Open = %v, want an error that names the storage and the entry", err)
 				}
 			}, "v")

@@ -45,7 +45,7 @@ func (g *Group) writeRecovered(choose func(*fsm.Machine) (RecoveryTarget, error)
 			return err
 		}
 		if l.Type == raft.LogCommand && g.apply(&l) == ErrStopped {
-			return fmt.Errorf("entry %d of group %s cannot be applied", index, g.cfg.Name)
+			return fmt.Errorf("recover group %s: cannot apply entry %d", g.cfg.Name, index)
 		}
 	}
 	m := g.machine

@@ -50,7 +50,7 @@ func (g *Group) snapshots() {
 			plan.taken(entries, bytes)
 			atOnce = false
 		case g.stopped.Err() == nil:
-			g.log.Warn("snapshot failed and will be tried again", "error", err)
+			g.log.Warn("snapshot failed; will retry", "error", err)
 			failed = time.Now()
 		}
 	}

@@ -114,7 +114,7 @@ func (g *Group) Status() Status {
 			s.Refusal = err.Error()
 		}
 	} else if s.State == "leader" {
-		s.Refusal = "it has not applied the first entry of its term"
+		s.Refusal = "the first entry of its term is not applied yet"
 	}
 	g.mu.RLock()
 	s.Epoch, s.Applied, s.Digest, s.Clock = g.machine.Epoch(), g.machine.Index(), g.machine.Digest(), g.machine.Clock()

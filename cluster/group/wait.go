@@ -13,7 +13,7 @@ import (
 
 // ErrCancelled is returned for a blocking call that ended without being served. The call has not consumed
 // anything and never will.
-var ErrCancelled = errors.New("the wait is cancelled")
+var ErrCancelled = errors.New("wait cancelled")
 
 // Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
 // the same leader or the next one.

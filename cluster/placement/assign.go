@@ -28,11 +28,11 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 	}
 	switch {
 	case len(nodes) == 0:
-		return nil, fmt.Errorf("%w: it has no node", ErrInput)
+		return nil, fmt.Errorf("%w: no nodes", ErrInput)
 	case len(nodes) > MaxNodes:
 		return nil, fmt.Errorf("%w: %d nodes, at most %d are supported", ErrInput, len(nodes), MaxNodes)
 	case len(regions) == 0:
-		return nil, fmt.Errorf("%w: it has no region", ErrInput)
+		return nil, fmt.Errorf("%w: no regions", ErrInput)
 	case len(regions) > MaxRegions:
 		return nil, fmt.Errorf("%w: %d regions, at most %d are supported", ErrInput, len(regions), MaxRegions)
 	}
@@ -80,12 +80,12 @@ func (t *topology) canLoseRegion() error {
 	}
 	populated, replicas := t.spread(1), t.spread(2)
 	if populated < 3 {
-		return fmt.Errorf("%w: to survive the loss of any region takes nodes in three regions, and here they are in %d (%s); "+
+		return fmt.Errorf("%w: surviving the loss of a region needs nodes in three regions, but the cluster has them in %d (%s); "+
 			"add nodes in a third region, or in a witness region",
 			ErrImpossible, populated, strings.Join(have, ", "))
 	}
 	if replicas < MaxVoters {
-		return fmt.Errorf("%w: to survive the loss of any region takes %d voters, at most two in a region, and the nodes give %d (%s); "+
+		return fmt.Errorf("%w: surviving the loss of a region needs %d voters, at most two per region, but the nodes provide %d (%s); "+
 			"add %d more, in regions that have fewer than two",
 			ErrImpossible, MaxVoters, replicas, strings.Join(have, ", "), MaxVoters-replicas)
 	}

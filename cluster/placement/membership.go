@@ -61,7 +61,7 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	transfer := false
 	leave := func() {
 		transfer = true
-		wait("replica %s has to hand over the leadership first", leader)
+		wait("replica %s must transfer leadership first", leader)
 	}
 	wanted := slices.Concat(voters, learners)
 
@@ -87,7 +87,7 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		}
 		switch {
 		case m.Voter && rest < quorum(voting-1):
-			wait("replica %s, which is lost or replaced, is removed when %d other voters are up, and %d are", m.Name, quorum(voting-1), rest)
+			wait("replica %s is dead or being replaced; removing it needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
 		case m.Name == leader:
 			leave()
 		default:
@@ -103,9 +103,9 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		switch m := find(name); {
 		case m.Voter:
 		case !m.Up:
-			wait("replica %s has not got all entries yet", name)
+			wait("replica %s has not caught up yet", name)
 		case voting > 1 && up < quorum(voting+1):
-			wait("replica %s becomes a voter when %d voters are up, and %d are", name, quorum(voting+1), up)
+			wait("promoting replica %s needs %d voters up (currently %d)", name, quorum(voting+1), up)
 		default:
 			return Step{Action: Promote, Name: name}
 		}
@@ -125,7 +125,7 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 		case m.Name == leader:
 			leave()
 		case rest < quorum(voting-1):
-			wait("replica %s can lose its vote when %d other voters are up, and %d are", m.Name, quorum(voting-1), rest)
+			wait("demoting replica %s needs %d other voters up (currently %d)", m.Name, quorum(voting-1), rest)
 		case slices.Contains(learners, m.Name):
 			return Step{Action: Demote, Name: m.Name}
 		default:

@@ -52,7 +52,7 @@ func ParseGoal(s string) (Goal, error) {
 	if g := Goal(s); g == GoalNode || g == GoalRegion {
 		return g, nil
 	}
-	return "", fmt.Errorf("unknown survival goal %q: write %q or %q", s, GoalNode, GoalRegion)
+	return "", fmt.Errorf("unknown survival goal %q: must be %q or %q", s, GoalNode, GoalRegion)
 }
 
 // Node is a node on which replicas can be placed.

@@ -69,21 +69,21 @@ func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 		{"five at home make five voters, the sixth has no replica", "a6 b3", GoalNode, map[string]string{
 			"a": "a4 a5 a6 a1 a2 / b3 / a2 a4 a5 a6 a1",
 		}},
-		{"each near region gives one before any gives two", "a1 b2 c2", GoalNode, map[string]string{
+		{"other regions supply voters round-robin", "a1 b2 c2", GoalNode, map[string]string{
 			"a": "a1 b1 c1 /  / a1 b1 c1",
 		}},
 		{"nearest first", "a2 b3 c3", GoalNode, map[string]string{
 			"a": "a1 a2 b3 / c2 / a2 a1 b3",
 			"c": "c1 c2 c3 / a2 b1 / c1 c2 c3",
 		}},
-		{"a region without nodes lives elsewhere", "a3 b0", GoalNode, map[string]string{
+		{"a region without nodes is hosted elsewhere", "a3 b0", GoalNode, map[string]string{
 			"b": "a1 a2 a3 /  / a3 a1 a2",
 		}},
-		{"a witness votes where nobody else can, and never leads", "a1 b1 w1!", GoalNode, map[string]string{
+		{"a witness breaks ties and never leads", "a1 b1 w1!", GoalNode, map[string]string{
 			System: "a1 b1 w1 /  / a1 b1",
 			"a":    "a1 b1 w1 /  / a1 b1",
 		}},
-		{"a witness holds nothing that others can hold", "a3 b3 w1!", GoalNode, map[string]string{
+		{"a witness gets no replica that others can hold", "a3 b3 w1!", GoalNode, map[string]string{
 			System: "a1 a2 b1 w1 b2 / a3 b3 / a1 a2 b1 b2",
 			"a":    "a3 a1 a2 / b3 / a2 a3 a1",
 		}},
@@ -93,7 +93,7 @@ func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 			"b":    "b1 b2 a1 c1 a2 /  / b1 b2 a1 a2 c1",
 			"c":    "c2 c1 b1 a1 b2 /  / c1 c2 b2 b1 a1",
 		}},
-		{"four regions give one each beside home", "a2 b2 c2 d2", GoalRegion, map[string]string{
+		{"three other regions supply one voter each", "a2 b2 c2 d2", GoalRegion, map[string]string{
 			"a": "a1 a2 b2 c2 d2 /  / a2 a1 b2 c2 d2",
 		}},
 		{"two regions and a witness survive a region", "a2 b2 w1!", GoalRegion, map[string]string{
@@ -103,7 +103,7 @@ func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 		{"home may have one node if the others have two", "a1 b2 c2", GoalRegion, map[string]string{
 			"a": "a1 b1 c1 b2 c2 /  / a1 b1 b2 c1 c2",
 		}},
-		{"rather three system voters than a majority in one region", "a3 b1 c1", GoalNode, map[string]string{
+		{"three system voters instead of a quorum in one region", "a3 b1 c1", GoalNode, map[string]string{
 			System: "a1 b1 c1 / a2 a3 / a1 b1 c1",
 		}},
 		{"a region with a mirror has two replicas", "a3 b3+ c2", GoalNode, map[string]string{
@@ -112,7 +112,7 @@ func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 			"b":    "b2 b3 b1 / a3 c1 / b1 b2 b3",
 			"c":    "c2 c1 b2 / a1 b3 / c1 c2 b2",
 		}},
-		{"also under the other goal, and as many as there are", "a2 b2+ c2+ d1+", GoalRegion, map[string]string{
+		{"mirrors get up to two replicas under the region goal", "a2 b2+ c2+ d1+", GoalRegion, map[string]string{
 			"a": "a1 a2 b2 c2 d1 / b1 c1 / a2 a1 b2 c2 d1",
 		}},
 	}
@@ -170,10 +170,10 @@ func TestPlanRejectsInvalidInput(t *testing.T) {
 func TestPlanRejectsUnachievableRegionGoal(t *testing.T) {
 	for topology, says := range map[string]string{
 		"a2 b2":     "add nodes in a third region, or in a witness region",
-		"a9":        "here they are in 1 (a 9)",
-		"a5 b5 c0":  "here they are in 2 (a 5, b 5, c 0)",
-		"a1 b1 c1":  "the nodes give 3 (a 1, b 1, c 1); add 2 more",
-		"a9 b1 c1":  "the nodes give 4 (a 9, b 1, c 1); add 1 more",
+		"a9":        "has them in 1 (a 9)",
+		"a5 b5 c0":  "has them in 2 (a 5, b 5, c 0)",
+		"a1 b1 c1":  "the nodes provide 3 (a 1, b 1, c 1); add 2 more",
+		"a9 b1 c1":  "the nodes provide 4 (a 9, b 1, c 1); add 1 more",
 		"a2 b1 w1!": "add 1 more",
 	} {
 		nodes, regions := parseTopology(t, topology)
@@ -330,16 +330,16 @@ func TestPlanBalancesReplicasAndLeaders(t *testing.T) {
 func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 	for topology, want := range map[string][]string{
 		"a1":       {"one node: everything stops", "one region"},
-		"a2":       {"while a1 or a2 is away, these groups stop: system, a", "one region"},
-		"a3":       {"one region: everything stops while a is away"},
-		"a1 b1":    {"while a1 or b1 is away, these groups stop: system, a, b"},
+		"a2":       {"while a1 or a2 is down, these groups stop: system, a", "one region"},
+		"a3":       {"one region: everything stops while a is down"},
+		"a1 b1":    {"while a1 or b1 is down, these groups stop: system, a, b"},
 		"a3 b0":    {"region b has no node"},
 		"a2 b2":    nil,
 		"a1 b1 c1": nil,
 		"a3 b2+":   nil,
 		"a1+":      {"one node: everything stops", "one region"},
-		"a3 b1":    {"group b stops while region a is away"},
-		"a3 b1+":   {"group b stops while region a is away", "one replica for the mirror of b: while b1 is away, it stands still for these groups: a, b"},
+		"a3 b1":    {"group b stops while region a is down"},
+		"a3 b1+":   {"group b stops while region a is down", "one replica for the mirror of b: while b1 is down, the mirror stalls for these groups: a, b"},
 	} {
 		nodes, regions := parseTopology(t, topology)
 		p, err := Plan(nodes, regions, GoalNode)
@@ -369,8 +369,8 @@ func TestMirrorAddedLaterWarnsOfSingleReplica(t *testing.T) {
 	nodes, _ = parseTopology(t, "a3+ b3+")
 	slices.Reverse(nodes)
 	got := Existing(nodes, regions, GoalNode, p.Groups).Warnings()
-	if len(got) != 2 || !strings.Contains(got[0], "the mirror of a: while a1 is away, it stands still for these groups: b") ||
-		!strings.Contains(got[1], "the mirror of b: while b3 is away, it stands still for these groups: a") {
+	if len(got) != 2 || !strings.Contains(got[0], "the mirror of a: while a1 is down, the mirror stalls for these groups: b") ||
+		!strings.Contains(got[1], "the mirror of b: while b3 is down, the mirror stalls for these groups: a") {
 		t.Errorf("warnings = %q, want one per mirror; groups: %+v", got, p.Groups)
 	}
 }

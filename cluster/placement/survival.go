@@ -58,19 +58,19 @@ func (p Placement) Warnings() []string {
 		}
 	}
 	if len(p.nodes) == 1 {
-		warn("one node: everything stops while it is away, and all is lost with its disk; add two nodes")
+		warn("one node: everything stops while it is down, and losing its disk loses all data; add two nodes")
 	} else {
 		for _, groups := range order {
-			warn("no node to spare: while %s is away, these groups stop: %s; add nodes until there are three",
+			warn("no node to spare: while %s is down, these groups stop: %s; add nodes until there are three",
 				strings.Join(stops[groups], " or "), groups)
 		}
 	}
 	if len(p.regions) == 1 {
-		warn("one region: everything stops while %s is away; add a region: phononctl region add NAME", p.regions[0])
+		warn("one region: everything stops while %s is down; add a region: phononctl region add NAME", p.regions[0])
 	}
 	for _, r := range p.regions {
 		if len(p.nodesIn(r)) == 0 {
-			warn("region %s has no node: its group is kept and led elsewhere; add nodes in %s", r, r)
+			warn("region %s has no nodes, so other regions host and lead its group; add nodes in %s", r, r)
 		}
 	}
 	for _, g := range p.Groups {
@@ -78,13 +78,13 @@ func (p Placement) Warnings() []string {
 			others := p.nodesIn(r)
 			voters := slices.DeleteFunc(slices.Clone(g.Voters), func(id string) bool { return !slices.Contains(others, id) })
 			if g.Name != System && r != g.Home && len(p.nodesIn(g.Home)) > 0 && len(others) > 1 && len(voters) > (len(g.Voters)-1)/2 {
-				warn("group %s stops while region %s is away, which has most of its voters; add nodes in %s", g.Name, r, g.Home)
+				warn("group %s stops while region %s is down, because a quorum of its voters is there; add nodes in %s", g.Name, r, g.Home)
 			}
 		}
 	}
 	for _, n := range p.nodes {
 		if groups := p.mirroredBy(n); len(groups) > 0 {
-			warn("one replica for the mirror of %s: while %s is away, it stands still for these groups: %s",
+			warn("one replica for the mirror of %s: while %s is down, the mirror stalls for these groups: %s",
 				n.Region, n.ID, strings.Join(groups, ", "))
 		}
 	}

@@ -56,7 +56,7 @@ func prepareOnce(path string) error {
 		return err
 	}
 	if want := pages * page; info.Size() < want {
-		return Damaged(path, fmt.Errorf("it is %d bytes long, and should have at least %d", info.Size(), want))
+		return Damaged(path, fmt.Errorf("file has %d bytes, want at least %d", info.Size(), want))
 	}
 	lock, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLock})
 	if err != nil {

@@ -61,7 +61,7 @@ func voteFile(kind, dir string) string {
 
 // ErrOtherStore is returned when a directory holds a different kind of log store than the one requested.
 // Starting a second, empty log would lose the node's votes and acknowledged entries.
-var ErrOtherStore = errors.New("a log of another kind")
+var ErrOtherStore = errors.New("a different kind of log store")
 
 // HasLog reports whether dir holds a log of either kind, even a truncated or corrupt one. A node without its
 // log has lost its votes.
@@ -89,11 +89,11 @@ type logStore interface {
 	io.Closer
 }
 
-// CheckKind returns an error if dir has a log of another kind.
+// CheckKind returns an error if dir has a different kind of log store.
 func CheckKind(kind, dir string) error {
 	for _, other := range []string{KindBolt, KindWAL} {
 		if other != kind && hasLog(other, dir) {
-			return fmt.Errorf("%s holds %w: log_store is %s, and this one was made with %s. A node keeps the kind it was made with; set log_store: %s",
+			return fmt.Errorf("%s holds %w: log_store is %s, but the directory was created with %s and cannot be converted; set log_store: %s",
 				dir, ErrOtherStore, kind, other, other)
 		}
 	}
@@ -133,7 +133,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 
 // DamageAdvice tells an operator what to do about corrupt files. The whole data directory must be replaced:
 // with partial or stale data, the node would forget its votes.
-const DamageAdvice = "the groups go on with their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status is well; see \"When a node ends itself\" in docs/troubleshoot.md"
+const DamageAdvice = "the groups continue on their other replicas; restart this node with an empty data_dir, and keep the old one until phononctl status reports a healthy cluster; see \"When a node ends itself\" in docs/troubleshoot.md"
 
 // Preallocate allocates disk space for the full length of the vote file in dir.
 func Preallocate(dir string) error {

@@ -56,7 +56,7 @@ func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 func prepareMeta(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() == 0 {
-		return Damaged(file, errors.New("it is empty")) // the file gets this name only once it is complete
+		return Damaged(file, errors.New("file is empty")) // the file gets this name only once it is complete
 	}
 	return prepareBolt(file)
 }
@@ -116,7 +116,7 @@ func NewWAL(c WALConfig) (_ *WAL, err error) {
 func (s *WAL) StoreLogs(ls []*raft.Log) error {
 	err := s.WAL.StoreLogs(ls)
 	if cause := s.repair.first(); errors.Is(err, wal.ErrSealed) && cause != nil {
-		return fmt.Errorf("no next segment: %w", cause)
+		return fmt.Errorf("create next segment: %w", cause)
 	}
 	return err
 }

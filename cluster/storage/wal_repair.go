@@ -173,10 +173,10 @@ func (r *walRepair) checkSealed(dir string, s types.SegmentInfo) error {
 	var offset [indexElement]byte
 	at := s.IndexStart + indexElement*(s.MaxIndex-s.BaseIndex)
 	if n, err := f.ReadAt(offset[:], int64(at)); n < len(offset) {
-		return fmt.Errorf("its index is incomplete: %w", err)
+		return fmt.Errorf("read segment index: %w", err)
 	}
 	if o := binary.LittleEndian.Uint32(offset[:]); uint64(o) >= s.IndexStart {
-		return fmt.Errorf("%w: its index refers to byte %d, which is outside of the entries", wal.ErrCorrupt, o)
+		return fmt.Errorf("%w: segment index points to offset %d, beyond the entries", wal.ErrCorrupt, o)
 	}
 	return nil
 }
@@ -208,10 +208,10 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 		return end, r.Delete(dir, name)
 	}
 	if len(b) < int(s.SizeLimit) {
-		return end, fmt.Errorf("%w: it is %d bytes long, and should have at least %d", wal.ErrCorrupt, len(b), s.SizeLimit)
+		return end, fmt.Errorf("%w: segment has %d bytes, want at least %d", wal.ErrCorrupt, len(b), s.SizeLimit)
 	}
 	if hasBatch(b, end.offset) {
-		return end, fmt.Errorf("%w: it is damaged at byte %d, and has entries after that", wal.ErrCorrupt, end.offset)
+		return end, fmt.Errorf("%w: corrupt frame at offset %d is followed by valid entries", wal.ErrCorrupt, end.offset)
 	}
 	clear(b[end.offset:])
 	// Only the last batch and the zeros can be missing from the disk. Every earlier batch was synced before the

@@ -48,7 +48,7 @@ func (p *leaseGrants) tryVote(f func()) (allowed bool) {
 }
 
 // errLeaseGranted fails raft's vote requests while a lease grant is in force.
-var errLeaseGranted = errors.New("this replica has promised its leader not to ask for votes yet")
+var errLeaseGranted = errors.New("cannot campaign while a lease grant is in force")
 
 func (p *leaseGrants) checkExpired() error {
 	if p.remaining() > 0 {

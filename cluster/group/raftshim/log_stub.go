@@ -71,7 +71,7 @@ func (o *stubLog) expand(l *raft.Log) (*raft.Log, error) {
 		return nil, fmt.Errorf("entry %d: %w", l.Index, err)
 	}
 	if read.Term != l.Term {
-		return nil, fmt.Errorf("entry %d of term %d was replaced by one of term %d", l.Index, l.Term, read.Term)
+		return nil, fmt.Errorf("entry %d of term %d was overwritten in term %d", l.Index, l.Term, read.Term)
 	}
 	return read, nil
 }

@@ -233,7 +233,7 @@ func (r *Raft) DiskWait() (recent, total time.Duration) {
 
 // Preallocate reserves disk space for the file that holds the votes.
 func (r *Raft) Preallocate() error {
-	return r.store.timed("setting space aside", func() error { return storage.Preallocate(r.store.path) })
+	return r.store.timed("preallocating the vote file", func() error { return storage.Preallocate(r.store.path) })
 }
 
 // GrantLease commits this replica to neither vote nor campaign for d. It returns d, or 0 if a vote is

@@ -310,7 +310,7 @@ func (w *guardedStore) Set(key, value []byte) error {
 		return w.write("writing the state", func() error { return w.stable.Set(key, value) })
 	}
 	if !w.hasTerm {
-		return errors.New("a vote without a term")
+		return errors.New("store vote: candidate set before term")
 	}
 	w.hasTerm = false
 	vote := append(binary.BigEndian.AppendUint64(nil, w.term), value...)
@@ -341,13 +341,13 @@ func (w *guardedStore) vote() (term uint64, candidate []byte, err error) {
 	case len(v) == 0:
 		return 0, nil, errNotFound
 	case len(v) < 8:
-		return 0, nil, fmt.Errorf("%s: the vote is damaged", w.path)
+		return 0, nil, fmt.Errorf("%s: stored vote is corrupt", w.path)
 	}
 	return binary.BigEndian.Uint64(v), v[8:], nil
 }
 
 // ErrDiskFull is returned for a write that was rejected before it started. It wraps ENOSPC.
-var ErrDiskFull = fmt.Errorf("the write was refused, to keep some disk space free: %w", syscall.ENOSPC)
+var ErrDiskFull = fmt.Errorf("write rejected to preserve the disk reserve: %w", syscall.ENOSPC)
 
 // isDiskFull reports whether a write failed for lack of space.
 func isDiskFull(err error) bool {

@@ -206,7 +206,7 @@ func (k *guardedSink) Close() error {
 
 // Cancel aborts the snapshot. The library still flushes its buffer, so a full disk is not an error here.
 func (k *guardedSink) Cancel() error {
-	err := k.s.w.timed("giving up a snapshot", k.SnapshotSink.Cancel)
+	err := k.s.w.timed("cancelling a snapshot", k.SnapshotSink.Cancel)
 	if isDiskFull(err) {
 		err = nil
 	}

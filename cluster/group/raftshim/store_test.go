@@ -42,8 +42,8 @@ func TestUnreadableEntryIsFatal(t *testing.T) {
 	}{
 		{"sound", nil, ""},
 		{"not there", func(uint64, *raft.Log) error { return raft.ErrLogNotFound }, ""},
-		{"error", func(uint64, *raft.Log) error { return errDisk }, "reading entry 7 in disk of the test failed: input/output error"},
-		{"panic", func(uint64, *raft.Log) error { panic("page 9 already freed") }, "reading entry 7 in disk of the test failed: page 9 already freed"},
+		{"error", func(uint64, *raft.Log) error { return errDisk }, "reading entry 7 in test-disk failed: input/output error"},
+		{"panic", func(uint64, *raft.Log) error { panic("page 9 already freed") }, "reading entry 7 in test-disk failed: page 9 already freed"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			d := newDisk()
@@ -138,7 +138,7 @@ type fakeDisk struct {
 func newDisk() *fakeDisk { return &fakeDisk{InmemStore: raft.NewInmemStore()} }
 
 func (d *fakeDisk) storage() *storage.Storage {
-	return &storage.Storage{Path: "disk of the test", Logs: d, Stable: d}
+	return &storage.Storage{Path: "test-disk", Logs: d, Stable: d}
 }
 
 func (d *fakeDisk) StoreLogs(ls []*raft.Log) error {

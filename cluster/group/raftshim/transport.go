@@ -68,7 +68,7 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 	t.withholdDemotion(id, args)
 	if err := t.store.failure(); err != nil {
 		// args may contain the no-op placeholders that GetLog returns after a failure.
-		return fmt.Errorf("no entries are sent after a failure of the disk: %w", err)
+		return fmt.Errorf("not replicating after a disk failure: %w", err)
 	}
 	if err := t.NetworkTransport.AppendEntries(id, to, args, resp); err != nil {
 		return err
@@ -103,7 +103,7 @@ func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesReques
 // any. Nothing is lost: the next response also reveals a log mismatch or a higher term.
 func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.store.failure(); err != nil {
-		return fmt.Errorf("nothing is sent after a failure of the disk: %w", err)
+		return fmt.Errorf("not replicating after a disk failure: %w", err)
 	}
 	more := t.log.appendedAfter(args.PrevLogEntry)
 	message, response, done := *args, new(raft.AppendEntriesResponse), make(chan error, 1)

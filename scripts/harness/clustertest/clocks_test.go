@@ -137,7 +137,7 @@ func TestWrongTimeIsSetRight(t *testing.T) {
 		last := client.Do("XADD", "s", "*", "f", "v").Str
 		all(c, 0)
 		c.Wait("the warning", func() bool {
-			return c.warns("west-2", "its time of day is 1h0m0s ahead of the clocks of most nodes; this says what a correction means: phononctl clock set --dry-run")
+			return c.warns("west-2", "its wall time is 1h0m0s ahead of the majority of nodes; to preview a correction, run phononctl clock set --dry-run")
 		})
 		dry := client.Do("PHONON.CLOCK", "SET", "DRYRUN")
 		if len(dry.Elems) < 2 {
