@@ -206,7 +206,7 @@ func (c *Commands) Late(s *system.State) bool {
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
 	if inPlace(args[2]) {
-		return c.stageBlock(ID(id), "0", args[3])
+		return c.stageBlock(parseRestoreID(id), "0", args[3])
 	}
 	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
 	if reply := c.notThisRestore(id); reply.IsError() {
@@ -234,7 +234,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 // PHONON.RESTORE END id
 func (c *Commands) endRestore(args [][]byte) resp.Value {
 	if inPlace(args[2]) {
-		return c.endInPlace(ID(string(args[2])))
+		return c.endInPlace(parseRestoreID(string(args[2])))
 	}
 	epoch, reply := c.openAgain(string(args[2]))
 	if !reply.IsError() {
@@ -270,8 +270,8 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	switch phase := Parse(id).Phase; {
 	case inPlace != "" && named == "":
 		return c.cancelInPlace(inPlace)
-	case named != "" && (ID(named) == inPlace || WasCommitted(s.Settings, ID(named))):
-		return c.cancelInPlace(ID(named))
+	case named != "" && (parseRestoreID(named) == inPlace || WasCommitted(s.Settings, parseRestoreID(named))):
+		return c.cancelInPlace(parseRestoreID(named))
 	case id == "" && inPlace == "":
 		return resp.Err("ERR no restore is under way")
 	case named != "" && named != id:

@@ -223,7 +223,7 @@ func (c *Commands) hold(args [][]byte) resp.Value {
 
 // PHONON.RESTORE REPLACE id token
 func (c *Commands) replace(args [][]byte) resp.Value {
-	reply := c.notInPlace(ID(string(args[2])))
+	reply := c.notInPlace(parseRestoreID(string(args[2])))
 	if !reply.IsError() {
 		reply = c.raiseTokens(args[2:])
 	}
@@ -237,7 +237,7 @@ func (c *Commands) replace(args [][]byte) resp.Value {
 //
 // It deletes nothing: the groups find these keys themselves after the commit.
 func (c *Commands) delete(args [][]byte) resp.Value {
-	if reply := c.notInPlace(ID(string(args[2]))); reply.IsError() {
+	if reply := c.notInPlace(parseRestoreID(string(args[2]))); reply.IsError() {
 		return reply
 	}
 	return resp.Int(len(args) - 4)

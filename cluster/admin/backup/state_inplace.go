@@ -68,7 +68,7 @@ func (r InPlace) String() string {
 func (r InPlace) Outdated(recovery uint64) bool { return r.ID != "" && r.Recovery != recovery }
 
 // parseRestoreID returns the id in a command argument, which is either a bare id or an encoded restore.
-func ID(arg string) string {
+func parseRestoreID(arg string) string {
 	if words := strings.SplitN(arg, " ", 3); len(words) == 3 {
 		return words[1]
 	}

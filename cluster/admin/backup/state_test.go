@@ -13,7 +13,7 @@ func TestInPlaceText(t *testing.T) {
 		t.Errorf("encoded restore is %d bytes, want at most 4096", n)
 	}
 	for _, r := range []InPlace{longest, {Staging, "ABC", 0, 0, ""}, {Fenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
-		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || ID(r.String()) != r.ID {
+		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || parseRestoreID(r.String()) != r.ID {
 			t.Errorf("%+v encodes as %q, which decodes as %+v", r, r, got)
 		}
 	}
