@@ -25,42 +25,42 @@ type backend struct{ n *Node }
 
 func (b backend) Specs() []*command.Spec { return dataCommands.Specs() }
 
-func (b backend) Loading() (refusal resp.Value, loading bool) {
+func (b backend) Loading() (errReply resp.Value, loading bool) {
 	if b.n.isRunning() {
-		return refusal, false
+		return errReply, false
 	}
 	return b.n.loading(), true
 }
 
 // serving returns the router, or nil and an error reply while the node starts or a restore shuts clients out.
-func (b backend) serving() (r *route.Router, refusal resp.Value) {
+func (b backend) serving() (r *route.Router, errReply resp.Value) {
 	switch r = b.n.router.Load(); {
 	case r == nil:
 		return nil, b.n.loading()
-	case b.n.restoring.Load():
+	case b.n.restoreGate.Load():
 		return nil, backup.ErrRestoring
 	}
-	return r, refusal
+	return r, errReply
 }
 
 // BatchKey separates calls that cannot be sent as one request, or that would delay the rest of their batch.
 func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
 	r, _ := b.serving()
-	if r == nil || slices.ContainsFunc(calls, b.n.near.WaitsForIntent) {
+	if r == nil || slices.ContainsFunc(calls, b.n.localReads.WaitsForIntent) {
 		return lane
 	}
 	group, kind := r.BatchKey(calls)
 	s := b.n.state.Load()
-	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.near.Covers(calls)
+	near := kind == route.Reads && s != nil && len(s.Everywhere) > 0 && b.n.localReads.Covers(calls)
 	return redisproto.BatchKey{Group: group, Kind: byte(kind), Local: near}
 }
 
 func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	b.n.restoring.Enter()
-	defer b.n.restoring.Exit()
-	r, refusal := b.serving()
+	b.n.restoreGate.Enter()
+	defer b.n.restoreGate.Exit()
+	r, errReply := b.serving()
 	if r == nil {
-		return slices.Repeat([]resp.Value{refusal}, len(calls))
+		return slices.Repeat([]resp.Value{errReply}, len(calls))
 	}
 	replies := r.Do(ctx, calls)
 	b.n.fencing.Observe(calls, replies)
@@ -69,7 +69,7 @@ func (b backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 
 // loading returns the LOADING reply that clients get during startup. They may retry, since nothing was applied.
 func (n *Node) loading() resp.Value {
-	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.ports.Load() {
+	if s := n.disk.Space(); s.Level == storage.SpaceFull && !n.portsOpen.Load() {
 		return resp.Err(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)", n.cfg.Config.DataDir, s.Free))
 	}
 	if waits := n.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
@@ -79,56 +79,56 @@ func (n *Node) loading() resp.Value {
 }
 
 func (b backend) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
-	r, refusal := b.serving()
+	r, errReply := b.serving()
 	if r == nil {
-		return nil, refusal
+		return nil, errReply
 	}
 	return r.Watch(ctx, db, keys)
 }
 
 func (b backend) Exec(ctx context.Context, watched []command.KeyVersion, calls []command.Call) resp.Value {
-	b.n.restoring.Enter()
-	defer b.n.restoring.Exit()
-	r, refusal := b.serving()
+	b.n.restoreGate.Enter()
+	defer b.n.restoreGate.Exit()
+	r, errReply := b.serving()
 	if r == nil {
-		return refusal
+		return errReply
 	}
 	return r.Exec(ctx, watched, calls)
 }
 
 func (b backend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	const longest = math.MaxInt64 / int64(time.Millisecond)
-	ms, fault := fsm.BlockTimeout(call.Args)
-	return time.Duration(min(ms, longest)) * time.Millisecond, fault
+	ms, errReply := fsm.BlockTimeout(call.Args)
+	return time.Duration(min(ms, longest)) * time.Millisecond, errReply
 }
 
 func (b backend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
-	b.n.restoring.Enter()
-	defer b.n.restoring.Exit()
-	r, refusal := b.serving()
+	b.n.restoreGate.Enter()
+	defer b.n.restoreGate.Exit()
+	r, errReply := b.serving()
 	if r == nil {
-		return refusal, true
+		return errReply, true
 	}
-	return b.n.restoring.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call) })
+	return b.n.restoreGate.Wait(ctx, func(ctx context.Context) (resp.Value, bool) { return r.Wait(ctx, call) })
 }
 
 func (b backend) Track(ctx context.Context) resp.Value {
-	r, refusal := b.serving()
+	r, errReply := b.serving()
 	if r == nil {
-		return refusal
+		return errReply
 	}
 	switch {
 	case b.n.state.Supports(system.FeatureMembers):
 	case metadata.UpgradeHeld(b.n.state.Load()):
-		return errHeldCommand
+		return errUpgradeHeld
 	default:
-		return errNoFeed
+		return errTrackingUnsupported
 	}
 	b.n.broker.Track(ctx)
-	return refusal
+	return errReply
 }
 
-var errNoFeed = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
+var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
 	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
 // Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that every
@@ -153,8 +153,8 @@ func (b backend) Replicas() int {
 // Undo returns a popped element whose client has disconnected. It writes through the log, so without a leader
 // the element is lost.
 func (b backend) Undo(call command.Call, reply resp.Value) {
-	b.n.restoring.Enter()
-	defer b.n.restoring.Exit()
+	b.n.restoreGate.Enter()
+	defer b.n.restoreGate.Exit()
 	args := dataCommands.Undo(call.Args, reply)
 	r := b.n.router.Load()
 	if args == nil || r == nil {
@@ -176,7 +176,7 @@ func (b backend) QueryNodes(ctx context.Context, question [][]byte) []resp.Value
 
 // rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If
 // another node leads the group, that node decides.
-func (n *Node) refusesGrowth(c command.Call) bool {
+func (n *Node) rejectsOOM(c command.Call) bool {
 	if !n.memory.Full() {
 		return false
 	}
@@ -190,21 +190,21 @@ func (n *Node) refusesGrowth(c command.Call) bool {
 
 // checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
 // cluster's. A starting node does not have the level yet, so it asks the client to retry.
-func (n *Node) refuseRecent(level int) (refusal resp.Value) {
+func (n *Node) checkFeatureLevel(level int) (errReply resp.Value) {
 	switch {
 	case n.state.Supports(level):
-		return refusal
+		return errReply
 	case !n.isRunning():
 		return n.loading()
 	case metadata.UpgradeHeld(n.state.Load()):
-		return errHeldCommand
+		return errUpgradeHeld
 	}
 	return resp.ErrVersionGated
 }
 
 // errUpgradeHeld is the reply to a version-gated command while an operator holds the upgrade open. Clients
 // match on its first words.
-var errHeldCommand = resp.Err("ERR this command can be used when the upgrade is finished; an operator is holding it open: phononctl upgrade finish")
+var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; an operator is holding it open: phononctl upgrade finish")
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.

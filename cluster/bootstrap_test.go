@@ -35,8 +35,8 @@ func unstarted(t *testing.T, id, region string) *Node {
 	}
 	conf.DataDir = t.TempDir()
 	n := &Node{
-		restoring: backup.NewGate(),
-		cfg:       Config{Config: conf, Log: log, Wall: time.Now, Uptime: clock.Uptime}, log: log, book: book, self: seat(id, region), scripts: scripting.New(conf.Scripts, log, nil, nil),
+		restoreGate: backup.NewGate(),
+		cfg:         Config{Config: conf, Log: log, Wall: time.Now, Uptime: clock.Uptime}, log: log, book: book, self: testNode(id, region), scripts: scripting.New(conf.Scripts, log, nil, nil),
 	}
 	if err := n.openMembership(membership.Identity{Node: id, Region: region}); err != nil {
 		t.Fatal(err)
@@ -48,14 +48,14 @@ func unstarted(t *testing.T, id, region string) *Node {
 	return n
 }
 
-func seat(id, region string) system.Node {
+func testNode(id, region string) system.Node {
 	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
 // three holds the nodes that unstarted configures.
-var three = []system.Node{seat("e1", "east"), seat("e2", "east"), seat("w1", "west")}
+var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
 
-func TestMadeClusterIsWhole(t *testing.T) {
+func TestBootstrapCreatesValidMetadata(t *testing.T) {
 	n := unstarted(t, "e1", "east")
 	n.cfg.Config.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}}
 	a, _, err := membership.Make(n.cfg.Config, three, nil)
@@ -93,8 +93,8 @@ func TestMadeClusterIsWhole(t *testing.T) {
 
 // A region whose mirror is configured at bootstrap gets a second replica. A mirror that is configured later
 // only causes a warning.
-func TestMirrorMakesReplicas(t *testing.T) {
-	nodes := slices.Concat(three, []system.Node{seat("e3", "east"), seat("w2", "west")})
+func TestMirrorAtBootstrapAddsSecondReplica(t *testing.T) {
+	nodes := slices.Concat(three, []system.Node{testNode("e3", "east"), testNode("w2", "west")})
 	for _, early := range []bool{true, false} {
 		n := unstarted(t, "e1", "east")
 		mirrors := config.Mirrors{"west": {Addresses: []string{"redis"}}}

@@ -50,6 +50,6 @@ func checkUsers(conf *config.Config) error {
 	}
 	defer server.Close()
 	server.SetPasswords(conf.RESP.Passwords())
-	_, err = firstUsers(server, conf)
+	_, err = initialUsers(server, conf)
 	return err
 }

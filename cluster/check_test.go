@@ -35,7 +35,7 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 
 // After an upgrade from 64484a1, every key stays in its region, and the metadata gains no fields that older
 // nodes would not understand.
-func TestClustersOf64484a1KeepSpreading(t *testing.T) {
+func TestUpgradedClusterKeepsSpreadPlacement(t *testing.T) {
 	g, conf := oldCluster(t)
 	n := unstarted(t, "us-east-1-1", "us-east-1")
 	n.cfg.Config = conf
@@ -58,7 +58,7 @@ func TestClustersOf64484a1KeepSpreading(t *testing.T) {
 	}
 }
 
-func TestSettingsThatAClusterDoesNotGoBy(t *testing.T) {
+func TestIgnoredWarnsAboutChangedBootstrapSettings(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(c *config.Config)
 		want   []string
@@ -100,7 +100,7 @@ func TestSettingsThatAClusterDoesNotGoBy(t *testing.T) {
 	}
 }
 
-func TestWhatANewClusterIsMadeWith(t *testing.T) {
+func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 	for name, tt := range map[string]struct {
 		by       placement.Default
 		rules    config.Rules

@@ -72,14 +72,14 @@ func (n *Node) setScripts(conf *group.Config) {
 	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().WrongGroup(conf.Name, c) }
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }
-	conf.CanDrain = n.drains
-	conf.CheckFeatureLevel, conf.CanChunk = n.refuseRecent, func() bool { return n.state.Supports(system.FeatureChunks) }
+	conf.CanDrain = n.canDrainSessions
+	conf.CheckFeatureLevel, conf.CanChunk = n.checkFeatureLevel, func() bool { return n.state.Supports(system.FeatureChunks) }
 }
 
 // timers returns the observers of a group's write latency: the metrics, the history, and slow-disk detection.
 func (n *Node) timers(name string) group.Timers {
 	t := n.metrics.Timers(name)
-	commits, syncs := n.hour.Timers(name)
+	commits, syncs := n.sampler.Timers(name)
 	t.LogWrite, t.Commit = observers{t.LogWrite, &n.disk.Writes, syncs}, observers{t.Commit, commits}
 	return t
 }

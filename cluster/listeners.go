@@ -42,7 +42,7 @@ func (n *Node) openMux() (err error) {
 const maxCommand = 63 << 20
 
 // commandOverhead is the size allowed for a command in addition to its longest argument.
-const commandFrame = 64 << 10
+const commandOverhead = 64 << 10
 
 // respConfig returns the configuration of the Redis server.
 func (n *Node) respConfig() redisproto.Config {
@@ -54,7 +54,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
 	rc.MaxPubSubOutput = int(conf.RESP.PubsubBuffer)
 	rc.MaxBulk = int(conf.RESP.MaxBulk)
-	rc.MaxQuery = min(max(int(conf.RESP.QueryBuffer), rc.MaxBulk+commandFrame), maxCommand)
+	rc.MaxQuery = min(max(int(conf.RESP.QueryBuffer), rc.MaxBulk+commandOverhead), maxCommand)
 	rc.MaxBuffers = int(conf.RESP.MaxBuffers)
 	rc.MaxKey = int(conf.RESP.MaxKey)
 	rc.MaxTracked = conf.RESP.MaxTracked
@@ -74,9 +74,9 @@ func (n *Node) respConfig() redisproto.Config {
 		},
 	}.Settings()
 	rc.FilterLocks = fsm.FilterLocks
-	rc.MemoryFull = n.refusesGrowth
-	rc.CheckFeatureLevel = n.refuseRecent
-	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.near.Begin() }, n.near.ReadLatest
+	rc.MemoryFull = n.rejectsOOM
+	rc.CheckFeatureLevel = n.checkFeatureLevel
+	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.localReads.Begin() }, n.localReads.ReadLatest
 	return rc
 }
 
@@ -100,11 +100,11 @@ func (n *Node) openResp() error {
 	}
 	server.SetNode(membership.ClientIDPrefix(nil, n.self.ID), n.started)
 	server.SetPasswords(n.cfg.Config.RESP.Passwords())
-	if err := n.openUsers(server); err != nil {
+	if err := n.loadUsers(server); err != nil {
 		return err
 	}
-	n.resp, n.inside = server, transport.NewPipeListener()
-	n.tasks.Go(func() { server.Serve(n.inside) })
+	n.resp, n.localConns = server, transport.NewPipeListener()
+	n.tasks.Go(func() { server.Serve(n.localConns) })
 	for _, ln := range listeners {
 		n.tasks.Go(func() {
 			if err := server.ServeTLS(ln, n.clientTLS()); err != nil {
@@ -153,12 +153,12 @@ func (n *Node) seeds() []string {
 
 // loadUsers sets the ACL users before the first client connects: from the saved metadata if there is any,
 // otherwise from the configuration.
-func (n *Node) openUsers(server *redisproto.Server) error {
+func (n *Node) loadUsers(server *redisproto.Server) error {
 	if s := membership.StateIn(n.cfg.Config.DataDir); s != nil {
 		server.SetUsers(s.Users)
 		return nil
 	}
-	users, err := firstUsers(server, n.cfg.Config)
+	users, err := initialUsers(server, n.cfg.Config)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (n *Node) openUsers(server *redisproto.Server) error {
 }
 
 // initialUsers returns the configured users for a new cluster, in their stored form.
-func firstUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
+func initialUsers(server *redisproto.Server, conf *config.Config) (map[string]string, error) {
 	rules, err := server.ParseUsers(conf.RESP.Users())
 	if err != nil {
 		return nil, fmt.Errorf("resp.users_file: %w", err)
@@ -188,13 +188,13 @@ func (n *Node) openHTTP() {
 		n.log.Error("probes and metrics are unavailable: set http.listen to another address, or to off", "error", err)
 		return
 	}
-	n.console = console.New(n.dialInside)
-	n.web = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
-		NeedsCertificate: func() bool { c := n.certified.Load().Clients; return c != nil && c.ClientCAs != nil },
+	n.console = console.New(n.dialLocal)
+	n.http = httpserver.New(httpserver.Config{TLS: n.clientTLS(), Alive: n.Alive, Serves: n.probes.Serving, Ready: n.ReadyNow, Metrics: n.metrics.Handler(n.log), Console: n.console, Log: n.log,
+		NeedsCertificate: func() bool { c := n.tlsConfigs.Load().Clients; return c != nil && c.ClientCAs != nil },
 		HasPassword:      n.resp.HasPassword, Login: n.resp.Authenticate, Allowed: n.resp.MayRun,
 	})
 	n.tasks.Go(func() {
-		if err := n.web.Serve(ln); err != nil {
+		if err := n.http.Serve(ln); err != nil {
 			n.log.Error("HTTP listener failed", "error", err)
 		}
 	})
@@ -202,9 +202,9 @@ func (n *Node) openHTTP() {
 
 // dialLocal opens an in-process connection as the given user, without a password. The user "" has all
 // permissions.
-func (n *Node) dialInside(user, addr string) (net.Conn, error) {
+func (n *Node) dialLocal(user, addr string) (net.Conn, error) {
 	client, server := net.Pipe()
-	if !n.inside.Offer(redisproto.InProcess(server, user, addr)) {
+	if !n.localConns.Offer(redisproto.InProcess(server, user, addr)) {
 		client.Close()
 		return nil, health.ErrStopping
 	}
@@ -217,5 +217,5 @@ func (n *Node) clientTLS() *tls.Config {
 	if n.cfg.ClientTLS == nil {
 		return nil
 	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certified.Load().Clients, nil }}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.tlsConfigs.Load().Clients, nil }}
 }

@@ -9,7 +9,7 @@ import (
 
 // If gossip listens on all interfaces and gossip.advertise is unset, the node advertises the host of
 // cluster.advertise.
-func TestGossipAdvertisesWhatTheManualSays(t *testing.T) {
+func TestGossipAdvertiseDefaultsToClusterHost(t *testing.T) {
 	for _, test := range []struct{ listen, advertise, want string }{
 		{"0.0.0.0:7946", "", "10.1.2.3:7946"},
 		{"0.0.0.0:7946", "10.4.5.6", "10.4.5.6:7946"},
@@ -26,7 +26,7 @@ func TestGossipAdvertisesWhatTheManualSays(t *testing.T) {
 }
 
 // Remote clients need either a password or a client certificate.
-func TestCertificateReplacesPassword(t *testing.T) {
+func TestClientCADisablesProtectedMode(t *testing.T) {
 	for ca, protected := range map[string]bool{"": true, "clients-ca.crt": false} {
 		conf := config.Default()
 		conf.RESP.TLS.ClientCA = ca

@@ -14,14 +14,14 @@ import (
 
 // metadataPollInterval is how often a node checks for new metadata. Until it has registered, it checks ten
 // times as often.
-const registerEvery = time.Second
+const metadataPollInterval = time.Second
 
 // followSystem registers this node's addresses with the system group, and applies metadata changes until the
 // node stops.
 func (n *Node) followSystem() {
 	done := false
 	var seen uint64
-	for n.tasks.Pause(registerEvery, !done) {
+	for n.tasks.Pause(metadataPollInterval, !done) {
 		if local := n.state.Local(); local != nil {
 			if index, _ := local.Digest(); index != seen {
 				seen = index
@@ -75,7 +75,7 @@ func (n *Node) refreshState() {
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
 	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
-		n.near.Invalidate()
+		n.localReads.Invalidate()
 	}
 }
 
@@ -93,12 +93,12 @@ func (n *Node) setState(s *system.State) error {
 	n.resp.SetUsers(s.Users)
 	n.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
-	n.restoring.Set(s.Settings[backup.Setting] != "")
+	n.restoreGate.Set(s.Settings[backup.Setting] != "")
 	n.membership.Positions.Forget(s.Revoked)
 	n.clock.Clocks.SetNodes(s.NodeIDs())
 	n.state.Store(s)
 	n.table.Store(table)
-	for name, g := range n.groupsHere() {
+	for name, g := range n.localGroups() {
 		if spec := s.Group(name); spec != nil {
 			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)
 		}

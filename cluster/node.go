@@ -106,41 +106,41 @@ type Node struct {
 
 	clock *clock.Monitor
 
-	book    *gossip.AddressBook
-	mux     *transport.Mux
-	gossip  *gossip.Gossip
-	resp    *redisproto.Server
-	inside  *transport.PipeListener // for connections from within the process
-	web     *httpserver.Server      // nil without http.listen
-	console *console.Console
+	book       *gossip.AddressBook
+	mux        *transport.Mux
+	gossip     *gossip.Gossip
+	resp       *redisproto.Server
+	localConns *transport.PipeListener // for connections from within the process
+	http       *httpserver.Server      // nil without http.listen
+	console    *console.Console
 
-	metrics   *metrics.Metrics
-	hour      *metrics.Sampler
-	audit     metrics.Audit
-	certified atomic.Pointer[health.TLSConfigs]
+	metrics    *metrics.Metrics
+	sampler    *metrics.Sampler
+	audit      metrics.Audit
+	tlsConfigs atomic.Pointer[health.TLSConfigs]
 
-	membership *membership.Membership
-	state      metadata.State
-	peers      *rpc.Peers
-	survey     health.Survey
-	lead       *rebalance.Lead
-	table      atomic.Pointer[route.Table]
-	router     atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
-	fencing    metrics.FencingRejects
-	near       *localread.Reads
-	ports      atomic.Bool    // set once the cluster port is open
-	target     *mirror.Target // this region's Redis; nil without a mirror
-	broker     *pubsub.Broker
-	scripts    scripting.Scripts
-	libraries  scripting.Commands
-	settings   admin.SharedSettings
-	operate    admin.Commands
-	moves      rebalance.Moves
-	backup     backup.Commands
-	inform     admin.InfoCommands
+	membership   *membership.Membership
+	state        metadata.State
+	peers        *rpc.Peers
+	survey       health.Survey
+	leader       *rebalance.Lead
+	table        atomic.Pointer[route.Table]
+	router       atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
+	fencing      metrics.FencingRejects
+	localReads   *localread.Reads
+	portsOpen    atomic.Bool    // set once the cluster port is open
+	mirrorTarget *mirror.Target // this region's Redis; nil without a mirror
+	broker       *pubsub.Broker
+	scripts      scripting.Scripts
+	libraries    scripting.Commands
+	settings     admin.SharedSettings
+	admin        admin.Commands
+	migrator     rebalance.Moves
+	backup       backup.Commands
+	info         admin.InfoCommands
 	// restoreGate rejects data commands while a backup is restored into an empty cluster.
-	restoring *backup.Gate
-	probes    health.Probes
+	restoreGate *backup.Gate
+	probes      health.Probes
 
 	following sync.Mutex // serializes the application of new metadata
 
@@ -179,7 +179,7 @@ func (n *Node) Clients() int { return n.resp.ClientCount() }
 func (n *Node) isRunning() bool { return n.router.Load() != nil }
 
 // localGroups returns the local replicas by group name, or nil until the node is running.
-func (n *Node) groupsHere() map[string]*group.Group {
+func (n *Node) localGroups() map[string]*group.Group {
 	if n.isRunning() {
 		return n.replicas.Groups()
 	}
@@ -188,7 +188,7 @@ func (n *Node) groupsHere() map[string]*group.Group {
 
 // Leads reports whether this node is the leader of a group and is serving its requests.
 func (n *Node) Leads(name string) bool {
-	g := n.groupsHere()[name]
+	g := n.localGroups()[name]
 	return g != nil && g.IsLeader()
 }
 
@@ -196,9 +196,9 @@ func (n *Node) Leads(name string) bool {
 func (n *Node) Statuses() []group.Status {
 	var all []group.Status
 	full, used := n.memory.Full(), n.memory.Used().Live
-	for _, g := range n.groupsHere() {
+	for _, g := range n.localGroups() {
 		s := g.Status()
-		s.SlowDisk = n.lead.Slow.Lately()
+		s.SlowDisk = n.leader.Slow.Lately()
 		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.Limit.Load(), full
 		if err := n.rejectsClients(); err != nil {
 			s.ClientRefusal = err.Error()
@@ -212,7 +212,7 @@ func (n *Node) Statuses() []group.Status {
 // Time returns the cluster wall time of a group. ok is false unless this node leads the group and its time has
 // been set.
 func (n *Node) Time(group string) (at time.Time, ok bool) {
-	g := n.groupsHere()[group]
+	g := n.localGroups()[group]
 	if g == nil || !g.IsLeader() {
 		return at, false
 	}
@@ -222,7 +222,7 @@ func (n *Node) Time(group string) (at time.Time, ok bool) {
 
 // groupTimes yields the cluster wall time of each group that this node leads and that has one.
 func (n *Node) groupTimes(yield func(string, time.Time) bool) {
-	for name := range n.groupsHere() {
+	for name := range n.localGroups() {
 		if at, ok := n.Time(name); ok && !yield(name, at) {
 			return
 		}

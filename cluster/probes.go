@@ -17,7 +17,7 @@ import (
 // reported its status. If the process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory
 // connection, which needs neither a file descriptor nor a password.
 func (n *Node) Alive() error {
-	client, err := n.dialInside("", "")
+	client, err := n.dialLocal("", "")
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (n *Node) essentialGroups() []string {
 // Ready blocks until this node can reach a leader of every group. If startup failed, it returns that error.
 func (n *Node) Ready(ctx context.Context) error {
 	for {
-		err := n.allLed(ctx)
+		err := n.checkLeaders(ctx)
 		if err == nil {
 			return nil
 		}
@@ -67,7 +67,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 }
 
-func (n *Node) allLed(ctx context.Context) error {
+func (n *Node) checkLeaders(ctx context.Context) error {
 	if !n.isRunning() {
 		return metadata.ErrNotUp
 	}

@@ -28,11 +28,11 @@ func (n *Node) Renew(conf *config.Config) error {
 	if err != nil {
 		return err
 	}
-	copies, copiesTLS, err := conf.OwnMirror()
+	mirrorConf, mirrorTLS, err := conf.OwnMirror()
 	if err != nil {
 		return err
 	}
-	now := n.certified.Load()
+	now := n.tlsConfigs.Load()
 	switch {
 	case !n.isRunning():
 		return metadata.ErrNotUp
@@ -52,15 +52,15 @@ func (n *Node) Renew(conf *config.Config) error {
 			return err
 		}
 	}
-	n.certified.Store(&health.TLSConfigs{Clients: clients, Nodes: nodes, Mirror: copiesTLS})
+	n.tlsConfigs.Store(&health.TLSConfigs{Clients: clients, Nodes: nodes, Mirror: mirrorTLS})
 	n.resp.SetPasswords(conf.RESP.Passwords())
 	if len(keys) > 0 {
 		if err := n.gossip.SetKeys(keys); err != nil {
 			return err
 		}
 	}
-	if n.replicas.Mirror != nil && copies != nil {
-		n.replicas.Mirror.Renew(copies.Username, copies.Password.Reveal(), copiesTLS)
+	if n.replicas.Mirror != nil && mirrorConf != nil {
+		n.replicas.Mirror.Renew(mirrorConf.Username, mirrorConf.Password.Reveal(), mirrorTLS)
 	}
 	return nil
 }
@@ -79,4 +79,4 @@ func (n *Node) watchCertificates() {
 	}
 }
 
-func (n *Node) certWarnings() []string { return n.certified.Load().ExpiryWarnings(n.cfg.Wall()) }
+func (n *Node) certWarnings() []string { return n.tlsConfigs.Load().ExpiryWarnings(n.cfg.Wall()) }

@@ -17,7 +17,7 @@ import (
 func (n *Node) newRouter() *route.Router {
 	for _, handlers := range []map[string]rpc.Handler{
 		n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Answers(),
-		n.membership.Answers(), n.lead.Answers(), n.operate.Answers(), n.backup.Answers(), n.moves.Answers(), n.libraries.Handlers(),
+		n.membership.Answers(), n.leader.Answers(), n.admin.Answers(), n.backup.Answers(), n.migrator.Answers(), n.libraries.Handlers(),
 	} {
 		n.peers.Register(handlers)
 	}
@@ -26,21 +26,21 @@ func (n *Node) newRouter() *route.Router {
 		Regions:    n.regionNames,
 		Replicas:   n.leaderCandidates,
 		Voters:     n.votersOf,
-		Generation: n.lifeOf,
+		Generation: n.generationOf,
 		Commands:   dataCommands, Compile: n.scripts.Compile, LockScript: n.scripts.LockScript,
-		MayWait: n.near.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
+		MayWait: n.localReads.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = r.Run
 	r.Sessions = session.New(session.Config{
 		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
 		ErrorReply: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
-		Detached: r.Detached(), Log: n.log, CanDrain: n.drains,
+		Detached: r.Detached(), Log: n.log, CanDrain: n.canDrainSessions,
 	})
 	return r
 }
 
 // canDrainSessions reports whether closing a session may be spread over several log entries.
-func (n *Node) drains() bool { return n.state.Supports(system.FeatureMerge) }
+func (n *Node) canDrainSessions() bool { return n.state.Supports(system.FeatureMerge) }
 
 // homeGroup returns the group in which this node's clients open sessions: the local region's group or, if that
 // cannot own keys, the first group that can.
@@ -78,7 +78,7 @@ func (n *Node) votersOf(group string) []string {
 	return nil
 }
 
-func (n *Node) lifeOf(group string) uint64 {
+func (n *Node) generationOf(group string) uint64 {
 	if g := n.state.Load().Group(group); g != nil {
 		return g.RecoveryGen
 	}

@@ -43,7 +43,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Settle = 30 * time.Second
 	}
 	n := &Node{cfg: cfg, log: cfg.Log, started: time.Now(), failed: make(chan error, 1)}
-	n.restoring = backup.NewGate()
+	n.restoreGate = backup.NewGate()
 	n.memory.Measure = cfg.Memory
 	n.memory.Limit.Store(int64(cfg.Config.MaxMemory))
 	n.scripts = scripting.New(cfg.Config.Scripts, n.log, func(user string, args [][]byte) (allowed, known bool) { return n.resp.MayCall(user, args) }, n.refreshState)
@@ -54,23 +54,23 @@ func Start(cfg Config) (_ *Node, err error) {
 			n.Kill()
 		}
 	}()
-	if err := n.findMirror(); err != nil {
+	if err := n.loadMirrorTarget(); err != nil {
 		return nil, err
 	}
-	n.certified.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
-	if n.target != nil {
-		n.certified.Load().Mirror = n.target.TLS
+	n.tlsConfigs.Store(&health.TLSConfigs{Clients: cfg.ClientTLS, Nodes: cfg.ClusterTLS})
+	if n.mirrorTarget != nil {
+		n.tlsConfigs.Load().Mirror = n.mirrorTarget.TLS
 	}
 	if err := n.openData(); err != nil {
 		return nil, err
 	}
 	n.openPeers()
-	n.metrics = metrics.New(n.source())
-	n.hour = metrics.NewSampler(metrics.SampleSource{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.groupsHere, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.silent,
+	n.metrics = metrics.New(n.metricsSource())
+	n.sampler = metrics.NewSampler(metrics.SampleSource{
+		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.unreachableNodes,
 	}, n.cfg.Uptime)
-	n.audit.Log, n.audit.History = n.log, &n.hour.Recorder
-	n.openCommands()
+	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
+	n.wireServices()
 	if n.disk.Space().Level == storage.SpaceFull {
 		if err := n.openResp(); err != nil {
 			return nil, err
@@ -80,24 +80,24 @@ func Start(cfg Config) (_ *Node, err error) {
 			if err == nil {
 				err = n.openPorts()
 			}
-			n.comeUp(err)
+			n.finishStart(err)
 		})
 		return n, nil
 	}
 	if err := n.openPorts(); err != nil {
 		return nil, err
 	}
-	n.starting.Go(func() { n.comeUp(nil) })
+	n.starting.Go(func() { n.finishStart(nil) })
 	return n, nil
 }
 
 // loadMirrorTarget reads the configuration of this region's mirror, if there is one.
-func (n *Node) findMirror() error {
+func (n *Node) loadMirrorTarget() error {
 	m, tls, err := n.cfg.Config.OwnMirror()
 	if m == nil || err != nil {
 		return err
 	}
-	n.target = &mirror.Target{
+	n.mirrorTarget = &mirror.Target{
 		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
 		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
 	}
@@ -152,7 +152,7 @@ func (n *Node) openMembership(id membership.Identity) error {
 	n.membership = &membership.Membership{
 		Config: n.cfg.Config, Level: n.cfg.Level, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime,
 		Tasks: &n.tasks, Book: n.book, Clocks: n.clock.Clocks, Positions: positions, State: &n.state,
-		Self: n.me, Running: n.isRunning, Groups: n.groupsHere,
+		Self: n.me, Running: n.isRunning, Groups: n.localGroups,
 		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
 	}
 	n.replicas = replica.NewManager(replica.Config{
@@ -177,17 +177,17 @@ func (n *Node) openPorts() error {
 			return err
 		}
 	}
-	n.ports.Store(true)
+	n.portsOpen.Store(true)
 	n.tasks.Go(func() { n.disk.Run(n.ctx) })
 	n.tasks.Go(n.watchCertificates)
-	n.tasks.Go(func() { n.hour.Run(n.ctx) })
-	n.tasks.Go(func() { n.hour.Watch(n.ctx) })
+	n.tasks.Go(func() { n.sampler.Run(n.ctx) })
+	n.tasks.Go(func() { n.sampler.Watch(n.ctx) })
 	n.tasks.Go(func() { n.audit.Run(n.ctx) })
 	return nil
 }
 
 // finishStart joins the cluster, unless err reports that an earlier step failed. Any failure is fatal.
-func (n *Node) comeUp(err error) {
+func (n *Node) finishStart(err error) {
 	if err == nil {
 		err = n.findAndJoin()
 	}
@@ -209,7 +209,7 @@ func (n *Node) findAndJoin() error {
 	for _, text := range membership.IgnoredSettings(n.cfg.Config, state) {
 		n.log.Warn(text)
 	}
-	if err := n.takeSeat(g); err != nil {
+	if err := n.adoptIncarnation(g); err != nil {
 		return err
 	}
 	if n.gossip == nil { // deferred until here, because gossip advertises the incarnation
@@ -222,7 +222,7 @@ func (n *Node) findAndJoin() error {
 	if err := n.setState(state); err != nil {
 		return err
 	}
-	if err := n.replicas.Open(g, n.target, &n.table); err != nil {
+	if err := n.replicas.Open(g, n.mirrorTarget, &n.table); err != nil {
 		return err
 	}
 	n.run(n.newRouter())
@@ -232,15 +232,15 @@ func (n *Node) findAndJoin() error {
 // adoptIncarnation raises this node's incarnation to the one in the cluster metadata. An empty data directory
 // counts from 1, so other nodes would otherwise prefer the addresses that they learned before the old directory
 // was lost.
-func (n *Node) takeSeat(g *membership.Genesis) error {
-	seat := g.State.Node(n.self.ID)
-	if seat.Incarnation <= n.me().Incarnation {
+func (n *Node) adoptIncarnation(g *membership.Genesis) error {
+	member := g.State.Node(n.self.ID)
+	if member.Incarnation <= n.me().Incarnation {
 		return nil
 	}
-	if err := n.replicas.RecordStart(seat.Incarnation); err != nil {
+	if err := n.replicas.RecordStart(member.Incarnation); err != nil {
 		return err
 	}
-	n.incarnation.Store(seat.Incarnation)
+	n.incarnation.Store(member.Incarnation)
 	return nil
 }
 
@@ -251,9 +251,9 @@ func (n *Node) run(r *route.Router) {
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){
-		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.moves.Run, n.backup.Run, n.near.SyncPrefixes, n.near.KeepRegistered,
+		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
 		n.membership.TellPositions, n.membership.FindAgain, n.membership.CompleteChanges,
-		n.lead.PreferHome, n.lead.Shed, n.lead.LeaveSlowDisk, n.lead.ChangeMembers,
+		n.leader.PreferHome, n.leader.Shed, n.leader.LeaveSlowDisk, n.leader.ChangeMembers,
 	} {
 		n.tasks.Go(task)
 	}

@@ -23,11 +23,11 @@ func (n *Node) Stop(ctx context.Context) {
 			n.log.Debug("failed to announce the shutdown by gossip", "error", err)
 		}
 	})
-	for _, g := range n.groupsHere() {
+	for _, g := range n.localGroups() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
 		if g.IsLeader() {
 			wg.Go(func() {
-				if err := n.lead.HandOver(ctx, g, ""); err != nil {
+				if err := n.leader.HandOver(ctx, g, ""); err != nil {
 					n.log.Warn("failed to transfer leadership", "group", g.Name(), "error", err)
 				}
 			})
@@ -39,7 +39,7 @@ func (n *Node) Stop(ctx context.Context) {
 
 // Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
 func (n *Node) Kill() {
-	if n.ports.Load() {
+	if n.portsOpen.Load() {
 		n.mux.Close()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -52,7 +52,7 @@ func (n *Node) Kill() {
 func (n *Node) stop(ctx context.Context) {
 	n.cancel()
 	n.starting.Wait()
-	n.dismiss(ctx)
+	n.stopClients(ctx)
 	if r := n.router.Load(); r != nil {
 		n.membership.TellLast(ctx)
 		r.AbortDetached()
@@ -70,8 +70,8 @@ func (n *Node) stop(ctx context.Context) {
 	if n.mux != nil {
 		n.mux.Close()
 	}
-	if n.web != nil {
-		n.web.Close()
+	if n.http != nil {
+		n.http.Close()
 		n.console.Close()
 	}
 	n.tasks.Wait()
@@ -85,17 +85,17 @@ func (n *Node) stop(ctx context.Context) {
 }
 
 // closeReserve is the part of the shutdown deadline reserved for the steps after client commands have finished.
-const closingTime = time.Second
+const closeReserve = time.Second
 
 // stopClients ends all client commands, including blocked ones. It waits for their outcome, so that no element
 // is popped for a client that has been disconnected.
-func (n *Node) dismiss(ctx context.Context) {
+func (n *Node) stopClients(ctx context.Context) {
 	if n.resp == nil {
 		return
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closingTime))
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
 		defer cancel()
 	}
 	if r := n.router.Load(); r != nil {
@@ -114,11 +114,11 @@ func (n *Node) drain(ctx context.Context) {
 			n.mux.Close()
 		}
 	})
-	var drains sync.WaitGroup
+	var canDrainSessions sync.WaitGroup
 	for _, g := range n.replicas.Groups() {
-		drains.Go(g.Drain)
+		canDrainSessions.Go(g.Drain)
 	}
-	drains.Wait()
+	canDrainSessions.Wait()
 	if !inTime() {
 		<-closed
 	}

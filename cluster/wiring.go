@@ -33,14 +33,14 @@ import (
 // commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
 	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
-	return n.afterStart(slices.Concat(sessions, n.operate.Rows(), n.backup.Rows(), n.inform.Rows(), []redisproto.Command{n.libraries.Command()}))
+	return n.requireRunning(slices.Concat(sessions, n.admin.Rows(), n.backup.Rows(), n.info.Rows(), []redisproto.Command{n.libraries.Command()}))
 }
 
 // requireRunning wraps commands to reply LOADING until the node is running, except those with the Loading flag.
-func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
+func (n *Node) requireRunning(list []redisproto.Command) []redisproto.Command {
 	for i := range list {
 		c := &list[i]
-		n.afterStart(c.Subs)
+		n.requireRunning(c.Subs)
 		if run := c.Run; run != nil && !c.Has(command.Loading) {
 			c.Run = func(client *redisproto.Client, args [][]byte) resp.Value {
 				if !n.isRunning() {
@@ -54,58 +54,58 @@ func (n *Node) afterStart(list []redisproto.Command) []redisproto.Command {
 }
 
 // wireServices connects the node's services to each other.
-func (n *Node) openCommands() {
-	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoring.Err, Paused: func() error { return n.resp.Paused() }}
+func (n *Node) wireServices() {
+	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
-	n.state.Local = func() *group.Group { return n.groupsHere()[placement.System] }
+	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }
 	// Whatever follows a metadata change, such as the FLUSHALL of a cancelled restore, must wait for in-flight
 	// requests that the change forbids: loads of a stopped restore, and client requests after the restore gate
 	// has closed.
 	n.state.Busy = func(s *system.State) bool {
-		return n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoring.Drained()
+		return n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoreGate.Drained()
 	}
 	n.probes = health.Probes{
-		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.groupsHere,
+		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.localGroups,
 		Complete: n.replicas.CheckComplete, Essential: n.essentialGroups, RejectsClients: n.rejectsClients,
 	}
-	n.lead = &rebalance.Lead{
+	n.leader = &rebalance.Lead{
 		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
-		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.groupsHere,
+		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.localGroups,
 	}
-	heard := func() []gossip.Member { return n.gossip.Members() }
+	gossipMembers := func() []gossip.Member { return n.gossip.Members() }
 	run := make([]byte, 20)
 	rand.Read(run) // never fails
-	n.inform = admin.InfoCommands{
-		Source: n.source(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Heard: heard,
+	n.info = admin.InfoCommands{
+		Source: n.metricsSource(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Heard: gossipMembers,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
 	}
-	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.groupsHere, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
-	n.backup.Readers.Served = n.served
-	n.moves = rebalance.Moves{
-		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.groupsHere,
-		Ended: n.operate.AnnounceMove,
+	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
+	n.backup.Readers.Served = n.requestsServed
+	n.migrator = rebalance.Moves{
+		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
+		Ended: n.admin.AnnounceMove,
 	}
 	n.libraries = scripting.Commands{
-		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.groupsHere,
+		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.localGroups,
 		Supported: func() int { return n.membership.Supported("") }, MemoryFull: n.memory.Full,
 	}
-	n.operate = admin.Commands{
+	n.admin = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.moves, Hour: &n.hour.Recorder, Lead: n.lead,
-		Member: n.membership, Router: n.router.Load, NearReads: n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.migrator, Hour: &n.sampler.Recorder, Lead: n.leader,
+		Member: n.membership, Router: n.router.Load, NearReads: n.localReads.Answered, ReadsEverywhere: n.localReads.AnsweredLatest,
 		Mirror:  func() *mirror.Mirror { return n.replicas.Mirror },
-		Mirrors: n.cfg.Config.Mirror.Has, Heard: heard,
+		Mirrors: n.cfg.Config.Mirror.Has, Heard: gossipMembers,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
 	}
 }
 
 // requestsServed returns the number of client commands that this node has handled plus the requests that its
 // replicas have applied.
-func (n *Node) served() int64 {
+func (n *Node) requestsServed() int64 {
 	total := n.resp.Stats().Commands.Load()
 	for _, s := range n.Statuses() {
 		total += s.Requests
@@ -117,28 +117,28 @@ func (n *Node) served() int64 {
 func (n *Node) openPeers() {
 	n.peers = rpc.New(rpc.Config{
 		Self: n.self.ID, Ctx: n.ctx, Nodes: func() []string { return n.state.Load().NodeIDs() },
-		Groups: n.groupsHere, Commands: dataCommands, System: systemCommands, Log: n.log,
+		Groups: n.localGroups, Commands: dataCommands, System: systemCommands, Log: n.log,
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
 		},
 	})
 	n.broker = pubsub.New(pubsub.Config{Peers: n.peers, State: &n.state, Tasks: &n.tasks, Server: func() *redisproto.Server { return n.resp }})
-	n.near = localread.New(localread.Node{
+	n.localReads = localread.New(localread.Node{
 		Region: n.self.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
-		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoring.Load,
+		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoreGate.Load,
 	})
 }
 
 // metricsSource returns the accessors behind the metrics and INFO.
-func (n *Node) source() metrics.Source {
+func (n *Node) metricsSource() metrics.Source {
 	return metrics.Source{
 		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
 		Serves:    func() error { return n.probes.Serving(n.ctx, "") },
 		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
-		Closed:    n.restoring.Err,
+		Closed:    n.restoreGate.Err,
 		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Active(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
-		Groups:    n.groupsHere,
+		Groups:    n.localGroups,
 		Mirrors: func() []mirror.Status {
 			if n.isRunning() && n.replicas.Mirror != nil {
 				return n.replicas.Mirror.Status()
@@ -148,17 +148,17 @@ func (n *Node) source() metrics.Source {
 		Disk:         func() (storage.Space, bool) { return n.disk.Space(), n.disk.Enabled() },
 		Memory:       func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
 		MemoryFull:   n.memory.Full,
-		Certificates: func() map[string]time.Time { return n.certified.Load().Expiry() },
+		Certificates: func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
 		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
 		Clocks:       n.clock.Clocks.Comparison,
-		NearReads:    n.near.Answered, ReadsEverywhere: n.near.AnsweredLatest,
+		NearReads:    n.localReads.Answered, ReadsEverywhere: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
 }
 
 // unreachableNodes returns the nodes that do not respond. Only the system group's leader checks; ok is false on
 // other nodes.
-func (n *Node) silent() (nodes []string, mine bool) {
+func (n *Node) unreachableNodes() (nodes []string, ok bool) {
 	if !n.Leads(placement.System) {
 		return nil, false
 	}
