@@ -11,8 +11,8 @@ import (
 // spacePollInterval is how often free space is checked in the background. spaceCacheTTL is how stale the result
 // may be before a write: another process can fill the rest of a disk within milliseconds.
 const (
-	spaceEvery = time.Second
-	spaceFresh = time.Millisecond
+	spacePollInterval = time.Second
+	spaceCacheTTL     = time.Millisecond
 )
 
 // SpaceMonitor tracks the free space of the data directory's file system.
@@ -24,51 +24,51 @@ type SpaceMonitor struct {
 	log     *slog.Logger
 	Writes  SlowDiskDetector // detects slow log writes
 
-	now  atomic.Pointer[Space]
-	seen atomic.Int64  // time of the last check, in ns since start
-	hint chan struct{} // wakes Run when a write finds the disk full
+	now       atomic.Pointer[Space]
+	checkedAt atomic.Int64  // time of the last check, in ns since start
+	wake      chan struct{} // wakes Run when a write finds the disk full
 
-	start time.Time
-	mu    sync.Mutex // serializes checks
-	bad   bool       // the last check failed
+	start  time.Time
+	mu     sync.Mutex // serializes checks
+	failed bool       // the last check failed
 }
 
 // NewSpaceMonitor returns a monitor that has checked the disk once. If stat is nil, monitoring is disabled and
 // space is unlimited.
 func NewSpaceMonitor(dir string, low, reserve uint64, stat func() (free, total uint64, err error), log *slog.Logger) *SpaceMonitor {
-	d := &SpaceMonitor{dir: dir, low: low, reserve: reserve, stat: stat, log: log, hint: make(chan struct{}, 1), start: time.Now()}
+	d := &SpaceMonitor{dir: dir, low: low, reserve: reserve, stat: stat, log: log, wake: make(chan struct{}, 1), start: time.Now()}
 	d.now.Store(new(UnlimitedSpace()))
 	if stat == nil {
 		d.low = 0
 	}
-	d.look()
-	d.keepReserve()
+	d.refresh()
+	d.maintainReserve()
 	return d
 }
 
 func (d *SpaceMonitor) Enabled() bool { return d.low > 0 }
 
 // watermarks are the amounts of free space, in bytes, at which the level changes.
-type marks struct {
-	full    uint64 // below this the disk is full, and the node stops writing
-	low     uint64 // below this the disk is low, and the data must not grow
-	well    uint64 // at or above this a low disk is OK again
-	reserve uint64 // the size of the reserve file
+type watermarks struct {
+	full      uint64 // below this the disk is full, and the node stops writing
+	low       uint64 // below this the disk is low, and the data must not grow
+	recovered uint64 // at or above this a low disk is OK again
+	reserve   uint64 // the size of the reserve file
 }
 
 // A disk is low when its free space is below disk.low or an eighth of its size, whichever is less. It is full
 // below an eighth of that. The space between the two watermarks is for the log entries of commands that free
 // space. The space below the lower one is for votes and entries in flight.
 const (
-	lowPart  = 8
-	fullPart = 8
-	wellPart = 4 // hysteresis: a low disk needs this fraction more than the low watermark to be OK again
+	lowFraction        = 8
+	fullFraction       = 8
+	hysteresisFraction = 4 // hysteresis: a low disk needs this fraction more than the low watermark to be OK again
 )
 
-func (d *SpaceMonitor) marks(total uint64) marks {
-	low := min(d.low, total/lowPart)
+func (d *SpaceMonitor) watermarks(total uint64) watermarks {
+	low := min(d.low, total/lowFraction)
 	// The reserve is at most half of the low watermark, so that deleting it does not make a full disk look OK.
-	return marks{full: low / fullPart, low: low, well: low + low/wellPart, reserve: min(d.reserve, low/2)}
+	return watermarks{full: low / fullFraction, low: low, recovered: low + low/hysteresisFraction, reserve: min(d.reserve, low/2)}
 }
 
 // logFraction bounds the disk space used by logs: 1/logFraction of the disk is divided into one share per
@@ -77,11 +77,11 @@ func (d *SpaceMonitor) marks(total uint64) marks {
 const logFraction = 32
 
 // level returns the level for an amount of free space. The previous level provides hysteresis.
-func (m marks) level(free uint64, was Level) Level {
+func (m watermarks) level(free uint64, was Level) Level {
 	switch {
 	case free < m.full, free < 2*m.full && was == SpaceFull:
 		return SpaceFull
-	case free < m.low, free < m.well && was != SpaceOK:
+	case free < m.low, free < m.recovered && was != SpaceOK:
 		return SpaceLow
 	}
 	return SpaceOK
@@ -90,8 +90,8 @@ func (m marks) level(free uint64, was Level) Level {
 // Space returns the state of the disk. It refreshes a stale result, unless another goroutine is already doing
 // so.
 func (d *SpaceMonitor) Space() Space {
-	if d.Enabled() && time.Since(d.start).Nanoseconds()-d.seen.Load() > int64(spaceFresh) && d.mu.TryLock() {
-		d.lookLocked()
+	if d.Enabled() && time.Since(d.start).Nanoseconds()-d.checkedAt.Load() > int64(spaceCacheTTL) && d.mu.TryLock() {
+		d.refreshLocked()
 		d.mu.Unlock()
 	}
 	now := *d.now.Load()
@@ -99,27 +99,27 @@ func (d *SpaceMonitor) Space() Space {
 	return now
 }
 
-func (d *SpaceMonitor) look() {
+func (d *SpaceMonitor) refresh() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.lookLocked()
+	d.refreshLocked()
 }
 
-func (d *SpaceMonitor) lookLocked() {
+func (d *SpaceMonitor) refreshLocked() {
 	if !d.Enabled() {
 		return
 	}
 	free, total, err := d.stat()
-	d.seen.Store(time.Since(d.start).Nanoseconds())
+	d.checkedAt.Store(time.Since(d.start).Nanoseconds())
 	if err != nil {
-		if !d.bad {
+		if !d.failed {
 			d.log.Error("cannot read the free space of the disk", "dir", d.dir, "error", err)
 		}
-		d.bad = true
+		d.failed = true
 		return
 	}
-	d.bad = false
-	was, m := *d.now.Load(), d.marks(total)
+	d.failed = false
+	was, m := *d.now.Load(), d.watermarks(total)
 	now := Space{Level: m.level(free, was.Level), Free: free}
 	if free > m.full {
 		now.Room = free - m.full
@@ -139,7 +139,7 @@ func (d *SpaceMonitor) lookLocked() {
 	case SpaceFull:
 		d.log.Error("the disk is full: this node stops writing until space is freed", "dir", d.dir, "free", free, "below", m.full)
 		select {
-		case d.hint <- struct{}{}:
+		case d.wake <- struct{}{}:
 		default:
 		}
 	}
@@ -150,42 +150,42 @@ func (d *SpaceMonitor) Run(ctx context.Context) {
 	if !d.Enabled() {
 		return
 	}
-	t := time.NewTicker(spaceEvery)
+	t := time.NewTicker(spacePollInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-		case <-d.hint:
+		case <-d.wake:
 		}
-		d.look()
-		d.keepReserve()
+		d.refresh()
+		d.maintainReserve()
 	}
 }
 
 // WaitForSpace blocks until the disk is not full, or ctx is done. Exiting instead would not help: only an
 // operator, or the process that filled the disk, can free space.
 func (d *SpaceMonitor) WaitForSpace(ctx context.Context) error {
-	var said time.Time
+	var logged time.Time
 	for d.Space().Level == SpaceFull {
-		if time.Since(said) > saySpaceEvery {
-			said = time.Now()
+		if time.Since(logged) > spaceLogInterval {
+			logged = time.Now()
 			d.log.Error("waiting for free disk space before starting", "dir", d.dir, "free", d.Space().Free)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(spaceEvery):
+		case <-time.After(spacePollInterval):
 		}
-		d.look()
-		d.keepReserve()
+		d.refresh()
+		d.maintainReserve()
 	}
 	return nil
 }
 
 // spaceLogInterval is how often WaitForSpace logs that it is waiting.
-const saySpaceEvery = 30 * time.Second
+const spaceLogInterval = 30 * time.Second
 
 // LogShare returns the size in bytes of one group's share of the log space (see logFraction), or 0 if
 // monitoring is disabled. Log files never shrink, so a disk that they have filled would stay low forever.

@@ -13,7 +13,7 @@ const reserveFile = "reserve"
 
 // maintainReserve deletes the reserve file when the disk is full, and recreates it once there is ample space.
 // It must not be called concurrently.
-func (d *SpaceMonitor) keepReserve() {
+func (d *SpaceMonitor) maintainReserve() {
 	if !d.Enabled() || d.reserve == 0 {
 		return
 	}
@@ -21,7 +21,7 @@ func (d *SpaceMonitor) keepReserve() {
 	if err != nil {
 		return // refresh has logged the error
 	}
-	m, now, path := d.marks(total), *d.now.Load(), filepath.Join(d.dir, reserveFile)
+	m, now, path := d.watermarks(total), *d.now.Load(), filepath.Join(d.dir, reserveFile)
 	_, err = os.Stat(path)
 	switch held := err == nil; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
@@ -31,19 +31,19 @@ func (d *SpaceMonitor) keepReserve() {
 			d.log.Error("failed to delete the disk reserve file", "error", err)
 			return
 		}
-		d.look()
+		d.refresh()
 		d.log.Warn("the disk is full: deleted the reserve file to free space", "file", path, "free", d.now.Load().Free)
-	case !held && now.Level == SpaceOK && now.Free >= m.well+m.reserve:
-		if err := makeReserve(path, int64(m.reserve)); err != nil {
+	case !held && now.Level == SpaceOK && now.Free >= m.recovered+m.reserve:
+		if err := createReserve(path, int64(m.reserve)); err != nil {
 			d.log.Warn("failed to create the disk reserve file", "error", err)
 			return
 		}
-		d.look()
+		d.refresh()
 	}
 }
 
 // createReserve creates a file with n bytes of allocated blocks.
-func makeReserve(path string, n int64) (err error) {
+func createReserve(path string, n int64) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func (f *fakeDisk) set(left uint64, err error) {
 const mib = 1 << 20
 
 // withMonitor runs a test in virtual time with a running SpaceMonitor.
-func watched(t *testing.T, low, reserve, left uint64, test func(f *fakeDisk, d *SpaceMonitor)) {
+func withMonitor(t *testing.T, low, reserve, left uint64, test func(f *fakeDisk, d *SpaceMonitor)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib, left: left}
 		d := NewSpaceMonitor(f.dir, low, reserve, f.stat, slog.New(slog.DiscardHandler))
@@ -65,8 +65,8 @@ func (f *fakeDisk) reserved() int64 {
 	return info.Size() / mib
 }
 
-func TestDiskLevels(t *testing.T) {
-	watched(t, 64*mib, 0, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
+func TestSpaceLevelsHaveHysteresis(t *testing.T) {
+	withMonitor(t, 64*mib, 0, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		for _, step := range []struct {
 			free uint64 // MiB
 			want Level
@@ -75,7 +75,7 @@ func TestDiskLevels(t *testing.T) {
 			{8, SpaceLow}, {7, SpaceFull}, {15, SpaceFull}, {16, SpaceLow}, {0, SpaceFull}, {900, SpaceOK},
 		} {
 			f.set(step.free*mib, nil)
-			time.Sleep(2 * spaceFresh)
+			time.Sleep(2 * spaceCacheTTL)
 			room := max(step.free, 8) - 8
 			if got := d.Space(); got != (Space{Level: step.want, Free: step.free * mib, Room: room * mib, Headroom: (max(step.free, 64) - 64) * mib}) {
 				t.Errorf("with %d MiB free: Space() = %+v, want level %v", step.free, got, step.want)
@@ -91,36 +91,36 @@ func TestDiskLevels(t *testing.T) {
 }
 
 // With the default watermarks, nobody could try a node on a small disk.
-func TestSmallDisksHaveSmallMarks(t *testing.T) {
+func TestWatermarksScaleDownOnSmallDisks(t *testing.T) {
 	d := &SpaceMonitor{low: 256 * mib, reserve: 64 * mib}
-	for total, want := range map[uint64]marks{
-		64 * mib:        {full: mib, low: 8 * mib, well: 10 * mib, reserve: 4 * mib},
-		100 << 10 * mib: {full: 32 * mib, low: 256 * mib, well: 320 * mib, reserve: 64 * mib},
+	for total, want := range map[uint64]watermarks{
+		64 * mib:        {full: mib, low: 8 * mib, recovered: 10 * mib, reserve: 4 * mib},
+		100 << 10 * mib: {full: 32 * mib, low: 256 * mib, recovered: 320 * mib, reserve: 64 * mib},
 	} {
-		if got := d.marks(total); got != want {
+		if got := d.watermarks(total); got != want {
 			t.Errorf("watermarks of a %d MiB disk = %+v, want %+v", total/mib, got, want)
 		}
 	}
 }
 
 // The reserve file is also recreated once there is enough space.
-func TestReserveIsGivenUpWhenTheDiskIsFull(t *testing.T) {
-	watched(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
+func TestReserveFileIsDeletedWhenDiskIsFull(t *testing.T) {
+	withMonitor(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		if got := f.reserved(); got != 16 {
 			t.Fatalf("reserve file = %d MiB, want 16", got)
 		}
 		f.set(16*mib, nil) // another process takes everything but the reserve
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceLow || s.Free != 16*mib {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 		f.set(90*mib, nil) // enough for SpaceOK, but not for recreating the reserve
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		if s := d.Space(); f.reserved() != -1 || s.Level != SpaceOK {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
 		f.set(96*mib, nil)
-		time.Sleep(2 * spaceEvery)
+		time.Sleep(2 * spacePollInterval)
 		if s := d.Space(); f.reserved() != 16 || s.Level != SpaceOK || s.Free != 80*mib {
 			t.Errorf("unexpected space %+v with a reserve file of %d MiB", s, f.reserved())
 		}
@@ -128,11 +128,11 @@ func TestReserveIsGivenUpWhenTheDiskIsFull(t *testing.T) {
 }
 
 // A write checks the disk itself instead of relying on the background poll.
-func TestFullDiskIsSeenAtOnce(t *testing.T) {
-	watched(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
-		time.Sleep(spaceEvery / 2)
+func TestFullDiskIsDetectedBetweenPolls(t *testing.T) {
+	withMonitor(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
+		time.Sleep(spacePollInterval / 2)
 		f.set(16*mib, nil)
-		time.Sleep(2 * spaceFresh)
+		time.Sleep(2 * spaceCacheTTL)
 		if got := d.Space().Level; got != SpaceFull {
 			t.Errorf("level = %v, want full", got)
 		}
@@ -144,7 +144,7 @@ func TestFullDiskIsSeenAtOnce(t *testing.T) {
 }
 
 // Log files never shrink, so the limits for large disks would leave a small disk low forever.
-func TestLogsFitOnSmallDisks(t *testing.T) {
+func TestLogShareScalesWithDiskSize(t *testing.T) {
 	for _, c := range []struct {
 		total uint64
 		share int64
@@ -158,7 +158,7 @@ func TestLogsFitOnSmallDisks(t *testing.T) {
 }
 
 // A disk that is not monitored always reports SpaceOK.
-func TestUnwatchedDisks(t *testing.T) {
+func TestDisabledSpaceMonitorReportsOK(t *testing.T) {
 	for name, d := range map[string]*SpaceMonitor{
 		"turned off":       NewSpaceMonitor(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
 		"no stat function": NewSpaceMonitor(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
@@ -173,7 +173,7 @@ func TestUnwatchedDisks(t *testing.T) {
 }
 
 // The wait ends when space is freed or the node is stopped.
-func TestNodeWaitsForRoom(t *testing.T) {
+func TestWaitForSpaceBlocksWhileDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib}
 		d := NewSpaceMonitor(f.dir, 64*mib, 16*mib, f.stat, slog.New(slog.DiscardHandler))
@@ -187,14 +187,14 @@ func TestNodeWaitsForRoom(t *testing.T) {
 			f.set(100*mib, nil)
 		}()
 		start := time.Now()
-		if err := d.WaitForSpace(t.Context()); err != nil || time.Since(start) < time.Minute || time.Since(start) > time.Minute+2*spaceEvery {
+		if err := d.WaitForSpace(t.Context()); err != nil || time.Since(start) < time.Minute || time.Since(start) > time.Minute+2*spacePollInterval {
 			t.Errorf("WaitForSpace = %v after %v, want nil after a minute", err, time.Since(start))
 		}
 	})
 }
 
 // The reserve file is useful only if its blocks are really allocated.
-func TestReserveTakesSpace(t *testing.T) {
+func TestReserveFileIsNotSparse(t *testing.T) {
 	dir := t.TempDir()
 	for name, make := range map[string]func(f *os.File, n int64) error{"fallocate": allocate, "written": fill} {
 		f, err := os.Create(filepath.Join(dir, name))
@@ -213,7 +213,7 @@ func TestReserveTakesSpace(t *testing.T) {
 	if free, total, err := StatDisk(dir); err != nil || free == 0 || free > total {
 		t.Errorf("the disk has %d of %d bytes free (%v)", free, total, err)
 	}
-	if err := makeReserve(filepath.Join(dir, "none", "reserve"), mib); err == nil {
+	if err := createReserve(filepath.Join(dir, "none", "reserve"), mib); err == nil {
 		t.Error("createReserve succeeded in a missing directory")
 	}
 }
