@@ -15,16 +15,16 @@ import (
 // is resolved for each connection.
 type stream struct {
 	net.Listener
-	mux      *transport.Mux
-	acquaint func(ctx context.Context, node string) error // called before each dial
-	node     string
-	group    string
-	open     context.Context // cancelled by Close, which aborts pending dials
-	end      context.CancelFunc
+	mux    *transport.Mux
+	verify func(ctx context.Context, node string) error // called before each dial
+	node   string
+	group  string
+	open   context.Context // cancelled by Close, which aborts pending dials
+	end    context.CancelFunc
 }
 
 func newStream(mux *transport.Mux, acquaint func(context.Context, string) error, node, group, replica string) *stream {
-	s := &stream{Listener: mux.HandleReplica(group, replica), mux: mux, acquaint: acquaint, node: node, group: group}
+	s := &stream{Listener: mux.HandleReplica(group, replica), mux: mux, verify: acquaint, node: node, group: group}
 	s.open, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -41,7 +41,7 @@ var _ raft.StreamLayer = (*stream)(nil)
 // raftDialTimeout caps Raft's dial timeout. A partitioned replica starts an election about once a second and
 // dials every other node each time. With Raft's own timeout, which covers a whole RPC, it accumulates over a
 // hundred open sockets.
-const raftDial = 3 * time.Second
+const raftDialTimeout = 3 * time.Second
 
 func (s *stream) Accept() (net.Conn, error) {
 	c, err := s.Listener.Accept()
@@ -52,9 +52,9 @@ func (s *stream) Accept() (net.Conn, error) {
 }
 
 func (s *stream) Dial(node raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.open, min(timeout, raftDial))
+	ctx, cancel := context.WithTimeout(s.open, min(timeout, raftDialTimeout))
 	defer cancel()
-	if err := s.acquaint(ctx, placement.ReplicaNode(string(node))); err != nil {
+	if err := s.verify(ctx, placement.ReplicaNode(string(node))); err != nil {
 		return nil, err
 	}
 	c, err := s.mux.DialNode(ctx, string(node), transport.Raft, s.group, 0)

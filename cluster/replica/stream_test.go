@@ -13,19 +13,19 @@ import (
 )
 
 // blackhole is a network on which every dial hangs.
-type silent struct{ transport.Network }
+type blackhole struct{ transport.Network }
 
-func (silent) Dial(ctx context.Context, _ string) (net.Conn, error) {
+func (blackhole) Dial(ctx context.Context, _ string) (net.Conn, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
 // A partitioned replica dials every other node once a second to request votes. Without a short dial timeout, a
 // real partition left 150 sockets open.
-func TestRaftGivesUpDiallingSoon(t *testing.T) {
+func TestRaftDialTimesOutQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := transport.New(transport.Config{
-			Network: silent{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
+			Network: blackhole{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
 			Self:    transport.Identity{ClusterName: "c", Region: "east", Node: "a"},
 			Resolve: func(string) (string, bool) { return "b:1", true },
 		})
@@ -43,7 +43,7 @@ func TestRaftGivesUpDiallingSoon(t *testing.T) {
 				t.Errorf("Dial took %v, want %v", took, wanted)
 			}
 		}
-		dial(raftDial)
+		dial(raftDialTimeout)
 		time.AfterFunc(time.Second, func() { s.Close() })
 		dial(time.Second) // Close aborts the dial
 	})
