@@ -33,7 +33,7 @@ import (
 // commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
 	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
-	return n.requireRunning(slices.Concat(sessions, n.admin.Rows(), n.backup.Rows(), n.info.Rows(), []redisproto.Command{n.libraries.Command()}))
+	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.Rows(), n.info.All(), []redisproto.Command{n.libraries.Command()}))
 }
 
 // requireRunning wraps commands to reply LOADING until the node is running, except those with the Loading flag.
@@ -78,7 +78,7 @@ func (n *Node) wireServices() {
 	rand.Read(run) // never fails
 	n.info = admin.InfoCommands{
 		Source: n.metricsSource(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Heard: gossipMembers,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Gossip: gossipMembers,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},
@@ -87,7 +87,7 @@ func (n *Node) wireServices() {
 	n.backup.Readers.Served = n.requestsServed
 	n.migrator = rebalance.Moves{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
-		Ended: n.admin.AnnounceMove,
+		Ended: n.admin.AnnounceMigration,
 	}
 	n.libraries = scripting.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.localGroups,
@@ -95,10 +95,10 @@ func (n *Node) wireServices() {
 	}
 	n.admin = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Moves: &n.migrator, Hour: &n.sampler.Recorder, Lead: n.leader,
-		Member: n.membership, Router: n.router.Load, NearReads: n.localReads.Answered, ReadsEverywhere: n.localReads.AnsweredLatest,
-		Mirror:  func() *mirror.Mirror { return n.replicas.Mirror },
-		Mirrors: n.cfg.Config.Mirror.Has, Heard: gossipMembers,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Leader: n.leader,
+		Membership: n.membership, Router: n.router.Load, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
+		Mirror:    func() *mirror.Mirror { return n.replicas.Mirror },
+		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
 	}
 }

@@ -32,24 +32,24 @@ type Commands struct {
 	Started time.Time
 	Log     *slog.Logger
 
-	State  *metadata.State
-	Table  *atomic.Pointer[route.Table]
-	Peers  *rpc.Peers
-	Survey *health.Survey
-	Clock  *clock.Monitor
-	Moves  *rebalance.Moves
-	Hour   *metrics.Recorder
-	Lead   *rebalance.Lead
-	Member *membership.Membership
-	Router func() *route.Router
+	State      *metadata.State
+	Table      *atomic.Pointer[route.Table]
+	Peers      *rpc.Peers
+	Survey     *health.Survey
+	Clock      *clock.Monitor
+	Migrator   *rebalance.Moves
+	History    *metrics.Recorder
+	Leader     *rebalance.Lead
+	Membership *membership.Membership
+	Router     func() *route.Router
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
-	NearReads func() (calls int64, ages time.Duration)
+	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads returns how many reads of everywhere keys the local replicas have served.
-	ReadsEverywhere func() int64
+	EverywhereReads func() int64
 	Mirror          func() *mirror.Mirror // nil if this region has no mirror
 
-	Mirrors metadata.Mirrors
-	Heard   func() []gossip.Member // the nodes as seen by gossip
+	HasMirror metadata.Mirrors
+	Gossip    func() []gossip.Member // the nodes as seen by gossip
 
 	// CertWarnings returns a warning for each local certificate that is due for replacement.
 	CertWarnings func() []string
@@ -61,7 +61,7 @@ type Commands struct {
 const changeTimeout = 10 * time.Second
 
 // All returns the commands to register with the Redis server.
-func (c *Commands) Rows() []redisproto.Command {
+func (c *Commands) All() []redisproto.Command {
 	row, container := redisproto.AdminCommand, redisproto.AdminContainer
 	withOption := func(n int) func([][]byte) bool { return func(args [][]byte) bool { return len(args) > n } }
 	return []redisproto.Command{
@@ -76,7 +76,7 @@ func (c *Commands) Rows() []redisproto.Command {
 		row("phonon.clock", -1, "O(N)", "[SET [DRYRUN]]", "Returns the offset of each node's clock and each group's wall time from the time that most nodes agree on. SET corrects the groups.", c.clock).AuditIf(withOption(1)).ShowArgs(),
 		container("phonon.node", "Changes the nodes of the cluster.",
 			row("phonon.node|leave", -3, "O(N)", "node [FORCE] [DRYRUN]", "Moves a node's replicas elsewhere, then removes the node. Returns the planned changes.", c.leaveNode).ShowArgs(),
-			row("phonon.node|stay", 3, "O(N)", "node", "Cancels a node's leave. Returns the planned changes.", c.keepNode).ShowArgs(),
+			row("phonon.node|stay", 3, "O(N)", "node", "Cancels a node's leave. Returns the planned changes.", c.cancelLeave).ShowArgs(),
 			row("phonon.node|remove", -3, "O(N)", "node [FORCE] [DRYRUN]", "Removes a node that is permanently down. Returns the planned changes.", c.removeNode).ShowArgs(),
 			row("phonon.node|pause", 2, "O(N)", "", "Pauses all membership changes.", c.set(metadata.MembersPaused, "yes")),
 			row("phonon.node|resume", 2, "O(N)", "", "Resumes membership changes.", c.set(metadata.MembersPaused, "")),
@@ -84,15 +84,15 @@ func (c *Commands) Rows() []redisproto.Command {
 		container("phonon.region", "Changes the cluster's regions and survival goal.",
 			row("phonon.region|add", -3, "O(N)", "region [DRYRUN]", "Adds a region that nodes can then join. Returns the planned changes.", c.addRegion).ShowArgs(),
 			row("phonon.region|remove", -3, "O(N)", "region [FORCE] [DRYRUN]", "Removes a region: its nodes leave, and its keys get another home region. Returns the planned changes.", c.removeRegion).ShowArgs(),
-			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the system group and of keys without a placement rule. Returns the planned changes.", c.makeRegion(metadata.Primary)).ShowArgs(),
-			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region a witness, which votes but is home to no keys. Returns the planned changes.", c.makeRegion(metadata.Witness)).ShowArgs(),
+			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the system group and of keys without a placement rule. Returns the planned changes.", c.regionRoleCommand(metadata.Primary)).ShowArgs(),
+			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region a witness, which votes but is home to no keys. Returns the planned changes.", c.regionRoleCommand(metadata.Witness)).ShowArgs(),
 			row("phonon.region|survive", -3, "O(N)", "node|region [FORCE] [DRYRUN]", "Sets whether the cluster must survive the loss of a node or of a region. Returns the planned changes.", c.survive).ShowArgs(),
 		),
 		container("phonon.place", "Changes the placement of keys.",
 			row("phonon.place|prefix", -4, "O(N)", "prefix region|spread|default|everywhere|home [DRYRUN]", "Migrates the keys with a prefix to a region, or makes them readable in every region. Returns the planned changes.", c.placePrefix).ShowArgs(),
 			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Changes the placement of keys without a rule, and migrates them. Returns the planned changes.", c.placeDefault).ShowArgs(),
 			row("phonon.place|list", 2, "O(N)", "", "Returns the placement rules and the progress of the current migration.", c.listPlaces).Unaudited(),
-			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Cancels the current migration and moves migrated keys back. Returns the planned changes.", c.cancelMove).ShowArgs(),
+			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Cancels the current migration and moves migrated keys back. Returns the planned changes.", c.cancelMigration).ShowArgs(),
 			row("phonon.place|pause", 2, "O(N)", "", "Pauses key migration.", c.set(metadata.MovesPaused, "yes")),
 			row("phonon.place|resume", 2, "O(N)", "", "Resumes key migration.", c.set(metadata.MovesPaused, "")),
 		),
@@ -116,7 +116,7 @@ func (c *Commands) Rows() []redisproto.Command {
 }
 
 // Handlers returns the RPC handlers that these commands call on other nodes.
-func (c *Commands) Answers() map[string]rpc.Handler {
+func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the local certificates that are due for replacement
 		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
@@ -125,11 +125,11 @@ func (c *Commands) Answers() map[string]rpc.Handler {
 		// this node's client traffic, by group and key prefix
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
 		// this node's history since a Unix time, for at most the last hour
-		"history": rpc.JSON(func(since int64) (metrics.History, error) { return c.Hour.Since(since), nil }),
+		"history": rpc.JSON(func(since int64) (metrics.History, error) { return c.History.Since(since), nil }),
 		// the round-trip times to the listed nodes in other regions
-		"trips": rpc.JSON(func(nodes []string) (map[string]time.Duration, error) { return c.tripsTo(nodes), nil }),
+		"trips": rpc.JSON(func(nodes []string) (map[string]time.Duration, error) { return c.roundTripsTo(nodes), nil }),
 		// the status of this region's mirror, optionally after starting a resync or verification
-		"mirror": rpc.JSON(func(q mirrorQuery) (mirrorAnswer, error) { return c.answerMirror(q), nil }),
+		"mirror": rpc.JSON(func(q mirrorRequest) (mirrorReply, error) { return c.handleMirror(q), nil }),
 	}
 }
 

@@ -33,7 +33,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 	if !set {
 		return c.listClocks(f)
 	}
-	if err := c.maySetTime(f); err != nil {
+	if err := c.checkSetTime(f); err != nil {
 		return resp.Err("ERR the time cannot be set: " + err.Error())
 	}
 	var done []resp.Value
@@ -41,7 +41,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 		if !g.Wrong {
 			continue
 		}
-		row := c.correct(g, dry)
+		row := c.correctTime(g, dry)
 		if row.IsError() {
 			return row
 		}
@@ -51,7 +51,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 }
 
 // correctTime sets a group's wall time. With dry, it only reports the effect.
-func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
+func (c *Commands) correctTime(g clock.Group, dry bool) resp.Value {
 	expires, by := c.expiring(g.Name), -g.Ahead
 	if expires.IsError() {
 		return expires
@@ -70,7 +70,7 @@ func (c *Commands) correct(g clock.Group, dry bool) resp.Value {
 }
 
 // checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
-func (c *Commands) maySetTime(f *clock.Comparison) error {
+func (c *Commands) checkSetTime(f *clock.Comparison) error {
 	if err := c.Survey.Supported(fsm.SetTime); err != nil {
 		return err
 	}

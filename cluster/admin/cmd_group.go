@@ -21,7 +21,7 @@ func (c *Commands) transferLeader(args [][]byte) resp.Value {
 	case len(args) == 3:
 		to = string(args[2])
 	}
-	if err := c.Lead.Give(name, to); err != nil {
+	if err := c.Leader.Give(name, to); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
 	return resp.OK
@@ -34,14 +34,14 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	case c.State.Load().Group(name) == nil:
 		return c.State.NoGroup(args[1])
 	case len(args) == 4 && strings.EqualFold(string(args[2]), "FROM"):
-		if err := c.Member.Recover(name, string(args[3])); err != nil {
+		if err := c.Membership.Recover(name, string(args[3])); err != nil {
 			return resp.Err("ERR " + metadata.Reason(err))
 		}
 		return resp.OK
 	case len(args) != 2:
 		return resp.ErrSyntax
 	}
-	list, silent, first, err := c.Member.Recoverable(name)
+	list, unreachable, first, err := c.Membership.Recoverable(name)
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
@@ -51,17 +51,17 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	}
 	// The clock of the leader that wrote the last entry may have been ahead by up to clock.Limit.
 	since := max(0, list[0].Wall-clock.MaxSkew.Milliseconds())
-	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(silent...), "first", first,
-		"shortage", c.shortage(name, list[0].Replica, silent))
+	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(unreachable...), "first", first,
+		"shortage", c.shortage(name, list[0].Replica, unreachable))
 }
 
 // shortage lists the nodes that lack memory or disk space for the replicas that a recovery would assign them,
 // or returns "". A shortage does not block the recovery: the group serves from the nodes that have capacity.
-func (c *Commands) shortage(name, from string, silent []string) string {
+func (c *Commands) shortage(name, from string, unreachable []string) string {
 	before := c.State.Load()
-	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(silent, id) })
+	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
 	after, err := system.Decode(before.Encode())
-	if err != nil || metadata.Recover(after, name, from, up, c.Mirrors) != nil {
+	if err != nil || metadata.Recover(after, name, from, up, c.HasMirror) != nil {
 		return "" // the recovery itself reports this error
 	}
 	if err := c.Survey.CheckCopies(before, after); err != nil {

@@ -20,10 +20,10 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		}
 		since = n
 	}
-	answers := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
+	replies := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
 	var list []resp.Value
-	for _, node := range c.Member.Nodes() {
-		h, answered := answers[node.ID]
+	for _, node := range c.Membership.Nodes() {
+		h, answered := replies[node.ID]
 		if !answered {
 			continue // it is down, or runs an older release
 		}

@@ -112,14 +112,14 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 		oneByte[name] = 1
 	}
 	when := "if phononctl import was interrupted"
-	if !allLed(groups) {
+	if !allHaveLeaders(groups) {
 		when = "when all groups have a leader"
 	} else if c.Survey.CheckCapacity(oneByte) != nil {
 		when = "when there is enough capacity"
 	}
 	for _, name := range names {
 		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, state.Settings[name])
-		if systemLed(groups) {
+		if systemHasLeader(groups) {
 			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
 		}
 		list = append(list, text)

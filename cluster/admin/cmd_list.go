@@ -17,15 +17,15 @@ import (
 func (c *Commands) members([][]byte) resp.Value {
 	alive := map[string]bool{c.Peers.Self: true}
 	known := map[string]bool{c.Peers.Self: true}
-	for _, m := range c.Heard() {
+	for _, m := range c.Gossip() {
 		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
 	}
-	answers := c.Survey.Nodes() // gossip may take minutes to detect that a node is down
+	replies := c.Survey.Nodes() // gossip may take minutes to detect that a node is down
 	var list []resp.Value
-	for _, node := range c.Member.Nodes() {
+	for _, node := range c.Membership.Nodes() {
 		status := "unknown"
-		switch _, answers := answers[node.ID]; {
-		case alive[node.ID] && !answers:
+		switch _, replies := replies[node.ID]; {
+		case alive[node.ID] && !replies:
 			status = "suspect"
 		case alive[node.ID]:
 			status = "alive"
@@ -44,17 +44,17 @@ func (c *Commands) members([][]byte) resp.Value {
 func (c *Commands) regions([][]byte) resp.Value {
 	state := c.State.Load()
 	var (
-		asked  sync.WaitGroup
-		near   trips
+		wg     sync.WaitGroup
+		rtts   roundTrips
 		used   locality
 		groups = map[string]health.GroupView{}
 	)
-	asked.Go(func() { near = c.measureTrips() })
-	asked.Go(func() { used = c.locality() })
+	wg.Go(func() { rtts = c.measureRoundTrips() })
+	wg.Go(func() { used = c.locality() })
 	for _, g := range c.Survey.Groups() {
 		groups[g.Name] = g
 	}
-	asked.Wait()
+	wg.Wait()
 	nodes := map[string]int{}
 	for _, node := range state.Nodes {
 		nodes[node.Region]++
@@ -67,12 +67,12 @@ func (c *Commands) regions([][]byte) resp.Value {
 		}
 		g := groups[r.Name]
 		list = append(list, resp.Fields("name", r.Name, "goal", state.Goal, "epoch", g.Epoch, "slots", slotsOf(state, r.Name),
-			"leader", g.Leader, "nodes", nodes[r.Name], "token", g.Token, "home", g.Home, "round_trips", near.of(r.Name, all),
-			"from_afar", used.afar(r.Name), "near_reads", used.near[r.Name].NearReads, "near_age", used.nearAge(r.Name), "everywhere_reads", used.near[r.Name].Everywhere,
-			"wanted", used.wanted(r.Name, c.Table.Load()), "wanted_everywhere", used.wantedEverywhere(r.Name, c.Table.Load())))
+			"leader", g.Leader, "nodes", nodes[r.Name], "token", g.Token, "home", g.Home, "round_trips", rtts.format(r.Name, all),
+			"from_afar", used.remoteShare(r.Name), "near_reads", used.localReads[r.Name].NearReads, "near_age", used.meanStaleness(r.Name), "everywhere_reads", used.localReads[r.Name].Everywhere,
+			"wanted", used.suggestedPrefixes(r.Name, c.Table.Load()), "wanted_everywhere", used.suggestedEverywhere(r.Name, c.Table.Load())))
 	}
 	for _, name := range state.Witnesses {
-		list = append(list, resp.Fields("name", name, "goal", state.Goal, "nodes", nodes[name], "witness", true, "round_trips", near.of(name, all)))
+		list = append(list, resp.Fields("name", name, "goal", state.Goal, "nodes", nodes[name], "witness", true, "round_trips", rtts.format(name, all)))
 	}
 	return resp.List(list...)
 }

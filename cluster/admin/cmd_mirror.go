@@ -15,7 +15,7 @@ import (
 )
 
 // mirrorRequest is the request of the "mirror" RPC.
-type mirrorQuery struct {
+type mirrorRequest struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" for status only
 	Region string `json:"region"` // the region whose nodes act; "" for all
 	// Moved marks the resync at the end of a migration. Current nodes skip that resync. Release b77a793 and
@@ -24,16 +24,16 @@ type mirrorQuery struct {
 }
 
 // mirrorReply is the reply of the "mirror" RPC.
-type mirrorAnswer struct {
+type mirrorReply struct {
 	Mirror   bool                `json:"mirror"` // whether the node has a mirror configured
 	Copies   []mirror.Status     `json:"copies"`
 	Compared []mirror.Comparison `json:"compared"`
 }
 
-func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
+func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 	m := c.Mirror()
 	if m == nil {
-		return mirrorAnswer{}
+		return mirrorReply{}
 	}
 	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
 		switch q.Do {
@@ -43,22 +43,22 @@ func (c *Commands) answerMirror(q mirrorQuery) mirrorAnswer {
 			m.Verify()
 		}
 	}
-	return mirrorAnswer{true, m.Status(), m.Verified()}
+	return mirrorReply{true, m.Status(), m.Verified()}
 }
 
 // queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
-func (c *Commands) askMirrors(q mirrorQuery) map[string]mirrorAnswer {
-	return rpc.CallAllJSON[mirrorAnswer](c.Peers, "mirror", q)
+func (c *Commands) queryMirrors(q mirrorRequest) map[string]mirrorReply {
+	return rpc.CallAllJSON[mirrorReply](c.Peers, "mirror", q)
 }
 
 // AnnounceMigration makes nodes of older releases resync their mirrors after a migration. Current nodes detect
 // migrations themselves.
-func (c *Commands) AnnounceMove() { c.askMirrors(mirrorQuery{Do: "resync", Moved: true}) }
+func (c *Commands) AnnounceMigration() { c.queryMirrors(mirrorRequest{Do: "resync", Moved: true}) }
 
 // queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
 // the command applies to.
-func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
-	q := mirrorQuery{Do: do}
+func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+	q := mirrorRequest{Do: do}
 	switch len(args) {
 	case 2:
 	case 3:
@@ -66,25 +66,25 @@ func (c *Commands) askMirrored(do string, args [][]byte) (answers map[string]mir
 	default:
 		return nil, nil, resp.ErrArity("phonon.mirror|" + strings.ToLower(string(args[1])))
 	}
-	answers = c.askMirrors(q)
-	regions = c.mirrored(answers)
+	replies = c.queryMirrors(q)
+	regions = c.mirrored(replies)
 	switch {
 	case regions == nil:
 		return nil, nil, resp.Err("ERR no region has a mirror: see the mirror setting")
 	case q.Region == "":
-		return answers, regions, refusal
+		return replies, regions, errReply
 	case !slices.Contains(regions, q.Region):
 		return nil, nil, resp.Err(fmt.Sprintf("ERR there is no mirror in region %q, only in %s", q.Region, strings.Join(regions, ", ")))
 	}
-	return answers, []string{q.Region}, refusal
+	return replies, []string{q.Region}, errReply
 }
 
 // queryReplicatedRegions is like queryMirroredRegions, but keeps only regions that are assigned replicas of all
 // groups. Elsewhere, a retrying client would wait forever for a mirror writer.
-func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mirrorAnswer, regions []string, refusal resp.Value) {
-	answers, all, refusal := c.askMirrored(do, args)
-	if refusal.IsError() {
-		return nil, nil, refusal
+func (c *Commands) queryReplicatedRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+	replies, all, errReply := c.queryMirroredRegions(do, args)
+	if errReply.IsError() {
+		return nil, nil, errReply
 	}
 	var reasons []string
 	for _, region := range all {
@@ -95,9 +95,9 @@ func (c *Commands) askComplete(do string, args [][]byte) (answers map[string]mir
 		}
 	}
 	if regions == nil {
-		refusal = resp.Err("ERR " + strings.Join(reasons, "; "))
+		errReply = resp.Err("ERR " + strings.Join(reasons, "; "))
 	}
-	return answers, regions, refusal
+	return replies, regions, errReply
 }
 
 // withoutReplicas returns why a region is not assigned replicas of all groups, or "" if it is.
@@ -115,12 +115,12 @@ func withoutReplicas(s *system.State, region string) string {
 
 // mirrored returns the regions that have a mirror, as reported by their nodes. If none of a region's nodes
 // responds, this node's configuration decides.
-func (c *Commands) mirrored(answers map[string]mirrorAnswer) (regions []string) {
+func (c *Commands) mirrored(replies map[string]mirrorReply) (regions []string) {
 	state := c.State.Load()
 	for _, region := range state.RegionNames() {
-		has, answered := c.Mirrors(region), false
+		has, answered := c.HasMirror(region), false
 		for _, node := range state.Nodes {
-			if a, ok := answers[node.ID]; ok && node.Region == region {
+			if a, ok := replies[node.ID]; ok && node.Region == region {
 				has = a.Mirror || answered && has
 				answered = true
 			}
@@ -134,16 +134,16 @@ func (c *Commands) mirrored(answers map[string]mirrorAnswer) (regions []string) 
 
 // PHONON.MIRROR STATUS [region]
 func (c *Commands) showMirrors(args [][]byte) resp.Value {
-	answers, regions, refusal := c.askMirrored("", args)
-	if refusal.IsError() {
-		return refusal
+	replies, regions, errReply := c.queryMirroredRegions("", args)
+	if errReply.IsError() {
+		return errReply
 	}
 	list := resp.EmptyArray
 	for _, region := range regions {
 		var rows []resp.Value
-		for _, node := range c.Member.Nodes() {
+		for _, node := range c.Membership.Nodes() {
 			if node.Region == region {
-				a, answered := answers[node.ID]
+				a, answered := replies[node.ID]
 				rows = append(rows, mirrorRows(node, a, answered)...)
 			}
 		}
@@ -155,7 +155,7 @@ func (c *Commands) showMirrors(args [][]byte) resp.Value {
 
 // mirrorRows returns a node's rows of PHONON.MIRROR STATUS: one per mirrored group, or one that explains why
 // there are none.
-func mirrorRows(node system.Node, a mirrorAnswer, answered bool) (rows []resp.Value) {
+func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Value) {
 	none := func(state, reason string) []resp.Value {
 		return []resp.Value{resp.Fields("region", node.Region, "node", node.ID, "group", "", "state", state, "error", reason)}
 	}
@@ -174,21 +174,21 @@ func mirrorRows(node system.Node, a mirrorAnswer, answered bool) (rows []resp.Va
 }
 
 // PHONON.MIRROR RESYNC [region]
-func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.haveMirrors("resync", args) }
+func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.startOnMirrors("resync", args) }
 
 // PHONON.MIRROR VERIFY [region]
-func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.haveMirrors("verify", args) }
+func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.startOnMirrors("verify", args) }
 
 // startOnMirrors starts a resync or verification on each region's mirror writer, or on all nodes of a region
 // that has none.
-func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
-	answers, regions, refusal := c.askComplete(do, args)
-	if refusal.IsError() {
-		return refusal
+func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryReplicatedRegions(do, args)
+	if errReply.IsError() {
+		return errReply
 	}
 	done := map[string]bool{}
 	for _, node := range c.State.Load().Nodes {
-		for _, s := range answers[node.ID].Copies {
+		for _, s := range replies[node.ID].Copies {
 			if s.Role == mirror.Writer || s.Writer == "" {
 				done[node.Region+" "+s.Group] = true
 			}
@@ -206,23 +206,23 @@ func (c *Commands) haveMirrors(do string, args [][]byte) resp.Value {
 
 // PHONON.MIRROR VERIFIED [region]
 func (c *Commands) showVerified(args [][]byte) resp.Value {
-	answers, regions, refusal := c.askComplete("", args)
-	if refusal.IsError() {
-		return refusal
+	replies, regions, errReply := c.queryReplicatedRegions("", args)
+	if errReply.IsError() {
+		return errReply
 	}
 	list := resp.EmptyArray
 	for _, region := range regions {
 		for _, group := range c.State.Load().RegionNames() {
-			list.Elems = append(list.Elems, c.comparisons(region, group, answers)...)
+			list.Elems = append(list.Elems, c.comparisons(region, group, replies)...)
 		}
 	}
 	return list
 }
 
 // comparisons returns the rows of PHONON.MIRROR VERIFIED for one region and group.
-func (c *Commands) comparisons(region, group string, answers map[string]mirrorAnswer) (rows []resp.Value) {
-	for _, node := range c.Member.Nodes() {
-		for _, found := range answers[node.ID].Compared {
+func (c *Commands) comparisons(region, group string, replies map[string]mirrorReply) (rows []resp.Value) {
+	for _, node := range c.Membership.Nodes() {
+		for _, found := range replies[node.ID].Compared {
 			if node.Region == region && found.Group == group {
 				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,
 					"missing", found.Missing, "extra", found.Extra, "different", found.Different, "ttl", found.TTL, "examples", resp.Strs(found.Examples...),
@@ -237,14 +237,14 @@ func (c *Commands) comparisons(region, group string, answers map[string]mirrorAn
 }
 
 // maxMirrorLag is the mirror lag above which PHONON.STATUS warns.
-const lateMirror = time.Minute
+const maxMirrorLag = time.Minute
 
 // urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
 func urgency(s mirror.Status) int {
 	switch {
 	case s.State == mirror.Refused:
 		return 3
-	case s.LagMs > lateMirror.Milliseconds():
+	case s.LagMs > maxMirrorLag.Milliseconds():
 		return 2
 	case s.State != mirror.OK && s.State != mirror.Resync:
 		return 1
@@ -253,12 +253,12 @@ func urgency(s mirror.Status) int {
 }
 
 // mirrorWarnings returns the most urgent problem of each node whose mirror is failing or lagging.
-func mirrorWarnings(answers map[string]mirrorAnswer) (list []string) {
-	for _, id := range slices.Sorted(maps.Keys(answers)) {
-		if len(answers[id].Copies) == 0 {
+func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
+	for _, id := range slices.Sorted(maps.Keys(replies)) {
+		if len(replies[id].Copies) == 0 {
 			continue
 		}
-		worst := slices.MaxFunc(answers[id].Copies, func(a, b mirror.Status) int {
+		worst := slices.MaxFunc(replies[id].Copies, func(a, b mirror.Status) int {
 			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.LagMs, b.LagMs))
 		})
 		text := ""

@@ -7,9 +7,9 @@ import (
 	"phonond/cluster/mirror"
 )
 
-func TestMirrorWarnings(t *testing.T) {
-	says := func(copies ...mirror.Status) mirrorAnswer { return mirrorAnswer{Mirror: true, Copies: copies} }
-	got := mirrorWarnings(map[string]mirrorAnswer{
+func TestMirrorWarningsReportWorstProblemPerNode(t *testing.T) {
+	says := func(copies ...mirror.Status) mirrorReply { return mirrorReply{Mirror: true, Copies: copies} }
+	got := mirrorWarnings(map[string]mirrorReply{
 		"none": {},
 		"well": says(mirror.Status{State: mirror.OK, LagMs: 59_000, Error: "an old one"}),
 		"gone": says(mirror.Status{State: mirror.OK}, mirror.Status{State: mirror.Unreachable, Error: "EOF"}), // reported even without a backlog

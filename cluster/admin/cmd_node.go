@@ -18,16 +18,16 @@ import (
 func (c *Commands) leaveNode(args [][]byte) resp.Value {
 	return c.changeNodes(args, forced(args), func(s *system.State, id string) error {
 		if s.Node(id) != nil {
-			if err := c.mustAnswer(id); err != nil {
+			if err := c.requireReachable(id); err != nil {
 				return err
 			}
 		}
-		return metadata.Leave(s, id, c.Mirrors)
+		return metadata.Leave(s, id, c.HasMirror)
 	})
 }
 
 // requireReachable returns an error if a node that must hand off its replicas is down.
-func (c *Commands) mustAnswer(id string) error {
+func (c *Commands) requireReachable(id string) error {
 	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
 		return fmt.Errorf("%w: node %s does not answer: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRefused, id, id)
 	}
@@ -37,8 +37,8 @@ func (c *Commands) mustAnswer(id string) error {
 // PHONON.NODE STAY node
 //
 // It implies FORCE, because undoing a leave must never be rejected.
-func (c *Commands) keepNode(args [][]byte) resp.Value {
-	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.Stay(s, id, c.Mirrors) })
+func (c *Commands) cancelLeave(args [][]byte) resp.Value {
+	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.Stay(s, id, c.HasMirror) })
 }
 
 // membersOf returns the current Raft configuration of each group that has a leader.
@@ -67,7 +67,7 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
 	if c.State.Load().Features < system.FeatureMembers { // possibly only because of the node being removed
-		level = c.Member.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
+		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
 	node := c.State.Load().Node(string(args[2]))
 	leaving := node != nil && node.Leaving // the operator has already accepted losing it
@@ -78,12 +78,12 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 		if node := s.Node(id); node != nil && !forced(args) {
 			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 			defer cancel()
-			if group := c.Member.Needing(ctx, s, node); group != "" {
+			if group := c.Membership.Needing(ctx, s, node); group != "" {
 				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRefused, group, id)
 			}
 		}
 		metadata.RaiseFeatureLevel(s, level)
-		return metadata.Remove(s, id, c.Mirrors)
+		return metadata.Remove(s, id, c.HasMirror)
 	})
 }
 
@@ -94,7 +94,7 @@ func forced(args [][]byte) bool {
 
 // parseChangeOptions reports whether the options include DRYRUN. ok is false if any option is neither that nor
 // FORCE.
-func onlyTried(options [][]byte) (dry, ok bool) {
+func parseChangeOptions(options [][]byte) (dry, ok bool) {
 	for _, o := range options {
 		switch strings.ToUpper(string(o)) {
 		case "FORCE":
@@ -111,7 +111,7 @@ func onlyTried(options [][]byte) (dry, ok bool) {
 // resulting replica moves. Unless force is set, it rejects a change that reduces fault tolerance or that
 // assigns replicas to nodes which cannot take them.
 func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.State, name string) error) resp.Value {
-	dry, ok := onlyTried(args[3:])
+	dry, ok := parseChangeOptions(args[3:])
 	if !ok {
 		return resp.ErrSyntax
 	}
@@ -121,7 +121,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	groups := c.Survey.Groups()
 	for _, g := range groups {
 		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // fail fast: no leader can be elected
-			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + whyNoLeader(c.State.Load(), groups, &g))
+			return resp.Err("ERR the nodes cannot be changed while group system has no leader: " + noLeaderAdvice(c.State.Load(), groups, &g))
 		}
 	}
 	members := membersOf(groups)
@@ -141,7 +141,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	moves := append(metadata.Moves(before, after), c.costs(before, after)...)
+	moves := append(metadata.Moves(before, after), c.latencyChanges(before, after)...)
 	if objection != "" {
 		moves = append(moves, "this would be refused: "+objection)
 	}
@@ -151,7 +151,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 // objection returns why a node change requires FORCE, or "" if it does not.
 func (c *Commands) objection(before, after *system.State) string {
 	var reasons []string
-	if weaker := metadata.Weaker(before, after, c.Mirrors); len(weaker) > 0 {
+	if weaker := metadata.Weaker(before, after, c.HasMirror); len(weaker) > 0 {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
 	if len(after.Nodes) >= len(before.Nodes) { // a removed node's replicas are already lost, so waiting would not save them

@@ -28,18 +28,18 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 		return resp.Err(fmt.Sprintf("ERR the prefix is longer than any key can be: the limit is %d bytes", c.Config.RESP.MaxKey))
 	}
 	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool { return strings.EqualFold(r, word) }) {
-		return c.readIn(args[4:], prefix, word)
+		return c.setReadScope(args[4:], prefix, word)
 	}
 	return c.place(args[4:], func(s *system.State) error {
 		for _, region := range append(s.RegionNames(), s.Witnesses...) {
 			if strings.EqualFold(region, where) {
-				return metadata.Place(s, prefix, region, c.Mirrors)
+				return metadata.Place(s, prefix, region, c.HasMirror)
 			}
 		}
 		if word := strings.ToLower(where); word == metadata.Spread || word == metadata.Default {
-			return metadata.Place(s, prefix, word, c.Mirrors)
+			return metadata.Place(s, prefix, word, c.HasMirror)
 		}
-		return metadata.Place(s, prefix, where, c.Mirrors)
+		return metadata.Place(s, prefix, where, c.HasMirror)
 	})
 }
 
@@ -49,11 +49,11 @@ func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	if where != placement.DefaultPrimary && where != placement.DefaultSpread {
 		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s", placement.DefaultPrimary, placement.DefaultSpread))
 	}
-	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.Mirrors) })
+	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.HasMirror) })
 }
 
 // setReadScope turns reading a prefix everywhere on or off, and replies with the effect on write latency.
-func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
+func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Value {
 	dry, ok := dryRun(options)
 	if !ok {
 		return resp.ErrSyntax
@@ -67,7 +67,7 @@ func (c *Commands) readIn(options [][]byte, prefix, where string) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	return resp.Strs(c.writesEverywhere(after, prefix, where == placement.Everywhere)...)
+	return resp.Strs(c.everywhereLatency(after, prefix, where == placement.Everywhere)...)
 }
 
 func dryRun(options [][]byte) (dry, ok bool) {
@@ -92,14 +92,14 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 		defer cancel()
-		return c.Moves.Check(ctx, s)
+		return c.Migrator.Check(ctx, s)
 	})
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
 	lines := metadata.Moves(before, after)
 	if after.Migration != nil {
-		lines = append(lines, partedBy(after))
+		lines = append(lines, multiKeyNote(after))
 	}
 	if after.Settings[metadata.MovesPaused] != "" {
 		lines = append(lines, "key migration is paused: phononctl place --resume resumes it")
@@ -108,7 +108,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 }
 
 // multiKeyNote explains how a placement change affects transactions and scripts.
-func partedBy(after *system.State) string {
+func multiKeyNote(after *system.State) string {
 	var regions []string
 	for _, r := range slices.Concat(after.Migration.Slots, after.Migration.Spread) {
 		regions = append(regions, r.Region)
@@ -130,7 +130,7 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 	paused := s.Settings[metadata.MovesPaused] != ""
 	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Still: true}
 	if s.Migration != nil {
-		at = c.Moves.Progress(s.Migration.Number)
+		at = c.Migrator.Progress(s.Migration.Number)
 		places, percent, at.Still = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
 		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these steps
 			percent, at.Still = 0, false

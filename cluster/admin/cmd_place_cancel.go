@@ -14,13 +14,13 @@ import (
 )
 
 // PHONON.PLACE CANCEL [DRYRUN]
-func (c *Commands) cancelMove(args [][]byte) resp.Value {
+func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	dry, ok := dryRun(args[2:])
 	if !ok {
 		return resp.ErrSyntax
 	}
 	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CancelMove(s, c.Mirrors); err != nil {
+		if err := metadata.CancelMove(s, c.HasMirror); err != nil {
 			return err
 		}
 		return metadata.CheckFeatureLevel(s, system.FeatureMerge)
@@ -70,7 +70,7 @@ func blockingGroups(groups []health.GroupView) string {
 }
 
 // migrationWarnings reports what is holding up the current migration, and how to resume or cancel it.
-func (c *Commands) moveWarnings(state *system.State, groups []health.GroupView) []string {
+func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupView) []string {
 	if state.Migration == nil {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (c *Commands) moveWarnings(state *system.State, groups []health.GroupView) 
 	for _, g := range groups {
 		leaders = append(leaders, g.Leader)
 	}
-	if reasons := c.Moves.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
+	if reasons := c.Migrator.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
 		return []string{fmt.Sprintf("%s is stalled: %s. It resumes automatically once that is fixed%s", what, strings.Join(reasons, "; "), back)}
 	}
 	if state.Migration.Rollback != nil {

@@ -28,15 +28,15 @@ func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system
 }
 
 // regionRoleCommand returns a command handler that changes a region's role.
-func (c *Commands) makeRegion(change func(s *system.State, name string, mirrors metadata.Mirrors) error) func([][]byte) resp.Value {
+func (c *Commands) regionRoleCommand(change func(s *system.State, name string, mirrors metadata.Mirrors) error) func([][]byte) resp.Value {
 	return func(args [][]byte) resp.Value {
-		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.Mirrors) })
+		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.HasMirror) })
 	}
 }
 
 // PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN]
 func (c *Commands) survive(args [][]byte) resp.Value {
-	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.Survive(s, goal, c.Mirrors) })
+	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.Survive(s, goal, c.HasMirror) })
 }
 
 // PHONON.REGION ADD region [DRYRUN]
@@ -48,7 +48,7 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRefused, strings.ToLower(name))
 		}
 		added = name
-		return metadata.AddRegion(s, name, up, c.Mirrors)
+		return metadata.AddRegion(s, name, up, c.HasMirror)
 	})
 	if !reply.IsError() && c.State.Load().Group(added) != nil {
 		_ = c.State.Ping(c.Peers.Ctx, added) // wait for the new group's leader, so that PHONON.STATUS does not warn about it
@@ -64,10 +64,10 @@ func (c *Commands) removeRegion(args [][]byte) resp.Value {
 			if node.Region != name {
 				continue
 			}
-			if err := c.mustAnswer(node.ID); err != nil {
+			if err := c.requireReachable(node.ID); err != nil {
 				return err
 			}
 		}
-		return metadata.RemoveRegion(s, name, c.Mirrors)
+		return metadata.RemoveRegion(s, name, c.HasMirror)
 	})
 }

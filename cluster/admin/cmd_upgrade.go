@@ -14,7 +14,7 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	s := c.State.Load()
 	var behind []string
 	if s.Features < system.Features {
-		behind = c.Member.Levels("").Behind(s)
+		behind = c.Membership.Levels("").Behind(s)
 	}
 	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
 }
@@ -23,7 +23,7 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
-	levels := c.Member.Levels("")
+	levels := c.Membership.Levels("")
 	check := func() error {
 		s, err := c.State.Latest(ctx)
 		if err != nil {
@@ -60,7 +60,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 		}
 	}
 	if s := c.State.Load(); s.Features < system.Features {
-		c.Member.RaiseLevel()
+		c.Membership.RaiseLevel()
 		c.State.AwaitAll(ctx, c.State.Load().Epoch)
 	}
 	return c.upgradeStatus(nil)

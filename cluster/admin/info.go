@@ -109,19 +109,19 @@ func (c *InfoCommands) infoMemory() []redisproto.Field {
 	for _, s := range c.Survey.Here() {
 		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
-	list := slices.Concat(amount("used_memory", m.Heap), amount("used_memory_rss", u.resident), amount("used_memory_peak", peak))
+	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.resident), sizeFields("used_memory_peak", peak))
 	list = append(list, field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
 		field("used_memory_overhead", m.Overhead), field("used_memory_dataset", data),
 		field("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*float64(data)/float64(max(m.Heap, 1)))))
-	list = append(list, amount("total_system_memory", u.machine)...)
-	list = append(list, amount("maxmemory", limit)...)
+	list = append(list, sizeFields("total_system_memory", u.machine)...)
+	list = append(list, sizeFields("maxmemory", limit)...)
 	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.resident)/float64(max(m.Heap, 1)))),
 		field("mem_fragmentation_bytes", u.resident-m.Heap), field("mem_clients_normal", c.Server().ClientBuffers()), field("mem_allocator", "go"),
 		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
 }
 
 // sizeFields returns a byte count as Redis does: as a number, and as a name_human field.
-func amount(name string, n int64) []redisproto.Field {
+func sizeFields(name string, n int64) []redisproto.Field {
 	text, units := fmt.Sprintf("%dB", n), "KMGT"
 	for size := float64(n); size >= 1024 && units != ""; units = units[1:] {
 		size /= 1024

@@ -20,13 +20,13 @@ var errNoCluster = resp.Err("ERR This instance has cluster support disabled")
 
 // autoDetecting holds the library names of rueidis and valkey-go. By default they send CLUSTER SLOTS to every
 // server, treat one that replies as a Redis Cluster, and then panic on cross-slot commands.
-var guessing = map[string]bool{"rueidis": true, "valkey": true}
+var autoDetecting = map[string]bool{"rueidis": true, "valkey": true}
 
 // hideFromAutoDetect makes a CLUSTER subcommand reply to those libraries like a standalone Redis, unless
 // resp.cluster_enabled is set.
-func (c *InfoCommands) unlessGuessed(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+func (c *InfoCommands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
-		if !c.Config.RESP.ClusterEnabled && guessing[client.Library()] {
+		if !c.Config.RESP.ClusterEnabled && autoDetecting[client.Library()] {
 			return errNoCluster
 		}
 		return run(client, args)
@@ -147,7 +147,7 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 	}
 	shards := c.shards()
 	alive := map[string]bool{c.Peers.Self: true}
-	for _, m := range c.Heard() {
+	for _, m := range c.Gossip() {
 		alive[m.ID] = alive[m.ID] || m.Alive
 	}
 	var b strings.Builder

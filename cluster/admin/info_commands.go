@@ -29,7 +29,7 @@ type InfoCommands struct {
 	Survey  *health.Survey
 	Router  func() *route.Router   // returns nil until the node is running
 	Nodes   func() []system.Node   // with their latest addresses, sorted by region
-	Heard   func() []gossip.Member // the nodes as seen by gossip
+	Gossip  func() []gossip.Member // the nodes as seen by gossip
 	Process func() (now redisproto.Memory, peak, limit int64)
 }
 
@@ -40,7 +40,7 @@ type InfoCommands struct {
 // detect a Redis Cluster. Without resp.cluster_enabled, NODES replies like a standalone Redis, and INFO replies
 // cluster_enabled:0 rather than an error, which ioredis's cluster client would treat as a failed node. See also
 // hideFromAutoDetect.
-func (c *InfoCommands) Rows() []redisproto.Command {
+func (c *InfoCommands) All() []redisproto.Command {
 	row := func(name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local | command.Stale, Since: since, Complexity: complexity, Syntax: syntax, Summary: summary},
@@ -65,7 +65,7 @@ func (c *InfoCommands) Rows() []redisproto.Command {
 		},
 	}
 	for i := range cluster.Subs {
-		cluster.Subs[i].Run = c.unlessGuessed(cluster.Subs[i].Run)
+		cluster.Subs[i].Run = c.hideFromAutoDetect(cluster.Subs[i].Run)
 	}
 	events := redisproto.Command{
 		Spec: command.Spec{

@@ -28,12 +28,12 @@ const (
 	maxEventsRead = 10_000
 	// eventsPollTimeout bounds how long one request waits for events. A deposed leader receives no more events,
 	// and only the next request finds the new leader.
-	eventsStep = time.Second
+	eventsPollTimeout = time.Second
 )
 
 // parseEvents parses key|prefix* FROM cursor [COUNT n] [BLOCK ms]. The cursor is 0 for the oldest retained
 // event, $ for new events only, or the cursor of the previous reply.
-func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault resp.Value) {
+func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply resp.Value) {
 	q = eventsQuery{db: db, pattern: string(args[1]), cursor: map[string]string{}, count: defaultEvents, block: -1}
 	if !strings.EqualFold(string(args[2]), "FROM") || len(args)%2 != 0 {
 		return q, resp.ErrSyntax
@@ -59,7 +59,7 @@ func (c *InfoCommands) parseEvents(db int, args [][]byte) (q eventsQuery, fault 
 }
 
 // start initializes the cursor of each queried group.
-func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
+func (q *eventsQuery) start(from string, groups []string) (errReply resp.Value) {
 	first := "0"
 	if from == "$" {
 		first = from
@@ -68,7 +68,7 @@ func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
 		q.cursor[g] = first
 	}
 	if from == first {
-		return fault
+		return errReply
 	}
 	for _, part := range strings.Split(from, ",") {
 		g, index, ok := strings.Cut(part, ":")
@@ -79,7 +79,7 @@ func (q *eventsQuery) start(from string, groups []string) (fault resp.Value) {
 			q.cursor[g] = index
 		}
 	}
-	return fault
+	return errReply
 }
 
 // eventsPattern returns the pattern argument of an EVENTS command, or nil if it names a single key.
@@ -102,9 +102,9 @@ func (q *eventsQuery) String() string {
 
 // EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms]
 func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
-	q, fault := c.parseEvents(client.DB(), args)
-	if fault.IsError() {
-		return fault
+	q, errReply := c.parseEvents(client.DB(), args)
+	if errReply.IsError() {
+		return errReply
 	}
 	reply := c.readOnce(client.Context(), &q, 0) // reads existing events, and resolves "$" to an index
 	if q.block < 0 || len(q.events) > 0 || reply.IsError() {
@@ -112,7 +112,7 @@ func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp
 	}
 	if instead, ok := client.Block(q.block, func(ctx context.Context) {
 		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
-			reply = c.readOnce(ctx, &q, eventsStep)
+			reply = c.readOnce(ctx, &q, eventsPollTimeout)
 		}
 	}); !ok {
 		return instead
@@ -133,12 +133,12 @@ func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.D
 		group string
 		reply resp.Value
 	}
-	answers := make(chan answer, len(q.cursor))
+	replies := make(chan answer, len(q.cursor))
 	for group, since := range q.cursor {
-		go func() { answers <- answer{group, c.told(ctx, q, group, since, wait)} }()
+		go func() { replies <- answer{group, c.groupEvents(ctx, q, group, since, wait)} }()
 	}
 	for range len(q.cursor) {
-		a := <-answers
+		a := <-replies
 		switch {
 		case a.reply.IsError():
 			return a.reply
@@ -155,6 +155,6 @@ func (c *InfoCommands) readOnce(ctx context.Context, q *eventsQuery, wait time.D
 }
 
 // groupEvents reads the events of one group.
-func (c *InfoCommands) told(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
+func (c *InfoCommands) groupEvents(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
 	return c.Router().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
 }

@@ -18,18 +18,18 @@ import (
 )
 
 // emptyBackend is a backend without data commands.
-type idle struct{ redisproto.Backend }
+type emptyBackend struct{ redisproto.Backend }
 
-func (idle) Specs() []*command.Spec      { return nil }
-func (idle) Loading() (resp.Value, bool) { return resp.Value{}, false }
+func (emptyBackend) Specs() []*command.Spec      { return nil }
+func (emptyBackend) Loading() (resp.Value, bool) { return resp.Value{}, false }
 
 // lastReply sends inline commands to a server, reads one reply line for each, and returns the last.
-func say(t *testing.T, conf *config.Config, lines ...string) string {
+func lastReply(t *testing.T, conf *config.Config, lines ...string) string {
 	t.Helper()
 	c := &InfoCommands{Config: conf}
 	rc := redisproto.DefaultConfig()
-	rc.Commands, rc.Mode = c.Rows(), Mode(conf)
-	srv, err := redisproto.New(rc, idle{})
+	rc.Commands, rc.Mode = c.All(), Mode(conf)
+	srv, err := redisproto.New(rc, emptyBackend{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func say(t *testing.T, conf *config.Config, lines ...string) string {
 }
 
 // rueidis and valkey-go treat a server as a Redis Cluster if it answers CLUSTER SLOTS.
-func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
+func TestAutoDetectingClientsSeeStandaloneRedis(t *testing.T) {
 	const refused, slot = "-ERR This instance has cluster support disabled\r\n", ":12182\r\n"
 	for _, tt := range []struct {
 		library string
@@ -69,14 +69,14 @@ func TestLibrariesThatGuessSeeOneRedis(t *testing.T) {
 	} {
 		conf := config.Default()
 		conf.RESP.ClusterEnabled = tt.enabled
-		if got := say(t, conf, "CLIENT SETINFO LIB-NAME "+tt.library, "CLUSTER KEYSLOT foo"); got != tt.want {
+		if got := lastReply(t, conf, "CLIENT SETINFO LIB-NAME "+tt.library, "CLUSTER KEYSLOT foo"); got != tt.want {
 			t.Errorf("library %s, cluster_enabled %v: CLUSTER KEYSLOT = %q, want %q", tt.library, tt.enabled, got, tt.want)
 		}
 	}
 }
 
 // Monitoring tools alert on an old rdb_last_save_time.
-func TestLastSaveIsRecent(t *testing.T) {
+func TestInfoReportsRecentLastSaveTime(t *testing.T) {
 	now := time.Now()
 	c := &InfoCommands{Started: now.Add(-48 * time.Hour), Router: func() *route.Router { return nil }}
 	c.Source = metrics.Source{Disk: func() (storage.Space, bool) { return storage.Space{}, false }, Backup: func() (never time.Time) { return never }}

@@ -18,31 +18,31 @@ import (
 // This file measures round-trip times between regions, to estimate the latency of cross-region writes.
 
 const (
-	speakers = 2 // nodes per region that take measurements
-	attempts = 3 // per measurement; the fastest counts, because the first may include connecting
+	probeNodes    = 2 // nodes per region that take measurements
+	probeAttempts = 3 // per measurement; the fastest counts, because the first may include connecting
 )
 
 // roundTrips maps pairs of regions to their round-trip time.
-type trips map[[2]string]time.Duration
+type roundTrips map[[2]string]time.Duration
 
-func between(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
+func regionPair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
 
 // measureRoundTrips has nodes in each region measure the round-trip time to the other regions. Pairs of regions
 // that cannot reach each other are omitted.
-func (c *Commands) measureTrips() trips {
+func (c *Commands) measureRoundTrips() roundTrips {
 	state := c.State.Load()
-	asked := map[string][]string{} // by region
+	wg := map[string][]string{} // by region
 	var nodes []string
 	for _, node := range state.Nodes {
-		if len(asked[node.Region]) < speakers {
-			asked[node.Region] = append(asked[node.Region], node.ID)
+		if len(wg[node.Region]) < probeNodes {
+			wg[node.Region] = append(wg[node.Region], node.ID)
 			nodes = append(nodes, node.ID)
 		}
 	}
-	if len(asked) < 2 {
+	if len(wg) < 2 {
 		return nil
 	}
-	t := trips{}
+	t := roundTrips{}
 	for from, answer := range rpc.CallAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
 		if !slices.Contains(nodes, node) {
 			return nil, nil
@@ -50,7 +50,7 @@ func (c *Commands) measureTrips() trips {
 		return rpc.CallJSON[map[string]time.Duration](ctx, c.Peers, node, "trips", nodes)
 	}) {
 		for to, took := range answer {
-			pair := between(state.Node(from).Region, state.Node(to).Region)
+			pair := regionPair(state.Node(from).Region, state.Node(to).Region)
 			if best, known := t[pair]; !known || took < best {
 				t[pair] = took
 			}
@@ -60,19 +60,19 @@ func (c *Commands) measureTrips() trips {
 }
 
 // roundTripsTo measures the round-trip time to each of the given nodes that is in another region.
-func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
+func (c *Commands) roundTripsTo(nodes []string) map[string]time.Duration {
 	state := c.State.Load()
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout/2)
 	defer cancel()
 	var mu sync.Mutex
-	var measuring sync.WaitGroup
+	var wg sync.WaitGroup
 	to := map[string]time.Duration{}
 	for _, id := range nodes {
 		if node := state.Node(id); node == nil || node.Region == c.Region {
 			continue
 		}
-		measuring.Go(func() {
-			for range attempts {
+		wg.Go(func() {
+			for range probeAttempts {
 				began := time.Now()
 				if _, err := c.Peers.Call(ctx, id, "features", nil); err != nil {
 					return
@@ -85,15 +85,15 @@ func (c *Commands) tripsTo(nodes []string) map[string]time.Duration {
 			}
 		})
 	}
-	measuring.Wait()
+	wg.Wait()
 	return to
 }
 
 // format lists the round-trip times from a region, as in "us-west-1=70ms,eu-west-1=81ms".
-func (t trips) of(region string, others []string) string {
+func (t roundTrips) format(region string, others []string) string {
 	var list []string
 	for _, other := range others {
-		if took, known := t[between(region, other)]; known && other != region {
+		if took, known := t[regionPair(region, other)]; known && other != region {
 			list = append(list, fmt.Sprintf("%s=%v", other, took.Round(time.Millisecond/10)))
 		}
 	}
@@ -102,7 +102,7 @@ func (t trips) of(region string, others []string) string {
 
 // writeLatency returns how long a write in a group waits for other regions to form a quorum. ok is false if a
 // round-trip time is unknown.
-func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok bool) {
+func (t roundTrips) writeLatency(s *system.State, g *system.Group) (wait time.Duration, ok bool) {
 	if len(g.Leaders) == 0 {
 		return 0, false
 	}
@@ -111,7 +111,7 @@ func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok b
 	for _, id := range g.Voters {
 		if region := s.Node(id).Region; region == home {
 			waits = append(waits, 0)
-		} else if took, known := t[between(home, region)]; known {
+		} else if took, known := t[regionPair(home, region)]; known {
 			waits = append(waits, took)
 		} else {
 			return 0, false
@@ -123,10 +123,10 @@ func (t trips) write(s *system.State, g *system.Group) (wait time.Duration, ok b
 
 // farthest returns the longest round-trip time from a group's home region to any region with a replica. ok is
 // false if one is unknown.
-func (t trips) farthest(s *system.State, g *system.Group) (longest time.Duration, ok bool) {
+func (t roundTrips) farthest(s *system.State, g *system.Group) (longest time.Duration, ok bool) {
 	for _, id := range g.Replicas() {
 		if region := s.Node(id).Region; region != g.Home {
-			took, known := t[between(g.Home, region)]
+			took, known := t[regionPair(g.Home, region)]
 			if !known {
 				return 0, false
 			}
@@ -138,18 +138,18 @@ func (t trips) farthest(s *system.State, g *system.Group) (longest time.Duration
 
 // everywhereLatency describes, with one line per owning group, how the write latency of a prefix changes when
 // reading it everywhere is turned on or off.
-func (c *Commands) writesEverywhere(s *system.State, prefix string, everywhere bool) (list []string) {
+func (c *Commands) everywhereLatency(s *system.State, prefix string, everywhere bool) (list []string) {
 	owners := map[string]bool{}
 	for i := range placement.MaxRegions * 4 { // sample several keys, because a spread prefix spans many groups
 		owners[c.Table.Load().Region([]byte(prefix+strconv.Itoa(i)))] = true
 	}
-	t := c.measureTrips()
+	t := c.measureRoundTrips()
 	for _, name := range slices.Sorted(maps.Keys(owners)) {
 		g := s.Group(name)
 		if g == nil {
 			continue
 		}
-		home, ok := t.write(s, g)
+		home, ok := t.writeLatency(s, g)
 		farthest, known := t.farthest(s, g)
 		before, after := home, home+farthest
 		if !everywhere {
@@ -165,7 +165,7 @@ func (c *Commands) writesEverywhere(s *system.State, prefix string, everywhere b
 }
 
 // latencyChanges describes, with one line per group, how a change of replicas affects write latency.
-func (c *Commands) costs(before, after *system.State) (list []string) {
+func (c *Commands) latencyChanges(before, after *system.State) (list []string) {
 	regions := func(s *system.State, g *system.Group) (list []string) {
 		for _, id := range g.Voters {
 			list = append(list, s.Node(id).Region)
@@ -173,7 +173,7 @@ func (c *Commands) costs(before, after *system.State) (list []string) {
 		slices.Sort(list)
 		return append(list, g.Home)
 	}
-	var t trips
+	var t roundTrips
 	for i := range after.Groups {
 		now := &after.Groups[i]
 		was := before.Group(now.Name)
@@ -181,10 +181,10 @@ func (c *Commands) costs(before, after *system.State) (list []string) {
 			continue
 		}
 		if t == nil {
-			t = c.measureTrips()
+			t = c.measureRoundTrips()
 		}
-		old, ok := t.write(before, was)
-		wait, known := t.write(after, now)
+		old, ok := t.writeLatency(before, was)
+		wait, known := t.writeLatency(after, now)
 		if ok && known && max(old-wait, wait-old) >= time.Millisecond {
 			list = append(list, fmt.Sprintf("group %s: a write will wait %v for other regions, instead of %v", now.Name, wait.Round(time.Millisecond), old.Round(time.Millisecond)))
 		}

@@ -19,7 +19,7 @@ type locality struct {
 	// region.
 	calls, samples map[string]map[string]int64
 	written        map[string]map[string]int64 // the samples that were writes
-	near           map[string]usage            // local reads, by region
+	localReads     map[string]usage            // local reads, by region
 }
 
 // usage holds the traffic counters of one node's clients.
@@ -33,8 +33,8 @@ type usage struct {
 
 func (c *Commands) usage() usage {
 	u := usage{Usage: c.Router().Usage()}
-	u.NearReads, u.NearAges = c.NearReads()
-	u.Everywhere = c.ReadsEverywhere()
+	u.NearReads, u.NearAges = c.LocalReads()
+	u.Everywhere = c.EverywhereReads()
 	return u
 }
 
@@ -53,17 +53,17 @@ func (c *Commands) locality() locality {
 			add(l.calls, u.Groups, node.Region)
 			add(l.samples, u.Prefixes, node.Region)
 			add(l.written, u.Written, node.Region)
-			near := l.near[node.Region]
+			near := l.localReads[node.Region]
 			near.NearReads, near.NearAges, near.Everywhere = near.NearReads+u.NearReads, near.NearAges+u.NearAges, near.Everywhere+u.Everywhere
-			l.near[node.Region] = near
+			l.localReads[node.Region] = near
 		}
 	}
 	return l
 }
 
 // meanStaleness returns the mean staleness of a region's local reads, or "" if there were none.
-func (l *locality) nearAge(region string) string {
-	if n := l.near[region]; n.NearReads > 0 {
+func (l *locality) meanStaleness(region string) string {
+	if n := l.localReads[region]; n.NearReads > 0 {
 		return (n.NearAges / time.Duration(n.NearReads)).Round(time.Millisecond).String()
 	}
 	return ""
@@ -71,7 +71,7 @@ func (l *locality) nearAge(region string) string {
 
 // remoteShare returns the percentage of a group's commands that come from outside its home region, or "" if it
 // had no commands.
-func (l *locality) afar(group string) string {
+func (l *locality) remoteShare(group string) string {
 	all, near := int64(0), int64(0)
 	for region, count := range l.calls[group] {
 		all += count
@@ -88,16 +88,16 @@ func (l *locality) afar(group string) string {
 const (
 	// A placement rule is suggested for a prefix with at least minSamples samples, of which at least
 	// minLocalPercent came from one region.
-	enoughSamples = 20
-	mostSamples   = 80
-	maxWanted     = 10 // prefixes per region
+	minSamples      = 20
+	minLocalPercent = 80
+	maxSuggestions  = 10 // prefixes per region
 	// Reading a prefix everywhere is suggested if its reads from other regions outnumber all its writes by this
 	// factor.
 	readsPerWrite = 20
 )
 
 // suggestedPrefixes returns the prefixes that are used mostly from region but are homed elsewhere.
-func (l *locality) wanted(region string, table *route.Table) string {
+func (l *locality) suggestedPrefixes(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {
 		all := int64(0)
@@ -105,7 +105,7 @@ func (l *locality) wanted(region string, table *route.Table) string {
 			all += count
 		}
 		home := l.state.Group(table.Region([]byte(prefix))).Home
-		if here := l.samples[prefix][region]; all >= enoughSamples && 100*here >= mostSamples*all && home != region && len(list) < maxWanted {
+		if here := l.samples[prefix][region]; all >= minSamples && 100*here >= minLocalPercent*all && home != region && len(list) < maxSuggestions {
 			list = append(list, prefix)
 		}
 	}
@@ -114,7 +114,7 @@ func (l *locality) wanted(region string, table *route.Table) string {
 
 // suggestedEverywhere returns the prefixes homed in region that other regions read far more often than they are
 // written.
-func (l *locality) wantedEverywhere(region string, table *route.Table) string {
+func (l *locality) suggestedEverywhere(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {
 		reads, writes := int64(0), int64(0)
@@ -125,7 +125,7 @@ func (l *locality) wantedEverywhere(region string, table *route.Table) string {
 			}
 		}
 		home := l.state.Group(table.Region([]byte(prefix))).Home
-		if home == region && reads >= max(enoughSamples, readsPerWrite*writes) && !slices.Contains(l.state.Everywhere, prefix) && len(list) < maxWanted {
+		if home == region && reads >= max(minSamples, readsPerWrite*writes) && !slices.Contains(l.state.Everywhere, prefix) && len(list) < maxSuggestions {
 			list = append(list, prefix)
 		}
 	}

@@ -20,22 +20,22 @@ import (
 // PHONON.STATUS
 func (c *Commands) status([][]byte) resp.Value {
 	var (
-		asked      sync.WaitGroup
-		mirrors    map[string]mirrorAnswer
+		wg         sync.WaitGroup
+		mirrors    map[string]mirrorReply
 		files      []string
 		badConfigs []health.Need
 	)
-	asked.Go(func() { mirrors = c.askMirrors(mirrorQuery{}) })
-	asked.Go(func() { files = c.certificateWarnings() })
-	asked.Go(func() { badConfigs = c.badConfigs() })
+	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
+	wg.Go(func() { files = c.certificateWarnings() })
+	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
-	asked.Wait()
+	wg.Wait()
 	for _, bad := range badConfigs { // listing the node under any one group marks it as unsafe to stop
 		files = append(files, bad.Why)
 		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
 	}
 	state := c.State.Load()
-	places := placesAfter(state)
+	places := afterMigration(state)
 	return resp.Fields(
 		"node", c.Peers.Self,
 		"region", c.Region,
@@ -61,7 +61,7 @@ func (c *Commands) status([][]byte) resp.Value {
 }
 
 // afterMigration returns the metadata as it will be once the current migration has finished.
-func placesAfter(state *system.State) *system.State {
+func afterMigration(state *system.State) *system.State {
 	if state.Migration == nil {
 		return state
 	}
@@ -100,9 +100,9 @@ func healthList(groups []health.GroupView) resp.Value {
 
 // certificateWarnings returns a warning for each certificate in the cluster that is due for replacement.
 func (c *Commands) certificateWarnings() (list []string) {
-	answers := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		for _, text := range answers[node] {
+	replies := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
+	for _, node := range slices.Sorted(maps.Keys(replies)) {
+		for _, text := range replies[node] {
 			list = append(list, fmt.Sprintf("node %s: %s", node, text))
 		}
 	}
@@ -125,9 +125,9 @@ func (c *Commands) badConfigs() (list []health.Need) {
 	if c.CheckConfig == nil { // the nodes run in one process, and have no files
 		return nil
 	}
-	answers := rpc.CallAllJSON[string](c.Peers, "config", nil)
-	for _, node := range slices.Sorted(maps.Keys(answers)) {
-		if problem := answers[node]; problem != "" {
+	replies := rpc.CallAllJSON[string](c.Peers, "config", nil)
+	for _, node := range slices.Sorted(maps.Keys(replies)) {
+		if problem := replies[node]; problem != "" {
 			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem)})
 		}
 	}

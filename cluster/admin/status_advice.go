@@ -16,19 +16,19 @@ import (
 // accept it, or together with the condition under which it would. phononctl's operation table test runs these
 // commands.
 
-func allLed(groups []health.GroupView) bool {
+func allHaveLeaders(groups []health.GroupView) bool {
 	return !slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Leader == "" })
 }
 
-func systemLed(groups []health.GroupView) bool {
+func systemHasLeader(groups []health.GroupView) bool {
 	return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System && g.Leader != "" })
 }
 
 // simulate returns the metadata after a node change, or nil if [Commands.changeNodes] would reject the change
 // even with FORCE.
-func rehearse(state *system.State, groups []health.GroupView, change func(*system.State) error) *system.State {
+func simulate(state *system.State, groups []health.GroupView, change func(*system.State) error) *system.State {
 	after, err := system.Decode(state.Encode())
-	if err != nil || !systemLed(groups) || metadata.CheckFeatureLevel(state, system.FeatureMembers) != nil {
+	if err != nil || !systemHasLeader(groups) || metadata.CheckFeatureLevel(state, system.FeatureMembers) != nil {
 		return nil
 	}
 	metadata.Adopt(after, membersOf(groups))
@@ -42,7 +42,7 @@ func rehearse(state *system.State, groups []health.GroupView, change func(*syste
 // group and, for a restore into an empty cluster, in every group.
 func restoreWarning(state *system.State, groups []health.GroupView) string {
 	text := backup.Advice(state.Settings)
-	if !systemLed(groups) || state.Settings[backup.Setting] != "" && !allLed(groups) {
+	if !systemHasLeader(groups) || state.Settings[backup.Setting] != "" && !allHaveLeaders(groups) {
 		return strings.Replace(text, backup.IfInterrupted, "once all groups have leaders, and "+backup.IfInterrupted, 1)
 	}
 	return text
@@ -52,10 +52,10 @@ func restoreWarning(state *system.State, groups []health.GroupView) string {
 func (c *Commands) leaveWarning(state *system.State, groups []health.GroupView, node system.Node) string {
 	text := fmt.Sprintf("node %s is leaving: keep it running until it disappears from phononctl members", node.ID)
 	if region := state.Region(node.Region); region != nil && region.Removed && !slices.Contains(state.Witnesses, node.Region) {
-		if rehearse(state, groups, func(s *system.State) error { return metadata.AddRegion(s, node.Region, nil, c.Mirrors) }) != nil {
+		if simulate(state, groups, func(s *system.State) error { return metadata.AddRegion(s, node.Region, nil, c.HasMirror) }) != nil {
 			text += fmt.Sprintf(`; to keep it, first re-add its region with "phononctl region add %s"`, node.Region)
 		}
-	} else if rehearse(state, groups, func(s *system.State) error { return metadata.Stay(s, node.ID, c.Mirrors) }) != nil {
+	} else if simulate(state, groups, func(s *system.State) error { return metadata.Stay(s, node.ID, c.HasMirror) }) != nil {
 		text += fmt.Sprintf(`; to keep it, run "phononctl node leave %s --cancel"`, node.ID)
 	}
 	return text
@@ -63,25 +63,25 @@ func (c *Commands) leaveWarning(state *system.State, groups []health.GroupView, 
 
 // removeAdvice explains how to remove an unreachable node.
 func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, node *system.Node) string {
-	if !allLed(groups) {
+	if !allHaveLeaders(groups) {
 		return "remove it when all groups have a leader"
 	}
 	command := "phononctl node remove " + node.ID
 	if state.Features < system.FeatureMembers { // the removal raises the feature level if all other nodes support it
 		return "remove it when the other nodes are upgraded: " + command
 	}
-	after := rehearse(state, groups, func(s *system.State) error { return metadata.Remove(s, node.ID, c.Mirrors) })
+	after := simulate(state, groups, func(s *system.State) error { return metadata.Remove(s, node.ID, c.HasMirror) })
 	switch {
 	case after == nil:
 		return "start a replacement node, and then remove it"
-	case !node.Leaving && len(metadata.Weaker(state, after, c.Mirrors)) > 0:
+	case !node.Leaving && len(metadata.Weaker(state, after, c.HasMirror)) > 0:
 		return fmt.Sprintf(`start a replacement node and then remove it, or accept reduced fault tolerance with "%s --force"`, command)
 	}
 	return `"` + command + `"`
 }
 
 // noLeaderAdvice explains what to do about a group without a leader.
-func whyNoLeader(state *system.State, groups []health.GroupView, g *health.GroupView) string {
+func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.GroupView) string {
 	hasData := slices.ContainsFunc(g.Replicas, func(r health.ReplicaView) bool { return r.Answered && r.LastLog > 0 })
 	if from := state.Group(g.Name); from != nil && from.RecoveredFrom != "" && !hasData {
 		if node := placement.ReplicaNode(from.RecoveredFrom); slices.Contains(g.Quiet, node) {
@@ -93,7 +93,7 @@ func whyNoLeader(state *system.State, groups []health.GroupView, g *health.Group
 	switch {
 	case !hasData:
 		recovery = "restore a backup"
-	case g.Name != placement.System && !systemLed(groups):
+	case g.Name != placement.System && !systemHasLeader(groups):
 		recovery = "recover group system first"
 	}
 	return g.WhyNoLeader(recovery)

@@ -21,9 +21,9 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		list = append(list, restoreWarning(state, groups))
 	}
 	list = append(list, c.importWarnings(state, groups)...)
-	silent := silentNodes(groups)
+	unreachable := unreachableNodes(groups)
 	for _, node := range state.Nodes {
-		if node.Leaving && silent[node.ID] == nil {
+		if node.Leaving && unreachable[node.ID] == nil {
 			list = append(list, c.leaveWarning(state, groups, node))
 		}
 	}
@@ -34,31 +34,31 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		list = append(list, replicaWarnings(state, &g)...)
 		list = append(list, leaderWarnings(state, groups, &g)...)
 	}
-	if refusals := c.Member.Refusals.Load(); refusals != nil {
+	if refusals := c.Membership.Refusals.Load(); refusals != nil {
 		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
 			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*refusals)[addr]))
 		}
 	}
-	list = append(list, c.moveWarnings(state, groups)...)
-	return slices.Concat(list, healthWarnings(groups), c.silenceWarnings(state, groups, silent), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.Warnings(state, c.Mirrors))
+	list = append(list, c.migrationWarnings(state, groups)...)
+	return slices.Concat(list, healthWarnings(groups), c.unreachableWarnings(state, groups, unreachable), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.Warnings(state, c.HasMirror))
 }
 
 // unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
-func silentNodes(groups []health.GroupView) map[string][]string {
-	silent := map[string][]string{}
+func unreachableNodes(groups []health.GroupView) map[string][]string {
+	unreachable := map[string][]string{}
 	for _, g := range groups {
 		for _, id := range g.Quiet {
-			if silent[id] == nil {
-				silent[id] = []string{}
+			if unreachable[id] == nil {
+				unreachable[id] = []string{}
 			}
 		}
 		for _, r := range g.Replicas {
 			if r.Silent {
-				silent[r.Node] = append(silent[r.Node], g.Name)
+				unreachable[r.Node] = append(unreachable[r.Node], g.Name)
 			}
 		}
 	}
-	return silent
+	return unreachable
 }
 
 // replicaWarnings reports a membership change in progress, and a leader that lacks its lease.
@@ -85,7 +85,7 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
 	switch leader := state.Node(g.Leader); {
 	case leader == nil:
-		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, whyNoLeader(state, groups, g))}
+		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, noLeaderAdvice(state, groups, g))}
 	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
 		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s: leadership returns automatically once a voter there has been healthy for 30 seconds", g.Name, leader.Region, g.Home)}
 	}
@@ -116,22 +116,22 @@ func healthWarnings(groups []health.GroupView) (list []string) {
 }
 
 // unreachableWarnings explains what to do about each unreachable node.
-func (c *Commands) silenceWarnings(state *system.State, groups []health.GroupView, silent map[string][]string) (list []string) {
+func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, unreachable map[string][]string) (list []string) {
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
-	for _, id := range slices.Sorted(maps.Keys(silent)) {
-		what := fmt.Sprintf("node %s does not answer (it has replicas of %s)", id, strings.Join(silent[id], ", "))
-		if len(silent[id]) == 0 { // its groups were recovered without it
+	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
+		what := fmt.Sprintf("node %s does not answer (it has replicas of %s)", id, strings.Join(unreachable[id], ", "))
+		if len(unreachable[id]) == 0 { // its groups were recovered without it
 			what = fmt.Sprintf("node %s does not answer (it will get new replicas when it is back)", id)
 		}
 		switch node := state.Node(id); {
 		case node == nil: // just removed, and about to leave its groups
-		case node.Leaving && allLed(groups):
+		case node.Leaving && allHaveLeaders(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
 		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.Hears(id) }):
 			list = append(list, fmt.Sprintf("node %s does not answer node %s, but recently answered other nodes: if this persists, check the network between the two", id, c.Peers.Self))
-		case slices.ContainsFunc(silent[id], leaderless):
+		case slices.ContainsFunc(unreachable[id], leaderless):
 			list = append(list, what+": restart it with its data directory; if it is running, check the network between it and node "+c.Peers.Self)
 		default:
 			list = append(list, fmt.Sprintf("%s: restart it, with an empty data_dir if its disk is lost; only if it will never come back, %s", what, c.removeAdvice(state, groups, node)))
@@ -191,8 +191,8 @@ func (c *Commands) clockWarnings() (list []string) {
 
 // upgradeWarnings reports the nodes that an upgrade is waiting for.
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Features < system.Features && systemLed(groups) { // without a leader, the upgrade cannot be finished anyway
-		if text := c.Member.Levels("").Warning(state); text != "" {
+	if state.Features < system.Features && systemHasLeader(groups) { // without a leader, the upgrade cannot be finished anyway
+		if text := c.Membership.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}
 	}
