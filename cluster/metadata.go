@@ -74,7 +74,7 @@ func (n *Node) refreshState() {
 // restore or a migration.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
-	if old != nil && (backup.Active(s.Settings) != backup.Active(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
+	if old != nil && (backup.Restoring(s.Settings) != backup.Restoring(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {
 		n.localReads.Invalidate()
 	}
 }
@@ -93,7 +93,7 @@ func (n *Node) setState(s *system.State) error {
 	n.resp.SetUsers(s.Users)
 	n.scripts.Follow(s.Libraries)
 	n.invalidateReplicas(s)
-	n.restoreGate.Set(s.Settings[backup.Setting] != "")
+	n.restoreGate.Set(s.Settings[backup.RestoreSetting] != "")
 	n.membership.Positions.Forget(s.Revoked)
 	n.clock.Clocks.SetNodes(s.NodeIDs())
 	n.state.Store(s)

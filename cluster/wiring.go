@@ -33,7 +33,7 @@ import (
 // commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
 	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
-	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.Rows(), n.info.All(), []redisproto.Command{n.libraries.Command()}))
+	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.All(), n.info.All(), []redisproto.Command{n.libraries.Command()}))
 }
 
 // requireRunning wraps commands to reply LOADING until the node is running, except those with the Loading flag.
@@ -63,7 +63,7 @@ func (n *Node) wireServices() {
 	// requests that the change forbids: loads of a stopped restore, and client requests after the restore gate
 	// has closed.
 	n.state.Busy = func(s *system.State) bool {
-		return n.backup.Late(s) || s.Settings[backup.Setting] != "" && !n.restoreGate.Drained()
+		return n.backup.HasStaleLoads(s) || s.Settings[backup.RestoreSetting] != "" && !n.restoreGate.Drained()
 	}
 	n.probes = health.Probes{
 		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.localGroups,
@@ -136,7 +136,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Serves:    func() error { return n.probes.Serving(n.ctx, "") },
 		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
 		Closed:    n.restoreGate.Err,
-		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Active(s.Settings) },
+		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Restoring(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.localGroups,
 		Mirrors: func() []mirror.Status {
@@ -149,7 +149,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Memory:       func() (used, limit int64) { return n.memory.Used().Heap, n.memory.Limit.Load() },
 		MemoryFull:   n.memory.Full,
 		Certificates: func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
-		Backup:       func() time.Time { return backup.Last(n.state.Load()) },
+		Backup:       func() time.Time { return backup.LastBackup(n.state.Load()) },
 		Clocks:       n.clock.Clocks.Comparison,
 		NearReads:    n.localReads.Answered, ReadsEverywhere: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,

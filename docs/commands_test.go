@@ -93,7 +93,7 @@ func commands(t *testing.T) string {
 			add(s)
 		}
 	}
-	for _, c := range slices.Concat(new(admin.Commands).All(), new(backup.Commands).Rows(), new(admin.InfoCommands).All(), []redisproto.Command{new(scripting.Commands).Command()}) {
+	for _, c := range slices.Concat(new(admin.Commands).All(), new(backup.Commands).All(), new(admin.InfoCommands).All(), []redisproto.Command{new(scripting.Commands).Command()}) {
 		for _, sub := range c.Subs {
 			sub.Group = c.Group
 			add(sub.Spec)

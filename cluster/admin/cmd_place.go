@@ -81,7 +81,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		return resp.ErrSyntax
 	}
 	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(before, s *system.State) error {
-		if backup.Active(s.Settings) {
+		if backup.Restoring(s.Settings) {
 			return errors.New("a backup is being restored: wait until it is complete")
 		}
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {

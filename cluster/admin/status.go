@@ -52,7 +52,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"nodes", len(state.Nodes),
 		"groups", len(state.Groups),
 		"healthy", !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable }),
-		"last_backup", max(backup.Last(state).Unix(), 0),
+		"last_backup", max(backup.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
 		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups), c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),

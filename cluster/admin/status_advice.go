@@ -41,8 +41,8 @@ func simulate(state *system.State, groups []health.GroupView, change func(*syste
 // restoreWarning describes a restore in progress and how to cancel it. Cancelling needs a leader in the system
 // group and, for a restore into an empty cluster, in every group.
 func restoreWarning(state *system.State, groups []health.GroupView) string {
-	text := backup.Advice(state.Settings)
-	if !systemHasLeader(groups) || state.Settings[backup.Setting] != "" && !allHaveLeaders(groups) {
+	text := backup.RestoreAdvice(state.Settings)
+	if !systemHasLeader(groups) || state.Settings[backup.RestoreSetting] != "" && !allHaveLeaders(groups) {
 		return strings.Replace(text, backup.IfInterrupted, "once all groups have leaders, and "+backup.IfInterrupted, 1)
 	}
 	return text

@@ -17,7 +17,7 @@ import (
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
 func (c *Commands) warnings(state *system.State, groups []health.GroupView) (list []string) {
-	if backup.Active(state.Settings) {
+	if backup.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
 	list = append(list, c.importWarnings(state, groups)...)

@@ -41,14 +41,14 @@ type Commands struct {
 }
 
 // All returns the commands to register with the Redis server.
-func (c *Commands) Rows() []redisproto.Command {
+func (c *Commands) All() []redisproto.Command {
 	row, container := redisproto.AdminCommand, redisproto.AdminContainer
 	return []redisproto.Command{
 		container("phonon.backup", "Commands used by phononctl backup.",
 			row("phonon.backup|open", -3, "O(1)", "region [restore-id]", "Opens an in-memory snapshot of a region's group. Returns a reader name and a summary of the snapshot.", c.open).ShowArgs(),
 			row("phonon.backup|read", 4, "O(N)", "reader number", "Returns a block of keys, numbered from 1, or nil after the last block.", c.read).AuditIfDenied(),
 			row("phonon.backup|close", 3, "O(1)", "reader", "Closes a reader and frees its snapshot.", c.close).AuditIfDenied(),
-			row("phonon.backup|done", 3, "O(1)", "unix-time-milliseconds", "Records the time of the last successful backup.", c.note).ShowArgs(),
+			row("phonon.backup|done", 3, "O(1)", "unix-time-milliseconds", "Records the time of the last successful backup.", c.recordBackup).ShowArgs(),
 		),
 		container("phonon.restore", "Commands used by phononctl restore.",
 			row("phonon.restore|begin", 4, "O(N)", "id token", "Shuts clients out of an empty cluster so that a backup can be loaded. Deletes any keys loaded by an unfinished restore.", c.beginRestore).ShowArgs(),
@@ -74,6 +74,6 @@ func (c *Commands) Rows() []redisproto.Command {
 }
 
 // Handlers returns the RPC handlers of this package by method name.
-func (c *Commands) Answers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"backup": c.answer} // reads a block of a backup, or closes its reader
+func (c *Commands) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{"backup": c.handleRead} // reads a block of a backup, or closes its reader
 }

@@ -14,10 +14,10 @@ import (
 )
 
 // lastBackupSetting holds the time of the last successful backup, in Unix ms.
-const setting = "backup"
+const lastBackupSetting = "backup"
 
 // OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
-func (c *Commands) Keep(b *fsm.Backup) resp.Value {
+func (c *Commands) OpenReader(b *fsm.Backup) resp.Value {
 	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken())
 }
 
@@ -28,21 +28,21 @@ func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if id := c.underWay(); id != "" && (len(args) < 4 || string(args[3]) != id) {
+	if id := c.currentRestore(); id != "" && (len(args) < 4 || string(args[3]) != id) {
 		return resp.Err("ERR the cluster's data is incomplete or about to be replaced, because a backup is being restored: see phononctl status")
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
 }
 
 // readRequest is the request of the "backup" RPC. It reads block Number, or closes the reader if Number is 0.
-type query struct {
+type readRequest struct {
 	Reader string `json:"reader"`
 	Number int    `json:"number"`
 }
 
 // handleRead returns a block, or an empty reply after the last block.
-func (c *Commands) answer(in []byte) ([]byte, error) {
-	var q query
+func (c *Commands) handleRead(in []byte) ([]byte, error) {
+	var q readRequest
 	if err := json.Unmarshal(in, &q); err != nil {
 		return nil, err
 	}
@@ -54,9 +54,9 @@ func (c *Commands) answer(in []byte) ([]byte, error) {
 }
 
 // callReader sends a readRequest to the node that holds the reader.
-func (c *Commands) ask(reader string, number int) resp.Value {
+func (c *Commands) callReader(reader string, number int) resp.Value {
 	node, id, _ := strings.Cut(reader, "/")
-	in, err := json.Marshal(query{id, number})
+	in, err := json.Marshal(readRequest{id, number})
 	if err != nil {
 		return resp.ErrInternal
 	}
@@ -76,32 +76,32 @@ func (c *Commands) read(args [][]byte) resp.Value {
 	if err != nil || number < 1 {
 		return resp.ErrNotInteger
 	}
-	return c.ask(string(args[2]), number)
+	return c.callReader(string(args[2]), number)
 }
 
 // PHONON.BACKUP CLOSE reader
 func (c *Commands) close(args [][]byte) resp.Value {
-	if reply := c.ask(string(args[2]), 0); reply.IsError() {
+	if reply := c.callReader(string(args[2]), 0); reply.IsError() {
 		return reply
 	}
 	return resp.OK
 }
 
 // PHONON.BACKUP DONE unix-time-milliseconds
-func (c *Commands) note(args [][]byte) resp.Value {
+func (c *Commands) recordBackup(args [][]byte) resp.Value {
 	if ms, err := strconv.ParseInt(string(args[2]), 10, 64); err != nil || ms < 0 {
 		return resp.ErrNotInteger
 	}
-	if _, err := c.State.Share(c.Peers.Ctx, setting, string(args[2])); err != nil {
+	if _, err := c.State.Share(c.Peers.Ctx, lastBackupSetting, string(args[2])); err != nil {
 		return route.ErrorReply(err)
 	}
 	return resp.OK
 }
 
 // LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
-func Last(s *system.State) time.Time {
+func LastBackup(s *system.State) time.Time {
 	if s != nil {
-		if ms, err := strconv.ParseInt(s.Settings[setting], 10, 64); err == nil {
+		if ms, err := strconv.ParseInt(s.Settings[lastBackupSetting], 10, 64); err == nil {
 			return time.UnixMilli(ms)
 		}
 	}

@@ -17,10 +17,10 @@ const IdleTimeout = time.Minute
 
 const (
 	// busyRate is the request rate, per second, above which backups are throttled in favor of clients.
-	busy = 500
+	busyRate = 500
 	// throttleFactor is the pause after each block while throttled, as a multiple of the time taken to encode
 	// the block. Encoding is about half of a block's cost; the rest, such as sending it, is not measured.
-	giveWay = 15
+	throttleFactor = 15
 	// maxPause caps that pause.
 	maxPause = 500 * time.Millisecond
 )
@@ -103,8 +103,8 @@ func (b *reader) pause(took time.Duration, served int64) {
 	now := time.Now()
 	rate := float64(served-b.served) / now.Sub(b.servedAt).Seconds()
 	b.served, b.servedAt = served, now
-	if rate > busy {
-		time.Sleep(min(giveWay*took, maxPause))
+	if rate > busyRate {
+		time.Sleep(min(throttleFactor*took, maxPause))
 	}
 }
 

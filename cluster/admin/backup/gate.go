@@ -15,7 +15,7 @@ var ErrRestoring = resp.Err("LOADING phonond is restoring a backup; see phononct
 // it is closed.
 type Gate struct {
 	atomic.Bool
-	inside atomic.Int64 // client requests in flight on this node
+	inFlight atomic.Int64 // client requests in flight on this node
 	// open is cancelled when the gate closes, which wakes blocked clients.
 	open atomic.Pointer[period]
 }
@@ -26,43 +26,43 @@ type period struct {
 }
 
 func NewGate() *Gate {
-	h := &Gate{}
-	h.admit()
-	return h
+	g := &Gate{}
+	g.reopen()
+	return g
 }
 
-func (h *Gate) admit() {
+func (g *Gate) reopen() {
 	ctx, end := context.WithCancel(context.Background())
-	h.open.Store(&period{ctx, end})
-	h.Store(false)
+	g.open.Store(&period{ctx, end})
+	g.Store(false)
 }
 
 // Set closes or opens the gate. It must not be called concurrently.
-func (h *Gate) Set(closed bool) {
+func (g *Gate) Set(closed bool) {
 	switch {
-	case closed == h.Load():
+	case closed == g.Load():
 	case closed:
-		h.Store(true)
-		h.open.Load().end()
+		g.Store(true)
+		g.open.Load().end()
 	default:
-		h.admit()
+		g.reopen()
 	}
 }
 
 // Enter counts a request as in flight until Exit. Call it before checking the gate, so that [Gate.Drained]
 // cannot miss the request.
-func (h *Gate) Enter() { h.inside.Add(1) }
-func (h *Gate) Exit()  { h.inside.Add(-1) }
+func (g *Gate) Enter() { g.inFlight.Add(1) }
+func (g *Gate) Exit()  { g.inFlight.Add(-1) }
 
 // Drained reports whether the gate is closed and no client request is in flight.
-func (h *Gate) Drained() bool { return h.Load() && h.inside.Load() == 0 }
+func (g *Gate) Drained() bool { return g.Load() && g.inFlight.Load() == 0 }
 
 // Wait runs f for a blocked client, with a context that is also cancelled when the gate closes. In that case it
 // returns [ErrRestoring], unless f got a reply.
-func (h *Gate) Wait(ctx context.Context, f func(context.Context) (resp.Value, bool)) (resp.Value, bool) {
+func (g *Gate) Wait(ctx context.Context, f func(context.Context) (resp.Value, bool)) (resp.Value, bool) {
 	both, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.open.Load(), cancel)()
+	defer context.AfterFunc(g.open.Load(), cancel)()
 	reply, ok := f(both)
 	if !ok && ctx.Err() == nil {
 		return ErrRestoring, true
@@ -74,8 +74,8 @@ func (h *Gate) Wait(ctx context.Context, f func(context.Context) (resp.Value, bo
 var errClosed = errors.New("a backup is being restored")
 
 // Err returns an error while the gate is closed.
-func (h *Gate) Err() error {
-	if h.Load() {
+func (g *Gate) Err() error {
+	if g.Load() {
 		return errClosed
 	}
 	return nil

@@ -20,7 +20,7 @@ var errMoving = errors.New("keys are being moved to other regions: finish or can
 
 // errReply converts an error to a reply. Routing errors keep their prefix, which tells the client whether to
 // retry.
-func refusal(err error) resp.Value {
+func errReply(err error) resp.Value {
 	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
 		return route.ErrorReply(err)
 	}
@@ -29,7 +29,7 @@ func refusal(err error) resp.Value {
 
 func okUnless(err error) resp.Value {
 	if err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
 	return resp.OK
 }

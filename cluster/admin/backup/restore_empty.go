@@ -14,7 +14,7 @@ import (
 )
 
 // stoppedSetting holds the id of the last restore that was stopped before it finished.
-const stopped = "restore-stopped"
+const stoppedSetting = "restore-stopped"
 
 // PHONON.RESTORE BEGIN id token
 func (c *Commands) beginRestore(args [][]byte) resp.Value {
@@ -23,7 +23,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	if err != nil || id == "" {
 		return resp.ErrSyntax
 	}
-	if reply := c.mayLoad(token); reply.IsError() {
+	if reply := c.checkLoad(token); reply.IsError() {
 		return reply
 	}
 	old, reply := c.stopEarlier()
@@ -37,24 +37,24 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		if reply := c.onAllGroups("flushall"); reply.IsError() {
 			return reply
 		}
-	} else if reply := c.refuseKeys(); reply.IsError() { // a client wrote between the first check and the gate closing
-		if other := c.notThisRestore(id); other.IsError() { // the keys belong to a newer restore
+	} else if reply := c.requireEmpty(); reply.IsError() { // a client wrote between the first check and the gate closing
+		if other := c.checkLoading(id); other.IsError() { // the keys belong to a newer restore
 			return other
 		}
 		c.setRestore(id, "")
 		return reply
 	}
-	return c.beginAbove(token)
+	return c.raiseTokensAbove(token)
 }
 
 // checkLoad replies with an error if a backup with the given highest fencing token cannot be loaded.
-func (c *Commands) mayLoad(token uint64) resp.Value {
+func (c *Commands) checkLoad(token uint64) resp.Value {
 	if _, err := fsm.TokensAbove(token); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
 	if s.Migration != nil {
-		return refusal(errMoving)
+		return errReply(errMoving)
 	}
 	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
 		return resp.Err("ERR a backup cannot be restored during this upgrade: " + err.Error())
@@ -65,15 +65,15 @@ func (c *Commands) mayLoad(token uint64) resp.Value {
 // stopEarlier stops the restore in progress and returns its id. If there is none, it returns "" and requires
 // the cluster to be empty.
 func (c *Commands) stopEarlier() (id string, reply resp.Value) {
-	id = c.underWay()
-	if err := MayLoad(c.State.Load().Settings); err != nil {
+	id = c.currentRestore()
+	if err := checkNoInPlace(c.State.Load().Settings); err != nil {
 		return id, resp.Err("ERR " + err.Error())
 	}
 	if id == "" {
-		if reply := c.refuseKeys(); reply.IsError() {
+		if reply := c.requireEmpty(); reply.IsError() {
 			return id, reply
 		}
-		id = c.underWay() // another restore may have started during the check
+		id = c.currentRestore() // another restore may have started during the check
 	}
 	if id != "" {
 		reply = c.stopRestore(id)
@@ -82,7 +82,7 @@ func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 }
 
 // currentRestore returns the id of the restore that has closed the gate, or "".
-func (c *Commands) underWay() string { return c.State.Load().Settings[Setting] }
+func (c *Commands) currentRestore() string { return c.State.Load().Settings[RestoreSetting] }
 
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
@@ -93,11 +93,11 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	// The second Share is a barrier. Another node may have run END before it saw the first one; the second
 	// waits until this node has the metadata that follows that END.
 	for range 2 {
-		if _, err := c.State.Share(c.Peers.Ctx, stopped, id); err != nil {
+		if _, err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
 			return route.ErrorReply(err)
 		}
 	}
-	if c.underWay() != id {
+	if c.currentRestore() != id {
 		return resp.Err("ERR the previous restore has just completed: the cluster holds the keys of its backup")
 	}
 	return resp.OK
@@ -110,7 +110,7 @@ func (c *Commands) stopRestore(id string) resp.Value {
 func (c *Commands) setRestore(before, id string) resp.Value {
 	switch missing, err := c.swapSetting(before, id); {
 	case err != nil:
-		return refusal(err)
+		return errReply(err)
 	case len(missing) > 0 && id != "":
 		c.swapSetting(id, before)
 		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they shut out clients during the restore: " + strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
@@ -123,12 +123,12 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
-		case s.Settings[Setting] != before, id != "" && s.Settings[InPlaceSetting] != "":
-			return ErrEnded
+		case s.Settings[RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
+			return errEnded
 		case id == "":
-			delete(s.Settings, Setting)
+			delete(s.Settings, RestoreSetting)
 		default:
-			settingsOf(s)[Setting] = id
+			settingsOf(s)[RestoreSetting] = id
 		}
 		return nil
 	})
@@ -139,7 +139,7 @@ func (c *Commands) swapSetting(before, id string) (missing []string, err error) 
 }
 
 // requireEmpty replies with an error if the cluster holds any key.
-func (c *Commands) refuseKeys() resp.Value {
+func (c *Commands) requireEmpty() resp.Value {
 	for _, group := range c.State.Load().RegionNames() {
 		for db := range fsm.Databases {
 			switch size := c.Router().RunOne(c.Peers.Ctx, db, group, "dbsize"); {
@@ -155,14 +155,14 @@ func (c *Commands) refuseKeys() resp.Value {
 
 // loading reports whether nodes accept the blocks of the restore with this id.
 func loading(s *system.State, id string) bool {
-	return s.Settings[Setting] == id && s.Settings[stopped] != id
+	return s.Settings[RestoreSetting] == id && s.Settings[stoppedSetting] != id
 }
 
 // checkLoading replies with an error unless the restore with this id is in progress. phononctl matches on the
 // error's first words.
-func (c *Commands) notThisRestore(id string) resp.Value {
+func (c *Commands) checkLoading(id string) resp.Value {
 	if !loading(c.State.Load(), id) {
-		return refusal(ErrEnded)
+		return errReply(errEnded)
 	}
 	return resp.OK
 }
@@ -191,7 +191,7 @@ func (l *loads) add(id string, requests int) {
 }
 
 // HasStaleLoads reports whether this node is still running a request of a restore that has been stopped in s.
-func (c *Commands) Late(s *system.State) bool {
+func (c *Commands) HasStaleLoads(s *system.State) bool {
 	c.loads.mu.Lock()
 	defer c.loads.mu.Unlock()
 	for id := range c.loads.byID {
@@ -205,11 +205,11 @@ func (c *Commands) Late(s *system.State) bool {
 // PHONON.RESTORE LOAD id block
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
-	if inPlace(args[2]) {
+	if isHoldID(args[2]) {
 		return c.stageBlock(parseRestoreID(id), "0", args[3])
 	}
 	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
-	if reply := c.notThisRestore(id); reply.IsError() {
+	if reply := c.checkLoading(id); reply.IsError() {
 		return reply
 	}
 	items, err := fsm.Block(args[3]).Items()
@@ -233,10 +233,10 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 
 // PHONON.RESTORE END id
 func (c *Commands) endRestore(args [][]byte) resp.Value {
-	if inPlace(args[2]) {
+	if isHoldID(args[2]) {
 		return c.endInPlace(parseRestoreID(string(args[2])))
 	}
-	epoch, reply := c.openAgain(string(args[2]))
+	epoch, reply := c.reopen(string(args[2]))
 	if !reply.IsError() {
 		c.State.AwaitAll(c.Peers.Ctx, epoch)
 	}
@@ -245,12 +245,12 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 
 // reopen ends a restore and opens the gate, unless the restore was stopped. It returns the epoch of the
 // resulting metadata.
-func (c *Commands) openAgain(id string) (epoch uint64, reply resp.Value) {
+func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
 	defer c.loads.begin(id)() // before the look at the id: see followUntil
-	if reply := c.notThisRestore(id); reply.IsError() {
+	if reply := c.checkLoading(id); reply.IsError() {
 		return 0, reply
 	}
-	epoch, err := c.State.Set(c.Peers.Ctx, Setting, "")
+	epoch, err := c.State.Set(c.Peers.Ctx, RestoreSetting, "")
 	if err != nil {
 		return 0, route.ErrorReply(err)
 	}
@@ -261,25 +261,25 @@ func (c *Commands) openAgain(id string) (epoch uint64, reply resp.Value) {
 func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
-	id, inPlace, named := s.Settings[Setting], InPlaceOf(s.Settings).ID, ""
+	id, inPlace, named := s.Settings[RestoreSetting], inPlaceOf(s.Settings).ID, ""
 	if len(args) > 2 {
 		named = string(args[2])
 	}
-	switch phase := Parse(id).Phase; {
+	switch phase := parseGated(id).restorePhase; {
 	case inPlace != "" && named == "":
 		return c.cancelInPlace(inPlace)
-	case named != "" && (parseRestoreID(named) == inPlace || WasCommitted(s.Settings, parseRestoreID(named))):
+	case named != "" && (parseRestoreID(named) == inPlace || wasCommitted(s.Settings, parseRestoreID(named))):
 		return c.cancelInPlace(parseRestoreID(named))
 	case id == "" && inPlace == "":
 		return resp.Err("ERR no restore is under way")
 	case named != "" && named != id:
-		return refusal(ErrEnded)
-	case phase == Held:
+		return errReply(errEnded)
+	case phase == phaseHeld:
 		return c.setRestore(id, "")
-	case phase == Replacing:
-		return resp.Err("ERR some keys are missing: " + Advice(s.Settings))
+	case phase == phaseReplacing:
+		return resp.Err("ERR some keys are missing: " + RestoreAdvice(s.Settings))
 	}
 	if reply := c.stopRestore(id); reply.IsError() {
 		return reply
@@ -287,7 +287,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if reply := c.onAllGroups("flushall"); reply.IsError() {
 		return reply
 	}
-	if c.underWay() != id {
+	if c.currentRestore() != id {
 		return resp.Err("ERR another restore has started meanwhile")
 	}
 	return c.setRestore(id, "")

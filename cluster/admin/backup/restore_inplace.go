@@ -16,7 +16,7 @@ import (
 // so a restore survives the failure of a node.
 
 // begin records an in-place restore in s, if the cluster can accept one.
-func begin(s *system.State, r InPlace) error {
+func begin(s *system.State, r inPlaceRestore) error {
 	if err := metadata.CheckFeatureLevel(s, system.FeatureMerge); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
 	}
@@ -24,7 +24,7 @@ func begin(s *system.State, r InPlace) error {
 		return errMoving
 	}
 	r.Recovery = lastRecovery(s)
-	return Begin(settingsOf(s), r)
+	return startInPlace(settingsOf(s), r)
 }
 
 // lastRecovery returns the highest recovery generation of any group. Every recovery raises it.
@@ -39,7 +39,7 @@ func lastRecovery(s *system.State) (n uint64) {
 func (c *Commands) check(args [][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err == nil {
-		err = begin(s, InPlace{ID: "check", Prefix: string(args[2])})
+		err = begin(s, inPlaceRestore{ID: "check", Prefix: string(args[2])})
 	}
 	return okUnless(err)
 }
@@ -50,7 +50,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 		return reply
 	}
 	if err := metadata.CheckFeatureLevel(c.State.Load(), system.FeatureMerge); err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
 }
@@ -59,30 +59,30 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 func (c *Commands) state([][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
-	id := s.Settings[Setting]
+	id := s.Settings[RestoreSetting]
 	if id == "" {
-		id = s.Settings[InPlaceSetting]
+		id = s.Settings[inPlaceSetting]
 	}
-	return resp.Fields("id", id, "advice", Advice(s.Settings), "in-place", InPlaceOf(s.Settings).ID, "doubtful", Doubtful(s.Settings))
+	return resp.Fields("id", id, "advice", RestoreAdvice(s.Settings), "in-place", inPlaceOf(s.Settings).ID, "doubtful", doubtfulID(s.Settings))
 }
 
 // PHONON.RESTORE OPEN id prefix
 func (c *Commands) openRestore(args [][]byte) resp.Value {
-	return c.beginInPlace(InPlace{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1})
+	return c.beginInPlace(inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1})
 }
 
-func (c *Commands) beginInPlace(r InPlace) resp.Value {
+func (c *Commands) beginInPlace(r inPlaceRestore) resp.Value {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return begin(s, r) })
 	if err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
 	return c.onAllGroups(fsm.RestoreBegin, r.ID, strconv.FormatUint(s.Epoch, 10), r.Prefix)
 }
 
 // PHONON.RESTORE RENEW id
-func (c *Commands) renew(args [][]byte) resp.Value { return c.step(Renew, string(args[2])) }
+func (c *Commands) renew(args [][]byte) resp.Value { return c.step(renewLease, string(args[2])) }
 
 // PHONON.RESTORE STAGE id number block
 func (c *Commands) stage(args [][]byte) resp.Value {
@@ -93,35 +93,35 @@ func (c *Commands) stage(args [][]byte) resp.Value {
 }
 
 func (c *Commands) stageBlock(id, number string, block fsm.Block) resp.Value {
-	if reply := c.notInPlace(id); reply.IsError() {
+	if reply := c.checkInPlace(id); reply.IsError() {
 		return reply
 	}
 	items, err := block.Items()
 	if err != nil {
-		return refusal(err)
+		return errReply(err)
 	}
 	return c.sendItems(items, fsm.RestoreStage, id, number)
 }
 
 // checkInPlace replies with an error unless the in-place restore with this id is in progress. OK also implies
 // that this node's metadata is recent enough to route the restored keys.
-func (c *Commands) notInPlace(id string) resp.Value {
-	if id != "" && InPlaceOf(c.State.Load().Settings).ID == id {
+func (c *Commands) checkInPlace(id string) resp.Value {
+	if id != "" && inPlaceOf(c.State.Load().Settings).ID == id {
 		return resp.OK
 	}
 	s, err := c.State.Latest(c.Peers.Ctx)
 	switch {
 	case err != nil:
-		return refusal(err)
-	case id == "" || InPlaceOf(s.Settings).ID != id:
-		return refusal(ErrEnded)
+		return errReply(err)
+	case id == "" || inPlaceOf(s.Settings).ID != id:
+		return errReply(errEnded)
 	}
 	return resp.Err("TRYAGAIN this node has not learned of the restore yet")
 }
 
 // PHONON.RESTORE FENCE id
 func (c *Commands) fence(args [][]byte) resp.Value {
-	if reply := c.step(Fence, string(args[2])); reply.IsError() {
+	if reply := c.step(markFenced, string(args[2])); reply.IsError() {
 		return reply
 	}
 	return c.onAllGroups(fsm.RestoreFence, string(args[2]))
@@ -134,9 +134,9 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 	}
 	var libraries []system.Library
 	if len(args) == 5 {
-		var fault resp.Value
-		if libraries, fault = c.Libraries(c.Peers.Ctx, args[4]); fault.IsError() {
-			return fault
+		var failure resp.Value
+		if libraries, failure = c.Libraries(c.Peers.Ctx, args[4]); failure.IsError() {
+			return failure
 		}
 	}
 	return c.commitInPlace(string(args[2]), args[3], libraries)
@@ -145,7 +145,7 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 // commitInPlace prepares all groups and then records the commit decision. If libraries is not empty, it
 // replaces the cluster's function libraries.
 func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
-	prepared := c.step(Fence, id)
+	prepared := c.step(markFenced, id)
 	if !prepared.IsError() && token != nil {
 		prepared = c.raiseTokens([][]byte{nil, token})
 	}
@@ -153,13 +153,13 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if prepared.IsError() && !WasCommitted(s.Settings, id) { // if already committed, this is a retry, and groups may have finished
+		if prepared.IsError() && !wasCommitted(s.Settings, id) { // if already committed, this is a retry, and groups may have finished
 			return errUnprepared
 		}
-		if len(libraries) > 0 && !WasCommitted(s.Settings, id) {
+		if len(libraries) > 0 && !wasCommitted(s.Settings, id) {
 			s.Libraries = libraries
 		}
-		return Commit(settingsOf(s), id, lastRecovery(s))
+		return markCommitted(settingsOf(s), id, lastRecovery(s))
 	})
 	if errors.Is(err, errUnprepared) {
 		return prepared
@@ -174,15 +174,15 @@ var errUnprepared = errors.New("a group is not prepared")
 func (c *Commands) cancelInPlace(id string) resp.Value {
 	committed := false
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		committed = WasCommitted(s.Settings, id)
-		if !committed && InPlaceOf(s.Settings).ID == id {
-			End(s.Settings, lastRecovery(s))
+		committed = wasCommitted(s.Settings, id)
+		if !committed && inPlaceOf(s.Settings).ID == id {
+			clearInPlace(s.Settings, lastRecovery(s))
 		}
 		return nil
 	})
 	switch {
 	case err != nil:
-		return refusal(err)
+		return errReply(err)
 	case committed:
 		return resp.Err("ERR the restore is committed and cannot be rolled back: the cluster will complete it. To undo it, restore the file in which the previous keys were saved")
 	}
@@ -210,7 +210,7 @@ func (c *Commands) regionsOf(args [][]byte) resp.Value {
 
 // PHONON.RESTORE HOLD id prefix
 func (c *Commands) hold(args [][]byte) resp.Value {
-	r := InPlace{Step: Fenced, ID: string(args[2]), Prefix: string(args[3])}
+	r := inPlaceRestore{Step: stepFenced, ID: string(args[2]), Prefix: string(args[3])}
 	reply := c.beginInPlace(r)
 	if reply.IsError() {
 		return reply
@@ -223,7 +223,7 @@ func (c *Commands) hold(args [][]byte) resp.Value {
 
 // PHONON.RESTORE REPLACE id token
 func (c *Commands) replace(args [][]byte) resp.Value {
-	reply := c.notInPlace(parseRestoreID(string(args[2])))
+	reply := c.checkInPlace(parseRestoreID(string(args[2])))
 	if !reply.IsError() {
 		reply = c.raiseTokens(args[2:])
 	}
@@ -237,19 +237,19 @@ func (c *Commands) replace(args [][]byte) resp.Value {
 //
 // It deletes nothing: the groups find these keys themselves after the commit.
 func (c *Commands) delete(args [][]byte) resp.Value {
-	if reply := c.notInPlace(parseRestoreID(string(args[2]))); reply.IsError() {
+	if reply := c.checkInPlace(parseRestoreID(string(args[2]))); reply.IsError() {
 		return reply
 	}
 	return resp.Int(len(args) - 4)
 }
 
 // isHoldID reports whether a command's id argument was returned by HOLD.
-func inPlace(id []byte) bool { return strings.HasPrefix(string(id), string(Fenced)+" ") }
+func isHoldID(id []byte) bool { return strings.HasPrefix(string(id), string(stepFenced)+" ") }
 
 // endInPlace commits a restore and waits for it to complete.
 func (c *Commands) endInPlace(id string) resp.Value {
 	reply := c.commitInPlace(id, nil, nil)
-	for !reply.IsError() && InPlaceOf(c.State.Load().Settings).ID == id && c.Tasks.Pause(followEvery, true) {
+	for !reply.IsError() && inPlaceOf(c.State.Load().Settings).ID == id && c.Tasks.Pause(restorePollInterval, true) {
 	}
 	return reply
 }

@@ -12,29 +12,29 @@ import (
 )
 
 // restorePollInterval is how often a leader checks the system group's decision on an in-place restore.
-const followEvery = time.Second
+const restorePollInterval = time.Second
 
 // Run drives in-place restores to completion or rollback until the node stops. It keeps no state that another
 // leader would need, so a restore survives the loss of its client and of any single node.
 func (c *Commands) Run() {
 	var lease leaseWatch
-	for c.Tasks.Pause(followEvery, InPlaceOf(c.State.Load().Settings).ID != "") {
+	for c.Tasks.Pause(restorePollInterval, inPlaceOf(c.State.Load().Settings).ID != "") {
 		var following sync.WaitGroup
 		groups := c.Groups()
 		for name, g := range groups {
 			if name != placement.System && g.IsLeader() {
-				following.Go(func() { c.follow(g) })
+				following.Go(func() { c.resolve(g) })
 			}
 		}
 		following.Wait()
 		s := c.State.Load()
-		r := InPlaceOf(s.Settings)
+		r := inPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
 		case g == nil || !g.IsLeader():
 			lease = leaseWatch{} // a new leader grants a full lease, because renewals fail while there is no leader
-		case r.Step == Committed && c.applied(r.ID):
+		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")
-		case r.Step == Committed:
+		case r.Step == stepCommitted:
 		case r.Outdated(lastRecovery(s)):
 			c.end(r, "in-place restore rolled back because a group was recovered")
 		case expired:
@@ -44,7 +44,7 @@ func (c *Commands) Run() {
 }
 
 // resolve applies or aborts the restore staged in g, once the system group has decided its outcome.
-func (c *Commands) follow(g *group.Group) {
+func (c *Commands) resolve(g *group.Group) {
 	var here fsm.RestoreState
 	g.View(func(m *fsm.Machine) { here = m.Restoring() })
 	if here.Phase == fsm.RestoreNone {
@@ -52,7 +52,7 @@ func (c *Commands) follow(g *group.Group) {
 	}
 	run := func(command string) resp.Value { return c.Router().RunOne(c.Tasks.Ctx, 0, g.Name(), command, here.ID) }
 	if here.Phase != fsm.RestoreApplying {
-		if known := InPlaceOf(c.State.Load().Settings); known.ID == here.ID && known.Step != Committed {
+		if known := inPlaceOf(c.State.Load().Settings); known.ID == here.ID && known.Step != stepCommitted {
 			return
 		}
 		// A restore is recorded in the system group before any data group sees it. So if the latest metadata
@@ -61,11 +61,11 @@ func (c *Commands) follow(g *group.Group) {
 		if err != nil {
 			return
 		}
-		switch r := InPlaceOf(s.Settings); {
+		switch r := inPlaceOf(s.Settings); {
 		case r.ID != here.ID:
 			run(fsm.RestoreAbort)
 			return
-		case r.Step != Committed:
+		case r.Step != stepCommitted:
 			return
 		}
 	}
@@ -86,17 +86,17 @@ func (c *Commands) applied(id string) bool {
 }
 
 // end removes r from the metadata, unless it has changed meanwhile.
-func (c *Commands) end(r InPlace, message string) {
+func (c *Commands) end(r inPlaceRestore, message string) {
 	s, err := c.State.Change(c.Tasks.Ctx, func(s *system.State) error {
-		if InPlaceOf(s.Settings) != r {
-			return ErrEnded
+		if inPlaceOf(s.Settings) != r {
+			return errEnded
 		}
-		End(s.Settings, lastRecovery(s))
+		clearInPlace(s.Settings, lastRecovery(s))
 		return nil
 	})
 	switch {
 	case err != nil: // retried on the next pass
-	case Doubtful(s.Settings) == r.ID:
+	case doubtfulID(s.Settings) == r.ID:
 		c.Log.Error("a group was recovered during an in-place restore and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
 	default:
 		c.Log.Info(message, "id", r.ID, "prefix", r.Prefix)
@@ -105,11 +105,11 @@ func (c *Commands) end(r InPlace, message string) {
 
 // leaseWatch detects an in-place restore whose lease has not been renewed.
 type leaseWatch struct {
-	last  InPlace
+	last  inPlaceRestore
 	since time.Time
 }
 
-func (w *leaseWatch) expired(r InPlace) bool {
+func (w *leaseWatch) expired(r inPlaceRestore) bool {
 	if r != w.last {
 		w.last, w.since = r, time.Now()
 	}

@@ -14,11 +14,11 @@ func (c *Commands) raiseTokens(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.ErrNotInteger
 	}
-	return c.beginAbove(token)
+	return c.raiseTokensAbove(token)
 }
 
 // raiseTokensAbove makes every group issue fencing tokens above last, the highest token of another cluster.
-func (c *Commands) beginAbove(last uint64) resp.Value {
+func (c *Commands) raiseTokensAbove(last uint64) resp.Value {
 	token, err := fsm.TokensAbove(last)
 	if err != nil {
 		return resp.Err("ERR " + err.Error())

@@ -10,7 +10,7 @@ import (
 
 const (
 	// inPlaceSetting holds an encoded [inPlaceRestore], or "" if there is none.
-	InPlaceSetting = "restore-in-place"
+	inPlaceSetting = "restore-in-place"
 	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
 	// finished.
 	committedSetting = "restore-committed"
@@ -32,14 +32,14 @@ const (
 type Step string
 
 const (
-	Staging   Step = "staging"   // the groups are receiving the backup
-	Fenced    Step = "fenced"    // the groups reject commands on keys with the prefix
-	Committed Step = "committed" // the groups are replacing those keys
+	stepStaging   Step = "staging"   // the groups are receiving the backup
+	stepFenced    Step = "fenced"    // the groups reject commands on keys with the prefix
+	stepCommitted Step = "committed" // the groups are replacing those keys
 )
 
 // inPlaceRestore is the state of an in-place restore. The system group decides whether it commits, and the data
 // groups follow that decision.
-type InPlace struct {
+type inPlaceRestore struct {
 	Step     Step // "" if there is no restore
 	ID       string
 	Renewals uint64 // of the lease; 0 if the restore has no lease
@@ -49,23 +49,23 @@ type InPlace struct {
 
 // errEnded is returned for a step of a restore that was cancelled or superseded. phononctl matches on its first
 // words.
-var ErrEnded = errors.New("this restore has ended: it was cancelled or superseded by another restore")
+var errEnded = errors.New("this restore has ended: it was cancelled or superseded by another restore")
 
 // inPlaceOf decodes the in-place restore in settings.
-func InPlaceOf(settings map[string]string) (r InPlace) {
-	if text := settings[InPlaceSetting]; text != "" {
+func inPlaceOf(settings map[string]string) (r inPlaceRestore) {
+	if text := settings[inPlaceSetting]; text != "" {
 		fmt.Sscanf(text, "%s %s %d %d %q", &r.Step, &r.ID, &r.Renewals, &r.Recovery, &r.Prefix) // cannot fail: the text comes from String
 	}
 	return r
 }
 
-func (r InPlace) String() string {
+func (r inPlaceRestore) String() string {
 	return fmt.Sprint(r.Step, " ", r.ID, " ", r.Renewals, " ", r.Recovery, " ", strconv.QuoteToASCII(r.Prefix))
 }
 
 // Outdated reports whether any group was recovered since the restore started. That group may have lost any part
 // of the restore.
-func (r InPlace) Outdated(recovery uint64) bool { return r.ID != "" && r.Recovery != recovery }
+func (r inPlaceRestore) Outdated(recovery uint64) bool { return r.ID != "" && r.Recovery != recovery }
 
 // parseRestoreID returns the id in a command argument, which is either a bare id or an encoded restore.
 func parseRestoreID(arg string) string {
@@ -76,95 +76,95 @@ func parseRestoreID(arg string) string {
 }
 
 // startInPlace records a new in-place restore, superseding any uncommitted one.
-func Begin(settings map[string]string, r InPlace) error {
-	now, closed := InPlaceOf(settings), Parse(settings[Setting])
+func startInPlace(settings map[string]string, r inPlaceRestore) error {
+	now, closed := inPlaceOf(settings), parseGated(settings[RestoreSetting])
 	switch {
 	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
 		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
 	case len(r.Prefix) > maxPrefix:
 		return fmt.Errorf("the prefix is longer than %d bytes", maxPrefix)
 	case now.ID == r.ID && now.Outdated(r.Recovery):
-		return ErrEnded
+		return errEnded
 	case now.ID == r.ID:
 		return nil
-	case now.Step == Committed:
+	case now.Step == stepCommitted:
 		return errors.New("an earlier restore is still replacing keys: see phononctl status")
-	case closed.Phase == Loading:
+	case closed.restorePhase == phaseLoading:
 		return errors.New(`a backup is being restored into this previously empty cluster: wait, or cancel it with "phononctl restore --cancel"`)
-	case closed.Phase == Replacing && !strings.HasPrefix(closed.prefix, r.Prefix):
+	case closed.restorePhase == phaseReplacing && !strings.HasPrefix(closed.prefix, r.Prefix):
 		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first", closed.prefix)
 	}
-	r.Step = Staging
-	settings[InPlaceSetting] = r.String()
+	r.Step = stepStaging
+	settings[inPlaceSetting] = r.String()
 	return nil
 }
 
 // update changes the in-place restore with this id. It does nothing if that restore is committed.
-func update(settings map[string]string, id string, change func(*InPlace)) error {
-	switch r := InPlaceOf(settings); {
-	case WasCommitted(settings, id):
+func update(settings map[string]string, id string, change func(*inPlaceRestore)) error {
+	switch r := inPlaceOf(settings); {
+	case wasCommitted(settings, id):
 	case r.ID != id || id == "":
-		return ErrEnded
+		return errEnded
 	default:
 		change(&r)
-		settings[InPlaceSetting] = r.String()
+		settings[inPlaceSetting] = r.String()
 	}
 	return nil
 }
 
 // renewLease extends the lease of an in-place restore.
-func Renew(settings map[string]string, id string) error {
-	return update(settings, id, func(r *InPlace) { r.Renewals++ })
+func renewLease(settings map[string]string, id string) error {
+	return update(settings, id, func(r *inPlaceRestore) { r.Renewals++ })
 }
 
 // markFenced must be called before the groups start rejecting commands.
-func Fence(settings map[string]string, id string) error {
-	return update(settings, id, func(r *InPlace) { r.Step = Fenced })
+func markFenced(settings map[string]string, id string) error {
+	return update(settings, id, func(r *inPlaceRestore) { r.Step = stepFenced })
 }
 
 // markCommitted records the commit decision. All groups must have staged their keys.
-func Commit(settings map[string]string, id string, recovery uint64) error {
-	if !WasCommitted(settings, id) && InPlaceOf(settings).Outdated(recovery) {
-		return ErrEnded
+func markCommitted(settings map[string]string, id string, recovery uint64) error {
+	if !wasCommitted(settings, id) && inPlaceOf(settings).Outdated(recovery) {
+		return errEnded
 	}
-	return update(settings, id, func(r *InPlace) { r.Step, settings[committedSetting] = Committed, id })
+	return update(settings, id, func(r *inPlaceRestore) { r.Step, settings[committedSetting] = stepCommitted, id })
 }
 
 // wasCommitted reports whether a restore is committed, whether or not it has finished.
-func WasCommitted(settings map[string]string, id string) bool {
+func wasCommitted(settings map[string]string, id string) bool {
 	return id != "" && settings[committedSetting] == id
 }
 
 // doubtfulID returns the id of the last restore after whose commit a group was recovered. That group may still
 // have its old keys.
-func Doubtful(settings map[string]string) string { return settings[doubtfulSetting] }
+func doubtfulID(settings map[string]string) string { return settings[doubtfulSetting] }
 
 // clearInPlace removes the in-place restore. That completes a committed restore and rolls back any other.
-func End(settings map[string]string, recovery uint64) {
-	r := InPlaceOf(settings)
-	if r.Step == Committed && r.Outdated(recovery) {
+func clearInPlace(settings map[string]string, recovery uint64) {
+	r := inPlaceOf(settings)
+	if r.Step == stepCommitted && r.Outdated(recovery) {
 		settings[doubtfulSetting] = r.ID
 	}
-	if r.Step == Committed || Parse(settings[Setting]).Phase == Held {
-		delete(settings, Setting)
+	if r.Step == stepCommitted || parseGated(settings[RestoreSetting]).restorePhase == phaseHeld {
+		delete(settings, RestoreSetting)
 	}
-	delete(settings, InPlaceSetting)
+	delete(settings, inPlaceSetting)
 }
 
 // Keys describes the keys that the restore replaces.
-func (r InPlace) Keys() string {
+func (r inPlaceRestore) Keys() string {
 	if r.Prefix == "" {
 		return "all keys"
 	}
 	return fmt.Sprintf("the keys that begin with %q", r.Prefix)
 }
 
-func (r InPlace) advice() string {
+func (r inPlaceRestore) advice() string {
 	const back = `; no key has changed yet; ` + IfInterrupted + `, "phononctl restore --cancel" rolls it back`
 	switch r.Step {
-	case Staging:
+	case stepStaging:
 		return "a restore of " + r.Keys() + " is staging the backup" + back
-	case Fenced:
+	case stepFenced:
 		return "a restore blocks " + r.Keys() + " with the error LOADING" + back
 	}
 	return "a restore is replacing " + r.Keys() + ", which get the error LOADING meanwhile; it is committed, and every group with a quorum will complete it automatically"

@@ -7,25 +7,25 @@ import (
 	"testing"
 )
 
-func TestInPlaceText(t *testing.T) {
-	longest := InPlace{Committed, strings.Repeat("x", maxID), math.MaxUint64, math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
+func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
+	longest := inPlaceRestore{stepCommitted, strings.Repeat("x", maxID), math.MaxUint64, math.MaxUint64, strings.Repeat("\xff", maxPrefix)}
 	if n := len(longest.String()); n > 4096 {
 		t.Errorf("encoded restore is %d bytes, want at most 4096", n)
 	}
-	for _, r := range []InPlace{longest, {Staging, "ABC", 0, 0, ""}, {Fenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
-		if got := InPlaceOf(map[string]string{InPlaceSetting: r.String()}); got != r || parseRestoreID(r.String()) != r.ID {
+	for _, r := range []inPlaceRestore{longest, {stepStaging, "ABC", 0, 0, ""}, {stepFenced, "ABC", 7, 3, "user: \x00\xff\"é\n"}} {
+		if got := inPlaceOf(map[string]string{inPlaceSetting: r.String()}); got != r || parseRestoreID(r.String()) != r.ID {
 			t.Errorf("%+v encodes as %q, which decodes as %+v", r, r, got)
 		}
 	}
 	const stored = `fenced ABC 7 3 "user:"`
-	if got := InPlaceOf(map[string]string{InPlaceSetting: stored}); got != (InPlace{Fenced, "ABC", 7, 3, "user:"}) {
+	if got := inPlaceOf(map[string]string{inPlaceSetting: stored}); got != (inPlaceRestore{stepFenced, "ABC", 7, 3, "user:"}) {
 		t.Errorf("%s decodes as %+v", stored, got)
 	}
 }
 
 // If an interrupted restore by release b77a793 left keys missing, the gate stays closed until they are
 // restored.
-func TestReleasedStatesAreResumed(t *testing.T) {
+func TestInPlaceRestoreResumesInterruptedLegacyRestore(t *testing.T) {
 	const partial = `replacing old "user:"`
 	for _, tt := range []struct {
 		before, prefix string
@@ -36,45 +36,45 @@ func TestReleasedStatesAreResumed(t *testing.T) {
 		{partial, "user:", true, partial}, {partial, "", true, partial}, {partial, "user:1", false, ""}, {partial, "other:", false, ""},
 	} {
 		for _, commit := range []bool{false, true} {
-			settings := map[string]string{Setting: tt.before}
-			if err := Begin(settings, InPlace{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
+			settings := map[string]string{RestoreSetting: tt.before}
+			if err := startInPlace(settings, inPlaceRestore{ID: "new", Prefix: tt.prefix}); (err == nil) != tt.begins {
 				t.Errorf("startInPlace(prefix %q) after %q = %v, want success %v", tt.prefix, tt.before, err, tt.begins)
 			} else if err != nil {
 				continue
 			}
 			want := tt.rolledBack
 			if commit {
-				Commit(settings, "new", 0)
+				markCommitted(settings, "new", 0)
 				want = ""
 			}
-			if End(settings, 0); settings[Setting] != want || settings[InPlaceSetting] != "" {
+			if clearInPlace(settings, 0); settings[RestoreSetting] != want || settings[inPlaceSetting] != "" {
 				t.Errorf("after %q, prefix %q, committed %v: settings = %v, want restore %q", tt.before, tt.prefix, commit, settings, want)
 			}
 		}
 	}
 	for text, refused := range map[string]bool{"": false, "id": false, `held old ""`: true, partial: true} {
-		if err := MayLoad(map[string]string{Setting: text}); (err != nil) != refused {
+		if err := checkNoInPlace(map[string]string{RestoreSetting: text}); (err != nil) != refused {
 			t.Errorf("checkNoInPlace(%q) = %v, want error %v", text, err, refused)
 		}
 	}
 }
 
-func TestCommitIsFinal(t *testing.T) {
+func TestCommittedRestoreCannotBeUndoneOrSuperseded(t *testing.T) {
 	settings := map[string]string{}
-	if err := errors.Join(Begin(settings, InPlace{ID: "a"}), Begin(settings, InPlace{ID: "b"})); err != nil {
+	if err := errors.Join(startInPlace(settings, inPlaceRestore{ID: "a"}), startInPlace(settings, inPlaceRestore{ID: "b"})); err != nil {
 		t.Fatal(err)
 	}
-	if err := Commit(settings, "a", 0); !errors.Is(err, ErrEnded) {
+	if err := markCommitted(settings, "a", 0); !errors.Is(err, errEnded) {
 		t.Errorf("commit of a superseded restore = %v, want errEnded", err)
 	}
-	if err := errors.Join(Commit(settings, "b", 0), Fence(settings, "b"), Renew(settings, "b")); err != nil || InPlaceOf(settings).Step != Committed {
+	if err := errors.Join(markCommitted(settings, "b", 0), markFenced(settings, "b"), renewLease(settings, "b")); err != nil || inPlaceOf(settings).Step != stepCommitted {
 		t.Errorf("steps after the commit = %v with settings %v, want nil and still committed", err, settings)
 	}
-	if Begin(settings, InPlace{ID: "c"}) == nil || MayLoad(settings) == nil {
+	if startInPlace(settings, inPlaceRestore{ID: "c"}) == nil || checkNoInPlace(settings) == nil {
 		t.Error("a new restore was allowed while one is committed")
 	}
-	End(settings, 0)
-	if err := Commit(settings, "b", 0); err != nil || Active(settings) {
+	clearInPlace(settings, 0)
+	if err := markCommitted(settings, "b", 0); err != nil || Restoring(settings) {
 		t.Errorf("commit retried after completion = %v with settings %v, want nil and no restore", err, settings)
 	}
 }
