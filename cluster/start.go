@@ -141,7 +141,7 @@ func (n *Node) openData() error {
 func (n *Node) openMembership(id membership.Identity) error {
 	n.clock = &clock.Monitor{
 		Clocks: clock.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
-		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.Supported(fsm.SetTime) },
+		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.CheckCommand(fsm.SetTime) },
 		Greet: func(ctx context.Context, node string) {
 			if addr, ok := n.book.Addr(node); ok {
 				_, _ = n.membership.Greet(ctx, addr)

@@ -55,7 +55,7 @@ func (n *Node) requireRunning(list []redisproto.Command) []redisproto.Command {
 
 // wireServices connects the node's services to each other.
 func (n *Node) wireServices() {
-	n.survey = health.Survey{Peers: n.peers, State: &n.state, Here: n.Statuses, Closed: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() }}
+	n.survey = health.Survey{Peers: n.peers, State: &n.state, Local: n.Statuses, Gated: n.restoreGate.Err, Paused: func() error { return n.resp.Paused() }}
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
 	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }

@@ -71,7 +71,7 @@ func (c *Commands) correctTime(g clock.Group, dry bool) resp.Value {
 
 // checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
 func (c *Commands) checkSetTime(f *clock.Comparison) error {
-	if err := c.Survey.Supported(fsm.SetTime); err != nil {
+	if err := c.Survey.CheckCommand(fsm.SetTime); err != nil {
 		return err
 	}
 	if !f.Agreed {

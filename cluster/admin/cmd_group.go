@@ -64,7 +64,7 @@ func (c *Commands) shortage(name, from string, unreachable []string) string {
 	if err != nil || metadata.Recover(after, name, from, up, c.HasMirror) != nil {
 		return "" // the recovery itself reports this error
 	}
-	if err := c.Survey.CheckCopies(before, after); err != nil {
+	if err := c.Survey.CheckNewReplicas(before, after); err != nil {
 		return err.Error()
 	}
 	return ""

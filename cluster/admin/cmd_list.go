@@ -113,12 +113,12 @@ func showReplica(g *health.GroupView, r *health.ReplicaView) resp.Value {
 		suffrage = "voter"
 	}
 	switch {
-	case !r.Answered:
+	case !r.Reported:
 		condition = "unreachable"
 	case g.Leader != "":
 		lag = max(int64(g.LastLog)-int64(r.LastLog), 0)
 	}
-	if r.Answered && r.LastContact >= 0 {
+	if r.Reported && r.LastContact >= 0 {
 		contact = r.LastContact.Milliseconds()
 	}
 	return resp.Fields("node", r.Node, "region", r.Region, "suffrage", suffrage, "state", condition,
@@ -139,7 +139,7 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 			continue
 		}
 		for _, r := range g.Replicas {
-			if r.Answered {
+			if r.Reported {
 				list = append(list, resp.Fields("group", g.Name, "node", r.Node, "index", r.Applied, "digest", fmt.Sprintf("%016x", r.Digest)))
 			}
 		}

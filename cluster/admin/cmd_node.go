@@ -155,7 +155,7 @@ func (c *Commands) objection(before, after *system.State) string {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
 	if len(after.Nodes) >= len(before.Nodes) { // a removed node's replicas are already lost, so waiting would not save them
-		if err := c.Survey.CheckCopies(before, after); err != nil {
+		if err := c.Survey.CheckNewReplicas(before, after); err != nil {
 			reasons = append(reasons, err.Error())
 		}
 	}

@@ -106,7 +106,7 @@ func (c *InfoCommands) infoMemory() []redisproto.Field {
 		u.resident = m.Mapped
 	}
 	data, scripts := int64(0), 0
-	for _, s := range c.Survey.Here() {
+	for _, s := range c.Survey.Local() {
 		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
 	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.resident), sizeFields("used_memory_peak", peak))
@@ -134,7 +134,7 @@ func sizeFields(name string, n int64) []redisproto.Field {
 // phonond, such as forks, are 0.
 func (c *InfoCommands) infoStats() []redisproto.Field {
 	expired := int64(0)
-	for _, s := range c.Survey.Here() {
+	for _, s := range c.Survey.Local() {
 		expired += s.Reaped
 	}
 	return append(c.Server().InfoStats(), field("expired_keys", expired), field("evicted_keys", 0),
@@ -197,7 +197,7 @@ func (c *InfoCommands) infoPhonond() []redisproto.Field {
 		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(metadata.DefaultPlacement(s))))
 	}
 	list = append(list, field("messages_lost", c.MessagesLost()), field("events_dropped", c.EventsDropped()))
-	for _, s := range c.Survey.Here() {
+	for _, s := range c.Survey.Local() {
 		list = append(list, field("group_"+s.Group, fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,snapshots=%d,snapshot_bytes=%d,snapshot_stall_us=%d,snapshot_ms=%d,restore_ms=%d",
 			s.State, s.Leader, s.Term, s.LastLog, s.Commit, s.Entries, s.Requests, s.Scripts, s.ScriptRetries, s.Waiting, s.Snapshots, s.SnapshotBytes, s.SnapshotStall.Microseconds(), s.SnapshotTook.Milliseconds(), s.RestoreTook.Milliseconds())))
 	}

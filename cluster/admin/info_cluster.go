@@ -210,7 +210,7 @@ func (c *InfoCommands) clusterShards([][]byte) resp.Value {
 			if m.Node == s.Leader {
 				role = "master"
 			}
-			if !m.Answered {
+			if !m.Reported {
 				health = "failed"
 			}
 			nodes = append(nodes, resp.Fields("id", redisID(m.Node), "port", port, "ip", host, "endpoint", host,

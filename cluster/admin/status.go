@@ -23,7 +23,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		wg         sync.WaitGroup
 		mirrors    map[string]mirrorReply
 		files      []string
-		badConfigs []health.Need
+		badConfigs []health.NeededNode
 	)
 	wg.Go(func() { mirrors = c.queryMirrors(mirrorRequest{}) })
 	wg.Go(func() { files = c.certificateWarnings() })
@@ -87,7 +87,7 @@ func healthList(groups []health.GroupView) resp.Value {
 	for _, g := range groups {
 		var replicas, needed []resp.Value
 		for _, r := range g.Health.Replicas {
-			replicas = append(replicas, resp.Fields("node", r.Node, "voter", r.Voter, "lacks", r.Lacks, "trouble", r.Trouble))
+			replicas = append(replicas, resp.Fields("node", r.Node, "voter", r.Voter, "lacks", r.Lag, "trouble", r.Trouble))
 		}
 		for _, n := range g.Health.Needed {
 			needed = append(needed, resp.Fields("node", n.Node, "why", n.Why))
@@ -121,14 +121,14 @@ func (c *Commands) configProblem() string {
 }
 
 // badConfigs returns the nodes that would fail to restart with their current files. Older releases are not checked.
-func (c *Commands) badConfigs() (list []health.Need) {
+func (c *Commands) badConfigs() (list []health.NeededNode) {
 	if c.CheckConfig == nil { // the nodes run in one process, and have no files
 		return nil
 	}
 	replies := rpc.CallAllJSON[string](c.Peers, "config", nil)
 	for _, node := range slices.Sorted(maps.Keys(replies)) {
 		if problem := replies[node]; problem != "" {
-			list = append(list, health.Need{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem)})
+			list = append(list, health.NeededNode{Node: node, Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem)})
 		}
 	}
 	return list

@@ -47,13 +47,13 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 func unreachableNodes(groups []health.GroupView) map[string][]string {
 	unreachable := map[string][]string{}
 	for _, g := range groups {
-		for _, id := range g.Quiet {
+		for _, id := range g.UnreachableNodes {
 			if unreachable[id] == nil {
 				unreachable[id] = []string{}
 			}
 		}
 		for _, r := range g.Replicas {
-			if r.Silent {
+			if r.Unreachable {
 				unreachable[r.Node] = append(unreachable[r.Node], g.Name)
 			}
 		}
@@ -129,7 +129,7 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 		case node == nil: // just removed, and about to leave its groups
 		case node.Leaving && allHaveLeaders(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
-		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.Hears(id) }):
+		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.LeaderReaches(id) }):
 			list = append(list, fmt.Sprintf("node %s does not answer node %s, but recently answered other nodes: if this persists, check the network between the two", id, c.Peers.Self))
 		case slices.ContainsFunc(unreachable[id], leaderless):
 			list = append(list, what+": restart it with its data directory; if it is running, check the network between it and node "+c.Peers.Self)
@@ -145,7 +145,7 @@ func fullDisks(groups []health.GroupView) (list []string) {
 	disks := map[string]storage.Space{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if r.Answered && r.Space.Level != storage.SpaceOK {
+			if r.Reported && r.Space.Level != storage.SpaceOK {
 				disks[r.Node] = r.Space
 			}
 		}
@@ -161,7 +161,7 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 	slow, tooSlow := map[string]time.Duration{}, map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if r.Answered && r.SlowDisk {
+			if r.Reported && r.SlowDisk {
 				slow[r.Node], tooSlow[r.Node] = max(slow[r.Node], r.LogWrite), r.Space.Slow
 			}
 		}

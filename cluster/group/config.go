@@ -19,7 +19,7 @@ type Config struct {
 	Node    string           // this node's ID, which never changes
 	Replica string           // see [placement.ReplicaName]; defaults to Node
 	Machine fsm.Config       // the state machine's configuration
-	Storage *storage.Storage // log, votes and snapshots; [Group.Close] closes it
+	Storage *storage.Storage // log, votes and snapshots; [Group.RejectAll] closes it
 	Stream  raft.StreamLayer
 	// Servers is the initial membership, identical on every node. It is used only to bootstrap empty storage. A
 	// replica that joins later leaves it empty and waits for the leader to send the log.

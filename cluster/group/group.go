@@ -222,7 +222,7 @@ func Open(cfg Config) (*Group, error) {
 func (g *Group) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(g.cfg.Replica)
-	conf.ShutdownOnRemove = false                        // only [Group.Close] stops raft, after its users have stopped
+	conf.ShutdownOnRemove = false                        // only [Group.RejectAll] stops raft, after its users have stopped
 	conf.HeartbeatTimeout = g.cfg.Timing.InitialElection // until watchLeader has seen a leader
 	conf.ElectionTimeout = g.cfg.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(g.cfg.Timing.Lease, g.cfg.Timing.Election)

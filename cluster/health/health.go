@@ -19,18 +19,18 @@ const (
 	// contactTimeout is how long a replica may go without responding to its leader, which polls ten times per
 	// election timeout. shortContactTimeout applies instead if the evaluating node cannot reach the replica
 	// either.
-	silence, quickSilence = 3 * time.Second, time.Second
+	contactTimeout, shortContactTimeout = 3 * time.Second, time.Second
 	// legacyMaxLag is how many entries a replica may lag behind a leader of release 0.2.0, which does not
 	// report its last index of a few seconds ago.
-	olderLag = 1000
+	legacyMaxLag = 1000
 )
 
 // Report is the input to [Evaluate] for one replica.
 type Report struct {
 	Node         string
 	Voter        bool
-	Silent       bool // the node did not respond to the evaluating node
-	Answered     bool // the node returned the status of this replica
+	Unreachable  bool // the node did not respond to the evaluating node
+	Reported     bool // the node returned the status of this replica
 	Opening      bool // the node responded, but has not opened the replica yet
 	group.Status      // zero unless Reported
 }
@@ -39,16 +39,16 @@ type Report struct {
 type Replica struct {
 	Node  string
 	Voter bool
-	Lacks uint64 // entries behind the leader's log
+	Lag   uint64 // entries behind the leader's log
 	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
 	Behind  bool // Trouble is replication lag
 	// Risk says why the replica should not be relied on if another one stops. It is set whenever Trouble is.
-	Doubt string
-	away  bool // it cannot even vote
-	gone  bool // it is down, or the evaluating node cannot reach it
-	disk  bool // Trouble or Risk concerns its disk
-	slow  bool // a slow disk is its only Risk
+	Risk        string
+	down        bool // it cannot even vote
+	unconfirmed bool // it is down, or the evaluating node cannot reach it
+	disk        bool // Trouble or Risk concerns its disk
+	slow        bool // a slow disk is its only Risk
 }
 
 // Group is the health of one group.
@@ -62,27 +62,27 @@ type Group struct {
 	// is negative if there is no write quorum.
 	Spare    int
 	Replicas []Replica
-	Needed   []Need // the nodes that must not be stopped
+	Needed   []NeededNode // the nodes that must not be stopped
 }
 
 // NeededNode is a node that must not be stopped, with the reason.
-type Need struct{ Node, Why string }
+type NeededNode struct{ Node, Why string }
 
 // Evaluate assesses a group from the reports of all its replicas. leader is the leader's node, or "". The
 // leader's view of a replica takes precedence over the replica's own report, because a replica that is
 // partitioned from the evaluating node may still be replicating.
-func Judge(name, leader string, reports []Report) Group {
+func Evaluate(name, leader string, reports []Report) Group {
 	g := Group{Name: name, Leader: leader}
 	var lead *group.Status
 	for i := range reports {
-		if reports[i].Node == leader && reports[i].Answered {
+		if reports[i].Node == leader && reports[i].Reported {
 			lead = &reports[i].Status
 		}
 	}
 	for i := range reports {
-		g.Replicas = append(g.Replicas, replica(&reports[i], lead))
+		g.Replicas = append(g.Replicas, evaluateReplica(&reports[i], lead))
 	}
-	g.count()
+	g.checkQuorum()
 	switch {
 	case leader == "":
 		g.Readable, g.Writable, g.Why = false, false, "it has no leader"
@@ -104,64 +104,64 @@ func (g *Group) RejectWrites(why string) {
 }
 
 // EvaluateAtLeader assesses a group from its leader's status alone.
-func Led(lead *group.Status) Group {
-	reports := []Report{{Node: lead.Node, Voter: true, Answered: true, Status: *lead}}
+func EvaluateAtLeader(lead *group.Status) Group {
+	reports := []Report{{Node: lead.Node, Voter: true, Reported: true, Status: *lead}}
 	for _, p := range lead.Peers {
 		reports = append(reports, Report{Node: p.Node, Voter: p.Voter})
 	}
-	return Judge(lead.Group, lead.Node, reports)
+	return Evaluate(lead.Group, lead.Node, reports)
 }
 
 // evaluateReplica assesses a replica from its leader's view, or failing that from its own report. lead is nil
 // if there is no leader.
-func replica(r *Report, lead *group.Status) Replica {
-	s := Replica{Node: r.Node, Voter: r.Voter, away: !r.Answered}
+func evaluateReplica(r *Report, lead *group.Status) Replica {
+	s := Replica{Node: r.Node, Voter: r.Voter, down: !r.Reported}
 	disk, slow, filling, last := r.Space.Level, r.Space.Slow, false, r.LastLog
-	began := ""
+	restarting := ""
 	if p := peer(lead, r.Node); p != nil {
-		began = r.began(p)
-		s.away = began != "" || p.Contact < 0 || p.Contact > silence || r.Silent && p.Contact > quickSilence
+		restarting = r.restartProgress(p)
+		s.down = restarting != "" || p.Contact < 0 || p.Contact > contactTimeout || r.Unreachable && p.Contact > shortContactTimeout
 		disk, slow, filling, last = max(disk, p.Space.Level), slow || p.Space.Slow, p.Filling, p.Last
 	}
 	follows := lead != nil && r.Node != lead.Node
 	if follows {
-		s.Lacks = lead.LastLog - min(last, lead.LastLog)
+		s.Lag = lead.LastLog - min(last, lead.LastLog)
 	}
-	s.gone = s.away || r.Silent
+	s.unconfirmed = s.down || r.Unreachable
 	switch {
-	case began != "":
-		s.Trouble = began
-	case s.away:
+	case restarting != "":
+		s.Trouble = restarting
+	case s.down:
 		s.Trouble = "does not answer"
 	case disk != storage.SpaceOK: // checked before lag, which it may be causing
 		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
 	case filling:
 		s.Trouble, s.Behind = "is receiving a snapshot", true
-	case follows && last < recent(lead):
-		s.Trouble, s.Behind = fmt.Sprintf("lags by %d entries", s.Lacks), true
+	case follows && last < recentIndex(lead):
+		s.Trouble, s.Behind = fmt.Sprintf("lags by %d entries", s.Lag), true
 	}
-	s.Doubt = s.Trouble
-	if s.Doubt == "" && r.Silent {
-		s.Doubt = "recently answered its leader, but does not answer the node that was queried"
+	s.Risk = s.Trouble
+	if s.Risk == "" && r.Unreachable {
+		s.Risk = "recently answered its leader, but does not answer the node that was queried"
 	}
-	if left := unexecuted(&r.Status, lead); s.Doubt == "" && left > 0 {
-		s.Doubt = fmt.Sprintf("has yet to apply %d entries", left)
+	if left := applyLag(&r.Status, lead); s.Risk == "" && left > 0 {
+		s.Risk = fmt.Sprintf("has yet to apply %d entries", left)
 	}
-	if s.Doubt == "" && slow {
-		s.Doubt, s.disk, s.slow = "has a very slow disk", true, true
+	if s.Risk == "" && slow {
+		s.Risk, s.disk, s.slow = "has a very slow disk", true, true
 	}
 	return s
 }
 
 // restartProgress describes a node that has restarted since it last responded to the leader, or returns "". The
 // leader's view is then of the previous process, which may have had a different replica whose vote is now lost.
-func (r *Report) began(p *group.Peer) string {
+func (r *Report) restartProgress(p *group.Peer) string {
 	switch {
 	case r.Opening:
 		return "has just started, and has not opened its replica"
 	case r.Replica != "" && r.Replica != p.Replica:
 		return "is new, and does not vote yet"
-	case r.Answered && r.LastContact < 0:
+	case r.Reported && r.LastContact < 0:
 		return "has just started, and has not heard from the leader"
 	}
 	return ""
@@ -182,53 +182,53 @@ func peer(lead *group.Status, node string) (found *group.Peer) {
 }
 
 // recentIndex returns the log index that a replica must have reached to count as caught up.
-func recent(lead *group.Status) uint64 {
+func recentIndex(lead *group.Status) uint64 {
 	if lead.Recent == 0 {
-		return lead.LastLog - min(lead.LastLog, olderLag)
+		return lead.LastLog - min(lead.LastLog, legacyMaxLag)
 	}
 	return min(lead.Recent, lead.LastLog)
 }
 
 // applyLag returns how many of the entries that the leader had committed a few seconds ago the replica has not
 // applied.
-func unexecuted(s, lead *group.Status) uint64 {
+func applyLag(s, lead *group.Status) uint64 {
 	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // older releases do not report these indexes
 		return 0
 	}
-	return min(recent(lead), lead.Commit) - min(s.Done, recent(lead), lead.Commit)
+	return min(recentIndex(lead), lead.Commit) - min(s.Done, recentIndex(lead), lead.Commit)
 }
 
 // checkQuorum determines whether a quorum can store entries, and which nodes it cannot do without.
-func (g *Group) count() {
+func (g *Group) checkQuorum() {
 	votes, stores, slow, sureVotes, sureStores, quick := 0, 0, 0, 0, 0, 0
 	for _, r := range g.Replicas {
 		if r.Voter {
 			g.Voters++
-			votes += one(!r.away)
+			votes += one(!r.down)
 			stores += one(r.Trouble == "")
 			slow += one(r.slow)
-			sureVotes += one(!r.gone)
-			sureStores += one(r.Doubt == "" || r.slow)
-			quick += one(r.Doubt == "")
+			sureVotes += one(!r.unconfirmed)
+			sureStores += one(r.Risk == "" || r.slow)
+			quick += one(r.Risk == "")
 		}
 	}
-	majority := g.Voters/2 + 1
-	g.Readable, g.Writable, g.Spare = votes >= majority, stores >= majority, stores-majority
+	quorum := g.Voters/2 + 1
+	g.Readable, g.Writable, g.Spare = votes >= quorum, stores >= quorum, stores-quorum
 	g.Spare = max(g.Spare-slow, min(g.Spare, 0))
 	if !g.Writable {
 		g.Why = g.troubles()
 	}
 	for _, r := range g.Replicas {
-		if !r.Voter || r.away {
+		if !r.Voter || r.down {
 			continue
 		}
 		// A voter that does not count towards the write quorum may be stopped as long as a voting quorum
 		// remains.
-		stops := sureVotes-one(!r.gone) < majority || r.Trouble == "" && sureStores-one(r.Doubt == "" || r.slow) < majority
+		stops := sureVotes-one(!r.unconfirmed) < quorum || r.Trouble == "" && sureStores-one(r.Risk == "" || r.slow) < quorum
 		// If the group already depends on a slow disk, stopping a node does not make it slower.
-		slows := quick >= majority && quick-one(r.Doubt == "") < majority
+		slows := quick >= quorum && quick-one(r.Risk == "") < quorum
 		if stops || slows {
-			g.Needed = append(g.Needed, Need{r.Node, g.whyNeeded(r.Node, stops)})
+			g.Needed = append(g.Needed, NeededNode{r.Node, g.whyNeeded(r.Node, stops)})
 		}
 	}
 }
@@ -239,17 +239,17 @@ func (g *Group) whyNeeded(node string, stops bool) string {
 	if g.Voters < 3 {
 		return fmt.Sprintf("group %s loses quorum if any voter is down, since it has only %d", g.Name, g.Voters)
 	}
-	var doubts []string
+	var risks []string
 	for _, r := range g.Replicas {
-		if r.Voter && r.Doubt != "" && r.Node != node && !(stops && r.slow) {
-			doubts = append(doubts, r.Node+" "+r.Doubt)
+		if r.Voter && r.Risk != "" && r.Node != node && !(stops && r.slow) {
+			risks = append(risks, r.Node+" "+r.Risk)
 		}
 	}
 	outcome := "stall on writes"
 	if stops {
 		outcome = "lose quorum"
 	}
-	return fmt.Sprintf("group %s would %s: %s", g.Name, outcome, strings.Join(doubts, ", "))
+	return fmt.Sprintf("group %s would %s: %s", g.Name, outcome, strings.Join(risks, ", "))
 }
 
 // troubles lists the voters that do not count towards the write quorum, with the reasons.
@@ -268,21 +268,21 @@ func (g *Group) troubles() string {
 
 // RejectAll marks the group as neither readable nor writable for a reason unrelated to its replicas, and every
 // live node as needed. It does nothing if why is nil.
-func (g *Group) Close(why error) {
+func (g *Group) RejectAll(why error) {
 	if why == nil {
 		return
 	}
 	g.Readable, g.Writable, g.Why, g.Needed = false, false, why.Error(), nil
 	for _, r := range g.Replicas {
-		if !r.away {
-			g.Needed = append(g.Needed, Need{r.Node, g.Why})
+		if !r.down {
+			g.Needed = append(g.Needed, NeededNode{r.Node, g.Why})
 		}
 	}
 }
 
 // LeaderReaches reports whether the leader can reach a node that the evaluating node cannot.
-func (g *Group) Hears(node string) bool {
-	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Node == node && r.gone && !r.away })
+func (g *Group) LeaderReaches(node string) bool {
+	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Node == node && r.unconfirmed && !r.down })
 }
 
 func one(yes bool) int {

@@ -15,21 +15,21 @@ import (
 const leaderLog, momentAgo = 5000, 4900
 
 // scenario is a group whose leader, if any, is node a.
-type scene struct {
+type scenario struct {
 	leader  string
 	reports []Report
 }
 
 // three returns three healthy voters and a learner. With older, the leader runs a release that does not report
 // its peers.
-func three(older bool) *scene {
-	s := &scene{leader: "a"}
+func three(older bool) *scenario {
+	s := &scenario{leader: "a"}
 	lead := group.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
 	if !older {
 		lead.Recent, lead.Done = momentAgo, leaderLog
 	}
 	for _, node := range []string{"a", "b", "c", "learner"} {
-		r := Report{Node: node, Voter: node != "learner", Answered: true, Status: group.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
+		r := Report{Node: node, Voter: node != "learner", Reported: true, Status: group.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
 		if node == "a" {
 			r.Status = lead
 		} else if !older {
@@ -42,7 +42,7 @@ func three(older bool) *scene {
 }
 
 // on modifies both a node's own report and the leader's view of it.
-func (s *scene) on(node string, report func(r *Report), peer func(p *group.Peer)) {
+func (s *scenario) on(node string, report func(r *Report), peer func(p *group.Peer)) {
 	for i := range s.reports {
 		if s.reports[i].Node == node {
 			report(&s.reports[i])
@@ -55,64 +55,64 @@ func (s *scene) on(node string, report func(r *Report), peer func(p *group.Peer)
 	}
 }
 
-func (s *scene) dies(node string) {
-	s.on(node, func(r *Report) { *r = Report{Node: node, Voter: r.Voter, Silent: true} }, func(p *group.Peer) { p.Contact = time.Minute })
+func (s *scenario) dies(node string) {
+	s.on(node, func(r *Report) { *r = Report{Node: node, Voter: r.Voter, Unreachable: true} }, func(p *group.Peer) { p.Contact = time.Minute })
 	if node == s.leader {
 		s.leader = ""
 	}
 }
 
-func (s *scene) fills(node string, level storage.Level) {
+func (s *scenario) fills(node string, level storage.Level) {
 	s.on(node, func(r *Report) { r.Space.Level = level }, func(p *group.Peer) { p.Space.Level = level })
 }
 
-func (s *scene) slows(nodes ...string) {
+func (s *scenario) slows(nodes ...string) {
 	for _, node := range nodes {
 		s.on(node, func(r *Report) { r.Space.Slow = true }, func(p *group.Peer) { p.Space.Slow = true })
 	}
 }
 
-func (s *scene) lacks(node string, entries uint64) {
+func (s *scenario) lags(node string, entries uint64) {
 	s.on(node, func(r *Report) { r.LastLog = leaderLog - entries }, func(p *group.Peer) { p.Last = leaderLog - entries })
 }
 
-func TestJudge(t *testing.T) {
+func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		happen func(s *scene)
+		setup  func(s *scenario)
 		can    string // the operations that the group supports
 		spare  int
 		needed string // the nodes that must not stop
 		says   string // substring of the reason why the group is unwritable or a node is needed
 	}{
-		{"all healthy", func(*scene) {}, "read write", 1, "", ""},
-		{"a follower is down", func(s *scene) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
-		{"the learner is down", func(s *scene) { s.dies("learner") }, "read write", 1, "", ""},
-		{"the learner is far behind", func(s *scene) { s.lacks("learner", 4000) }, "read write", 1, "", ""},
-		{"a disk is full", func(s *scene) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
-		{"a full disk keeps a follower behind", func(s *scene) { s.fills("b", storage.SpaceFull); s.lacks("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
-		{"a disk is low", func(s *scene) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
-		{"a disk is full, and another node is down", func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") }, "read", -1, "a b",
+		{"all healthy", func(*scenario) {}, "read write", 1, "", ""},
+		{"a follower is down", func(s *scenario) { s.dies("b") }, "read write", 0, "a c", "b does not answer"},
+		{"the learner is down", func(s *scenario) { s.dies("learner") }, "read write", 1, "", ""},
+		{"the learner is far behind", func(s *scenario) { s.lags("learner", 4000) }, "read write", 1, "", ""},
+		{"a disk is full", func(s *scenario) { s.fills("b", storage.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
+		{"a full disk keeps a follower behind", func(s *scenario) { s.fills("b", storage.SpaceFull); s.lags("b", 2300) }, "read write", 0, "a c", "b has a full disk"},
+		{"a disk is low", func(s *scenario) { s.fills("b", storage.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
+		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") }, "read", -1, "a b",
 			"2 of its 3 voters must store entries, but b has a full disk, c does not answer"},
-		{"two disks are full", func(s *scene) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a full disk"},
-		{"the leader's disk is full", func(s *scene) { s.fills("a", storage.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
-		{"a follower lags far behind", func(s *scene) { s.lacks("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
-		{"a follower lags slightly", func(s *scene) { s.lacks("b", 60) }, "read write", 1, "", ""},
-		{"a follower lags, and another node is down", func(s *scene) { s.lacks("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
-		{"a disk is slow", func(s *scene) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
-		{"the leader's disk is slow", func(s *scene) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
-		{"a disk is slow, and another node is down", func(s *scene) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c does not answer"},
-		{"two disks are slow, and a stop makes no difference", func(s *scene) { s.slows("b", "c") }, "read write", 0, "", ""},
-		{"all disks are slow", func(s *scene) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scene) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
-		{"the learner's disk is slow", func(s *scene) { s.slows("learner") }, "read write", 1, "", ""},
-		{"two of three are down", func(s *scene) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
-		{"the leader is down", func(s *scene) { s.dies("a") }, "", 0, "b c", "it has no leader"},
+		{"two disks are full", func(s *scenario) { s.fills("b", storage.SpaceFull); s.fills("c", storage.SpaceFull) }, "read", -1, "a", "c has a full disk"},
+		{"the leader's disk is full", func(s *scenario) { s.fills("a", storage.SpaceFull) }, "read", 0, "b c", "the disk of its leader a is full"},
+		{"a follower lags far behind", func(s *scenario) { s.lags("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
+		{"a follower lags slightly", func(s *scenario) { s.lags("b", 60) }, "read write", 1, "", ""},
+		{"a follower lags, and another node is down", func(s *scenario) { s.lags("b", 2300); s.dies("c") }, "read", -1, "a b", "b lags by 2300 entries"},
+		{"a disk is slow", func(s *scenario) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
+		{"the leader's disk is slow", func(s *scenario) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
+		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c does not answer"},
+		{"two disks are slow, and a stop makes no difference", func(s *scenario) { s.slows("b", "c") }, "read write", 0, "", ""},
+		{"all disks are slow", func(s *scenario) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
+		{"a disk is slow, and another one full", func(s *scenario) { s.slows("b"); s.fills("c", storage.SpaceFull) }, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
+		{"the learner's disk is slow", func(s *scenario) { s.slows("learner") }, "read write", 1, "", ""},
+		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b does not answer, c does not answer"},
+		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
 	} {
 		for _, older := range []bool{false, true} {
 			s := three(older)
-			tt.happen(s)
-			g := Judge("g", s.leader, s.reports)
+			tt.setup(s)
+			g := Evaluate("g", s.leader, s.reports)
 			can, needed, texts := "", []string{}, g.Why
 			if g.Readable {
 				can = "read"
@@ -131,43 +131,43 @@ func TestJudge(t *testing.T) {
 }
 
 // The leader's view of a replica takes precedence over the replica's own report.
-func TestWhatOnlyTheLeaderKnows(t *testing.T) {
+func TestEvaluatePrefersLeadersViewOfReplicas(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		happen func(s *scene)
+		setup  func(s *scenario)
 		write  bool
 		needed []string
 		says   string
 	}{
-		{"a snapshot is on its way", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
-		{"only the evaluating node cannot reach b", func(s *scene) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Silent: true} }, func(*group.Peer) {})
+		{"a snapshot is on its way", func(s *scenario) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Filling = true }) }, true, []string{"a", "c"}, "b is receiving a snapshot"},
+		{"only the evaluating node cannot reach b", func(s *scenario) {
+			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b recently answered its leader, but does not answer the node that was queried"},
-		{"nobody has reached b for two seconds", func(s *scene) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Silent: true} }, func(p *group.Peer) { p.Contact = 2 * time.Second })
+		{"nobody has reached b for two seconds", func(s *scenario) {
+			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Unreachable: true} }, func(p *group.Peer) { p.Contact = 2 * time.Second })
 		}, true, []string{"a", "c"}, "b does not answer"},
-		{"only the leader cannot reach b", func(s *scene) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
-		{"a node that has just started executes its log", func(s *scene) { s.on("b", func(r *Report) { r.Done = 100 }, func(*group.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
-		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scene) {
+		{"only the leader cannot reach b", func(s *scenario) { s.on("b", func(*Report) {}, func(p *group.Peer) { p.Contact = time.Minute }) }, true, []string{"a", "c"}, "b does not answer"},
+		{"a node that has just started executes its log", func(s *scenario) { s.on("b", func(r *Report) { r.Done = 100 }, func(*group.Peer) {}) }, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
+		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scenario) {
 			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b is new, and does not vote yet"},
-		{"the node has just started, and its former process has answered a moment ago", func(s *scene) {
+		{"the node has just started, and its former process has answered a moment ago", func(s *scenario) {
 			s.on("b", func(r *Report) { r.LastContact = -1 }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b has just started, and has not heard from the leader"},
-		{"the node has just started, and has no replica yet", func(s *scene) {
+		{"the node has just started, and has no replica yet", func(s *scenario) {
 			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b has just started, and has not opened its replica"},
-		{"the node has just started, and has executed nothing", func(s *scene) {
+		{"the node has just started, and has executed nothing", func(s *scenario) {
 			s.on("b", func(r *Report) { r.Done, r.Recent = 0, momentAgo }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b has yet to apply 4900 entries"},
-		{"the node was replaced, and its old replica still votes", func(s *scene) {
+		{"the node was replaced, and its old replica still votes", func(s *scenario) {
 			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *group.Peer) { p.Contact = time.Minute })
 			s.reports[0].Peers = append(s.reports[0].Peers, group.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
 		}, true, []string{"a", "c"}, "b does not answer"},
 	} {
 		s := three(false)
-		tt.happen(s)
-		g := Judge("g", "a", s.reports)
+		tt.setup(s)
+		g := Evaluate("g", "a", s.reports)
 		var needed []string
 		for _, n := range g.Needed {
 			needed = append(needed, n.Node)
@@ -179,14 +179,14 @@ func TestWhatOnlyTheLeaderKnows(t *testing.T) {
 }
 
 // The leader alone reaches the same result as a node that queries all replicas.
-func TestLed(t *testing.T) {
-	for name, happen := range map[string]func(s *scene){
-		"all healthy": func(*scene) {}, "one is down": func(s *scene) { s.dies("c") }, "one is full": func(s *scene) { s.fills("b", storage.SpaceFull) },
-		"one is full, one is down": func(s *scene) { s.fills("b", storage.SpaceFull); s.dies("c") },
+func TestEvaluateAtLeaderMatchesFullSurvey(t *testing.T) {
+	for name, setup := range map[string]func(s *scenario){
+		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", storage.SpaceFull) },
+		"one is full, one is down": func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") },
 	} {
 		s := three(false)
-		happen(s)
-		all, alone := Judge("g", "a", s.reports), Led(&s.reports[0].Status)
+		setup(s)
+		all, alone := Evaluate("g", "a", s.reports), EvaluateAtLeader(&s.reports[0].Status)
 		if all.Writable != alone.Writable || all.Spare != alone.Spare || all.Why != alone.Why || all.Voters != alone.Voters {
 			t.Errorf("%s: Evaluate = %+v, but EvaluateAtLeader = %+v", name, all, alone)
 		}
@@ -194,12 +194,12 @@ func TestLed(t *testing.T) {
 }
 
 // A group with one or two voters needs all of them.
-func TestSmallGroups(t *testing.T) {
+func TestGroupsBelowThreeVotersNeedEveryVoter(t *testing.T) {
 	for _, voters := range []int{1, 2} {
 		s := three(false)
 		s.reports = s.reports[:voters]
 		s.reports[0].Peers = s.reports[0].Peers[:voters-1]
-		g := Judge("g", "a", s.reports)
+		g := Evaluate("g", "a", s.reports)
 		if !g.Writable || g.Spare != 0 || len(g.Needed) != voters || !strings.Contains(whyNeeds(&g, "a"), "if any voter is down") {
 			t.Errorf("%d voters: got %+v, want writable with every voter needed", voters, g)
 		}
@@ -208,7 +208,7 @@ func TestSmallGroups(t *testing.T) {
 
 // whyNeeds returns why a node must not be stopped, or "" if it may.
 func whyNeeds(g *Group, node string) string {
-	if i := slices.IndexFunc(g.Needed, func(n Need) bool { return n.Node == node }); i >= 0 {
+	if i := slices.IndexFunc(g.Needed, func(n NeededNode) bool { return n.Node == node }); i >= 0 {
 		return g.Needed[i].Why
 	}
 	return ""

@@ -11,9 +11,9 @@ import (
 // A heap measurement is cached for memoryCacheTTL. While the heap exceeds the limit, a garbage collection is
 // forced every forcedGCInterval, or sooner if garbage may exceed 1/garbageFraction of the limit.
 const (
-	memoryFresh  = 100 * time.Millisecond
-	collectEvery = time.Second
-	collectPart  = 8
+	memoryCacheTTL   = 100 * time.Millisecond
+	forcedGCInterval = time.Second
+	garbageFraction  = 8
 )
 
 // Memory checks the process's heap against max_memory. The zero value has no limit.
@@ -23,7 +23,7 @@ type Memory struct {
 	Limit atomic.Int64 // in bytes; 0 means no limit
 	Peak  atomic.Int64 // the largest heap measured so far
 
-	seen       atomic.Int64 // time of the last measurement, in Unix ns
+	measuredAt atomic.Int64 // time of the last measurement, in Unix ns
 	over       atomic.Bool
 	collecting atomic.Bool
 	collected  atomic.Int64 // end of the last forced collection, in Unix ns
@@ -36,13 +36,13 @@ func (m *Memory) Full() bool {
 	if limit == 0 {
 		return false
 	}
-	now, seen := time.Now().UnixNano(), m.seen.Load()
-	if now-seen < int64(memoryFresh) || !m.seen.CompareAndSwap(seen, now) {
+	now, seen := time.Now().UnixNano(), m.measuredAt.Load()
+	if now-seen < int64(memoryCacheTTL) || !m.measuredAt.CompareAndSwap(seen, now) {
 		return m.over.Load() // the cached result is fresh, or another goroutine is refreshing it
 	}
 	used := m.Used()
 	// The Go runtime is unaware of this limit, so it does not collect any earlier because of it.
-	due := now-m.collected.Load() >= int64(collectEvery) || used.Heap-used.Live > limit/collectPart
+	due := now-m.collected.Load() >= int64(forcedGCInterval) || used.Heap-used.Live > limit/garbageFraction
 	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
 		go m.collect()
 	}
@@ -54,7 +54,7 @@ func (m *Memory) Full() bool {
 func (m *Memory) collect() {
 	runtime.GC()
 	m.collected.Store(time.Now().UnixNano())
-	m.seen.Store(0)
+	m.measuredAt.Store(0)
 	m.collecting.Store(false)
 }
 

@@ -11,13 +11,13 @@ import (
 var held []byte
 
 // fullNow is Full without the cache.
-func (m *Memory) judge() bool {
-	m.seen.Store(0)
+func (m *Memory) fullNow() bool {
+	m.measuredAt.Store(0)
 	return m.Full()
 }
 
 // Live data above the limit makes the memory full. Garbage never does, even right after a collection.
-func TestFullMemory(t *testing.T) {
+func TestMemoryLimitIgnoresGarbage(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // memory allocated during a collection counts as live until the next one
 	runtime.GC()
 	const spare = 64 << 20
@@ -27,7 +27,7 @@ func TestFullMemory(t *testing.T) {
 		for range 2 * spare / (64 << 10) {
 			held = make([]byte, 64<<10)
 		}
-		if m.judge() {
+		if m.fullNow() {
 			t.Fatalf("iteration %d: Full() = true with only garbage on the heap", i)
 		}
 		for m.collecting.Load() {
@@ -36,7 +36,7 @@ func TestFullMemory(t *testing.T) {
 	}
 	held = make([]byte, 2*spare)
 	defer func() { held = nil }()
-	for began := time.Now(); !m.judge(); time.Sleep(time.Millisecond) {
+	for began := time.Now(); !m.fullNow(); time.Sleep(time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			t.Fatal("Full() = false with live data above the limit")
 		}

@@ -63,7 +63,7 @@ func (p *Probes) up() error {
 	case !p.Running():
 		return metadata.ErrNotUp
 	}
-	return p.Survey.Closed()
+	return p.Survey.Gated()
 }
 
 // Ready returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
@@ -93,7 +93,7 @@ func (p *Probes) cachedReadiness() error {
 		p.readiness, p.checked = Readiness{}, time.Time{}
 	}
 	if p.checked.IsZero() || time.Since(p.checked) >= readinessTTL {
-		p.result = p.readiness.Next(time.Now(), p.flaws())
+		p.result = p.readiness.Next(time.Now(), p.problems())
 		p.checked = time.Now()
 	}
 	return p.result
@@ -112,17 +112,17 @@ func (p *Probes) Run() {
 	}
 }
 
-// flaws compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
+// problems compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
 // the rest unready.
-func (p *Probes) flaws() (list []Flaw) {
+func (p *Probes) problems() (list []Problem) {
 	if err := p.Complete(); err != nil {
-		list = append(list, Flaw{Filling, err.Error()})
+		list = append(list, Problem{Syncing, err.Error()})
 	}
 	groups := p.Groups()
 	leaders := p.leaderStatuses(groups)
 	for name, g := range groups {
 		local := g.Status()
-		list = append(list, Own(&local, leaders[name]))
+		list = append(list, CheckLocal(&local, leaders[name]))
 	}
 	return list
 }

@@ -11,48 +11,48 @@ import (
 )
 
 // Severity ranks how a [Problem] affects a node's readiness.
-type Weight uint8
+type Severity uint8
 
 // The severities, in increasing order.
 const (
 	// Healthy means that there is no problem.
-	Fine Weight = iota
+	Healthy Severity = iota
 	// Unknown means that no leader can confirm that the node is caught up. A starting node waits for
 	// confirmation, but not for long: after a full cluster stop, the other nodes may be started only once this
 	// one is ready.
 	Unknown
 	// Syncing means that a new replica or a learner is catching up. It keeps a starting node unready, but does
 	// not affect a ready one.
-	Filling
+	Syncing
 	// Lagging means that a voter is behind its leader.
 	Lagging
 	// DiskImpaired means that a voter's disk is low, full or too slow to store entries.
-	Useless
+	DiskImpaired
 )
 
 // Problem is a reason why a node may not be ready.
-type Flaw struct {
-	Weight
+type Problem struct {
+	Severity
 	Why string
 }
 
 // CheckLocal assesses a local replica. lead is the status of the group's leader, or nil if no leader responded.
-func Own(here, lead *group.Status) Flaw {
+func CheckLocal(here, lead *group.Status) Problem {
 	if lead == nil {
-		return Flaw{Unknown, fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group)}
+		return Problem{Unknown, fmt.Sprintf("group %s has no leader to confirm that the local replica is caught up", here.Group)}
 	}
 	voter := slices.Contains(lead.Voters, here.Node)
-	r := replica(&Report{Node: here.Node, Voter: voter, Answered: true, Status: *here}, lead)
-	f := Flaw{Fine, fmt.Sprintf("the replica of group %s %s", here.Group, r.Doubt)}
+	r := evaluateReplica(&Report{Node: here.Node, Voter: voter, Reported: true, Status: *here}, lead)
+	f := Problem{Healthy, fmt.Sprintf("the replica of group %s %s", here.Group, r.Risk)}
 	switch {
-	case r.Doubt == "":
-		return Flaw{}
+	case r.Risk == "":
+		return Problem{}
 	case !r.disk && voter:
-		f.Weight = Lagging
+		f.Severity = Lagging
 	case !r.disk:
-		f.Weight = Filling
-	case voter && !common(lead):
-		f.Weight = Useless
+		f.Severity = Syncing
+	case voter && !quorumImpaired(lead):
+		f.Severity = DiskImpaired
 	}
 	return f
 }
@@ -60,53 +60,53 @@ func Own(here, lead *group.Status) Flaw {
 // quorumImpaired reports whether too few voters have healthy disks to form a quorum. Replicas hold the same
 // data, so their disks tend to fill together. Marking all nodes unready would then only keep clients from
 // connecting to delete keys.
-func common(lead *group.Status) bool {
-	bad := one(suffers(lead.Space))
+func quorumImpaired(lead *group.Status) bool {
+	bad := one(diskImpaired(lead.Space))
 	for _, p := range lead.Peers {
-		bad += one(p.Voter && suffers(p.Space))
+		bad += one(p.Voter && diskImpaired(p.Space))
 	}
 	return len(lead.Voters)-bad < len(lead.Voters)/2+1
 }
 
-func suffers(disk storage.Space) bool { return disk.Level != storage.SpaceOK || disk.Slow }
+func diskImpaired(disk storage.Space) bool { return disk.Level != storage.SpaceOK || disk.Slow }
 
 const (
 	// lagTolerance is how long a ready node may lag before it becomes unready. Busy nodes lag occasionally.
-	patience = 10 * time.Second
+	lagTolerance = 10 * time.Second
 	// leaderWait is how long a starting node waits for leaders to compare itself with.
-	lonely = 30 * time.Second
+	leaderWait = 30 * time.Second
 )
 
 // Readiness turns successive problem reports into a ready or unready state, with hysteresis so that load does
 // not make it flap. The zero value is that of a node that has just started.
 type Readiness struct {
 	ready bool
-	worst Weight
+	worst Severity
 	since time.Time // when worst last changed
 }
 
 // Next updates the state from the current problems. If the node is not ready, it returns the worst problem as
 // an error.
-func (r *Readiness) Next(now time.Time, flaws []Flaw) error {
-	worst := Flaw{}
-	for _, f := range flaws {
-		if f.Weight > worst.Weight {
+func (r *Readiness) Next(now time.Time, problems []Problem) error {
+	worst := Problem{}
+	for _, f := range problems {
+		if f.Severity > worst.Severity {
 			worst = f
 		}
 	}
-	if worst.Weight != r.worst {
-		r.worst, r.since = worst.Weight, now
+	if worst.Severity != r.worst {
+		r.worst, r.since = worst.Severity, now
 	}
 	lasted := now.Sub(r.since)
-	switch worst.Weight {
-	case Fine:
+	switch worst.Severity {
+	case Healthy:
 		r.ready = true
 	case Unknown:
-		r.ready = r.ready || lasted >= lonely
-	case Filling: // a ready node stays ready while it syncs an additional replica
+		r.ready = r.ready || lasted >= leaderWait
+	case Syncing: // a ready node stays ready while it syncs an additional replica
 	case Lagging:
-		r.ready = r.ready && lasted < patience
-	case Useless:
+		r.ready = r.ready && lasted < lagTolerance
+	case DiskImpaired:
 		r.ready = false
 	}
 	if r.ready {

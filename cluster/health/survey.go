@@ -16,9 +16,9 @@ import (
 type Survey struct {
 	Peers *rpc.Peers
 	State *metadata.State
-	Here  func() []group.Status // returns the status of each local replica
+	Local func() []group.Status // returns the status of each local replica
 	// Gated returns why all groups reject client commands, or nil.
-	Closed func() error
+	Gated func() error
 	// Paused returns why this node is holding back its own clients' writes, or nil.
 	Paused func() error
 }
@@ -28,8 +28,8 @@ type ReplicaView struct {
 	Node, Region string
 	Voter        bool
 	group.Status // zero unless Reported
-	Answered     bool
-	Silent       bool // the node did not respond; if neither flag is set, it has not opened the replica yet
+	Reported     bool
+	Unreachable  bool // the node did not respond; if neither flag is set, it has not opened the replica yet
 }
 
 // GroupView is the status of a group, assembled from the reports of its replicas.
@@ -39,18 +39,18 @@ type GroupView struct {
 	LastLog            uint64 // the leader's last log index
 	Token              uint64 // the highest fencing token on any replica
 	Replicas           []ReplicaView
-	Voters, Away       []string // the current voters, and those of them that did not report
-	Quiet              []string // all unreachable nodes of the cluster, with or without a replica of this group
+	Voters, DownVoters []string // the current voters, and those of them that did not report
+	UnreachableNodes   []string // all unreachable nodes of the cluster, with or without a replica of this group
 	Removed            []string // nodes that have a replica but were removed from the cluster
 	Planned            int      // the number of voters that the metadata assigns
 	Health             Group
 }
 
 // Handlers returns the RPC handlers of this package by method name.
-func (s *Survey) Answers() map[string]rpc.Handler {
+func (s *Survey) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the status of the local replicas
-		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Here(), nil }),
+		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Local(), nil }),
 		// fails if this node does not support the named command
 		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
 	}
@@ -59,7 +59,7 @@ func (s *Survey) Answers() map[string]rpc.Handler {
 // Node returns the status of each replica on a node, omitting replicas that predate a recovery.
 func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err error) {
 	if node == s.Peers.Self {
-		all = s.Here()
+		all = s.Local()
 	} else {
 		if all, err = rpc.CallJSON[[]group.Status](ctx, s.Peers, node, "status", nil); err != nil {
 			return nil, err
@@ -75,13 +75,13 @@ func (s *Survey) Nodes() map[string][]group.Status { return rpc.CallAll(s.Peers,
 // Groups returns the status and health of all groups.
 func (s *Survey) Groups() []GroupView {
 	state := s.State.Load()
-	answers := s.Nodes()
-	closed := s.Closed()
-	quiet := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := answers[id]; return up })
+	statuses := s.Nodes()
+	gated := s.Gated()
+	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, up := statuses[id]; return up })
 	var list []GroupView
 	for _, spec := range state.Groups {
-		g := GroupView{Name: spec.Name, Home: spec.Home, Quiet: quiet}
-		latest := g.count(&spec, answers)
+		g := GroupView{Name: spec.Name, Home: spec.Home, UnreachableNodes: unreachable}
+		latest := g.findVoters(&spec, statuses)
 		ids := spec.Replicas()
 		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
 			if !slices.Contains(ids, id) {
@@ -89,9 +89,9 @@ func (s *Survey) Groups() []GroupView {
 			}
 		}
 		for _, id := range ids {
-			g.add(state, id, answers)
+			g.add(state, id, statuses)
 		}
-		g.judge(closed)
+		g.evaluate(gated)
 		if err := s.Paused(); err != nil {
 			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
 		}
@@ -101,9 +101,9 @@ func (s *Survey) Groups() []GroupView {
 }
 
 // add adds a node's replica to the view.
-func (g *GroupView) add(state *system.State, id string, answers map[string][]group.Status) {
-	all, up := answers[id]
-	r := ReplicaView{Node: id, Voter: slices.Contains(g.Voters, id), Silent: !up}
+func (g *GroupView) add(state *system.State, id string, statuses map[string][]group.Status) {
+	all, up := statuses[id]
+	r := ReplicaView{Node: id, Voter: slices.Contains(g.Voters, id), Unreachable: !up}
 	if node := state.Node(id); node != nil {
 		r.Region = node.Region
 	} else {
@@ -111,7 +111,7 @@ func (g *GroupView) add(state *system.State, id string, answers map[string][]gro
 	}
 	for _, s := range all {
 		if s.Group == g.Name {
-			r.Status, r.Answered = s, true
+			r.Status, r.Reported = s, true
 		}
 	}
 	g.Replicas = append(g.Replicas, r)
@@ -125,9 +125,9 @@ func (g *GroupView) add(state *system.State, id string, answers map[string][]gro
 
 // findVoters takes the voters from the most up-to-date replica, whose status it returns, and records which of
 // them are down. During a membership change, they differ from the voters in the metadata.
-func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status) (latest group.Status) {
+func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]group.Status) (latest group.Status) {
 	here := map[string]bool{}
-	for id, all := range answers {
+	for id, all := range statuses {
 		for _, s := range all {
 			if s.Group != g.Name || len(s.Voters) == 0 {
 				continue
@@ -144,7 +144,7 @@ func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status)
 	}
 	for _, id := range g.Voters {
 		if !here[id] {
-			g.Away = append(g.Away, id)
+			g.DownVoters = append(g.DownVoters, id)
 		}
 	}
 	return latest
@@ -152,18 +152,18 @@ func (g *GroupView) count(spec *system.Group, answers map[string][]group.Status)
 
 // evaluate sets Health once all replicas have been added. gated is why the group rejects client commands, or
 // nil.
-func (g *GroupView) judge(closed error) {
+func (g *GroupView) evaluate(gated error) {
 	reports := make([]Report, len(g.Replicas))
 	for i, r := range g.Replicas {
-		reports[i] = Report{Node: r.Node, Voter: r.Voter, Silent: r.Silent, Answered: r.Answered, Opening: !r.Silent && !r.Answered, Status: r.Status}
+		reports[i] = Report{Node: r.Node, Voter: r.Voter, Unreachable: r.Unreachable, Reported: r.Reported, Opening: !r.Unreachable && !r.Reported, Status: r.Status}
 	}
-	g.Health = Judge(g.Name, g.Leader, reports)
-	g.Health.Close(closed)
+	g.Health = Evaluate(g.Name, g.Leader, reports)
+	g.Health.RejectAll(gated)
 }
 
 // Spare returns how many more voters can fail before no leader can be elected. It is negative if quorum is
 // already lost.
-func (g *GroupView) Spare() int { return (len(g.Voters)-1)/2 - len(g.Away) }
+func (g *GroupView) Spare() int { return (len(g.Voters)-1)/2 - len(g.DownVoters) }
 
 // WhyNoLeader explains what to do about a group without a leader. recovery is the advice for the case that its
 // voters are lost.
@@ -175,8 +175,8 @@ func (g *GroupView) WhyNoLeader(recovery string) string {
 	if len(g.Voters) == 1 {
 		why = "its only voter " + g.Voters[0] + " must be up; "
 	}
-	start := slices.DeleteFunc(slices.Clone(g.Away), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
-	if len(g.Away)-len(start) > (len(g.Voters)-1)/2 {
+	start := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
+	if len(g.DownVoters)-len(start) > (len(g.Voters)-1)/2 {
 		return why + "too many of them were removed from the cluster: " + recovery
 	}
 	return why + fmt.Sprintf("restart %s with the old data directory, or check the network if already running; only if permanently lost, %s", strings.Join(start, ", "), recovery)
@@ -188,9 +188,9 @@ func (g *GroupView) WhyNoLease() string {
 	for _, r := range g.Replicas {
 		switch {
 		case !r.Voter || r.Node == g.Leader:
-		case r.Silent:
+		case r.Unreachable:
 			down = append(down, r.Node)
-		case r.Answered && !r.Leases:
+		case r.Reported && !r.Leases:
 			unset = append(unset, r.Node)
 		}
 	}

@@ -23,7 +23,7 @@ func (s *Survey) CheckCapacity(bytesByGroup map[string]int64) error {
 
 // CheckMigration is like CheckCapacity for keys that migrate between groups. Keys leave chunk by chunk, so a
 // node with replicas of both groups needs no additional memory.
-func (s *Survey) CheckMove(arriving, leaving map[string]int64) error {
+func (s *Survey) CheckMigration(arriving, leaving map[string]int64) error {
 	return checkCapacity(s.Nodes(), arriving, leaving)
 }
 

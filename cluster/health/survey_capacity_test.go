@@ -8,7 +8,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-func TestCheckCapacity(t *testing.T) {
+func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 	const mib = 1 << 20
 	roomy := storage.Space{Room: 1000 * mib, Headroom: 900 * mib}
 	for name, c := range map[string]struct {
@@ -33,7 +33,7 @@ func TestCheckCapacity(t *testing.T) {
 }
 
 // A node with replicas of both groups does not grow, but must not already be over its limit.
-func TestMoveWithinNodeNeedsNoMemory(t *testing.T) {
+func TestMigrationWithinNodeNeedsNoExtraMemory(t *testing.T) {
 	for used, fits := range map[int64]bool{90: true, 101: false} {
 		from := group.Status{Group: "from", Space: storage.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
 		to := from

@@ -15,7 +15,7 @@ import (
 
 // CheckCommand returns an error unless every node confirms that it supports a command, and none can roll back
 // to a release that does not. A node exits if it finds an unknown command in its log.
-func (s *Survey) Supported(command string) error {
+func (s *Survey) CheckCommand(command string) error {
 	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
 		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
 		return struct{}{}, err

@@ -14,10 +14,10 @@ import (
 
 // CheckNewReplicas returns an error unless the nodes can take the replicas that a change adds: each must be
 // reachable and have enough memory and disk space for a copy of the group.
-func (s *Survey) CheckCopies(before, after *system.State) error {
+func (s *Survey) CheckNewReplicas(before, after *system.State) error {
 	for deadline := time.Now().Add(startGrace); ; {
-		err := checkCopies(s.Nodes(), before, after)
-		if !errors.Is(err, errSilent) || time.Now().After(deadline) {
+		err := checkNewReplicas(s.Nodes(), before, after)
+		if !errors.Is(err, errUnreachable) || time.Now().After(deadline) {
 			return err
 		}
 		select {
@@ -32,16 +32,16 @@ func (s *Survey) CheckCopies(before, after *system.State) error {
 // opened its replicas.
 const startGrace = 5 * time.Second
 
-var errSilent = errors.New("these nodes would get replicas or votes, but do not answer")
+var errUnreachable = errors.New("these nodes would get replicas or votes, but do not answer")
 
-func checkCopies(nodes map[string][]group.Status, before, after *system.State) error {
+func checkNewReplicas(nodes map[string][]group.Status, before, after *system.State) error {
 	sizes := map[string]int64{}
 	for _, replicas := range nodes {
 		for _, r := range replicas {
 			sizes[r.Group] = max(sizes[r.Group], r.Bytes, 1) // even an empty group needs space
 		}
 	}
-	added, silent := map[string][]group.Status{}, map[string]bool{}
+	added, unreachable := map[string][]group.Status{}, map[string]bool{}
 	for _, g := range after.Groups {
 		was := before.Group(g.Name)
 		if was == nil {
@@ -53,7 +53,7 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 			promoted := slices.Contains(g.Voters, node) && !slices.Contains(was.Voters, node)
 			switch {
 			case !up && (copied || promoted):
-				silent[node] = true
+				unreachable[node] = true
 			case copied && len(replicas) > 0:
 				r := replicas[0] // for the node's memory and disk figures
 				r.Group = g.Name
@@ -61,8 +61,8 @@ func checkCopies(nodes map[string][]group.Status, before, after *system.State) e
 			}
 		}
 	}
-	if len(silent) > 0 {
-		return fmt.Errorf("%w: %s", errSilent, strings.Join(slices.Sorted(maps.Keys(silent)), ", "))
+	if len(unreachable) > 0 {
+		return fmt.Errorf("%w: %s", errUnreachable, strings.Join(slices.Sorted(maps.Keys(unreachable)), ", "))
 	}
 	return checkCapacity(added, sizes, nil)
 }

@@ -10,16 +10,16 @@ import (
 )
 
 // During a membership change, the current voters determine the quorum, not the planned ones.
-func TestVotersDuringAChange(t *testing.T) {
+func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 	spec := &system.Group{Name: "a", Voters: []string{"a3", "a4", "a5"}}
 	status := func(term uint64, voters ...string) []group.Status {
 		return []group.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters}}
 	}
 	for name, tt := range map[string]struct {
-		answers map[string][]group.Status
-		away    string
-		spare   int
-		says    string
+		statuses map[string][]group.Status
+		away     string
+		spare    int
+		says     string
 	}{
 		"all are up":               {map[string][]group.Status{"a1": status(2, "a1", "a2", "a3"), "a2": status(2, "a1", "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 1, "election is in progress"},
 		"two are left":             {map[string][]group.Status{"a2": status(3, "a2", "a3"), "a3": status(2, "a1", "a2", "a3")}, "", 0, "election is in progress"},
@@ -27,35 +27,35 @@ func TestVotersDuringAChange(t *testing.T) {
 		"none is known to be left": {nil, "a3 a4 a5", -2, "restart a3, a4, a5 with"},
 	} {
 		g := &GroupView{Name: "a"}
-		g.count(spec, tt.answers)
-		if !slices.Equal(g.Away, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
-			t.Errorf("%s: unexpected down voters %v, spare %d or advice %q", name, g.Away, g.Spare(), g.WhyNoLeader("phononctl recover a"))
+		g.findVoters(spec, tt.statuses)
+		if !slices.Equal(g.DownVoters, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
+			t.Errorf("%s: unexpected down voters %v, spare %d or advice %q", name, g.DownVoters, g.Spare(), g.WhyNoLeader("phononctl recover a"))
 		}
 	}
 }
 
 // A removed node exits when it is started, so restarting it cannot restore quorum.
-func TestRemovedNodesAreNotStarted(t *testing.T) {
-	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, Away: []string{"a1", "a2"}, Removed: []string{"a1"}}
+func TestAdviceNeverSuggestsRestartingRemovedNodes(t *testing.T) {
+	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, DownVoters: []string{"a1", "a2"}, Removed: []string{"a1"}}
 	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; restart a2 with") {
 		t.Error(why)
 	}
-	g.Removed = g.Away
+	g.Removed = g.DownVoters
 	if why := g.WhyNoLeader("phononctl recover a"); strings.Contains(why, "start ") || !strings.HasSuffix(why, "phononctl recover a") {
 		t.Error(why)
 	}
 }
 
-func TestWhyNoLease(t *testing.T) {
-	voter := func(node string, silent, leases bool) ReplicaView {
-		return ReplicaView{Node: node, Voter: true, Silent: silent, Answered: !silent, Status: group.Status{Leases: leases}}
+func TestLeaseWarningNamesVotersThatGrantNoLease(t *testing.T) {
+	voter := func(node string, unreachable, leases bool) ReplicaView {
+		return ReplicaView{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: group.Status{Leases: leases}}
 	}
 	for want, others := range map[string][]ReplicaView{
 		"these do not answer: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
 		"these do not answer: a2; these do not have the setting: a3": {voter("a2", true, false), voter("a3", false, false)},
 		"a lease yet, which takes a moment after a leader change":    {voter("a2", false, true), voter("a3", false, true)},
 	} {
-		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), ReplicaView{Node: "b1", Silent: true})}
+		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), ReplicaView{Node: "b1", Unreachable: true})}
 		if why := g.WhyNoLease(); !strings.HasSuffix(why, want) {
 			t.Errorf("WhyNoLease() = %q, want suffix %q", why, want)
 		}

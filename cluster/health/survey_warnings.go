@@ -10,7 +10,7 @@ func NodeWarnings(groups []GroupView) (list []string) {
 	seen := map[string]bool{}
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			if !r.Answered || seen[r.Node] {
+			if !r.Reported || seen[r.Node] {
 				continue
 			}
 			seen[r.Node] = true

@@ -169,8 +169,8 @@ func (s sink) group(name string, g *group.Group, closed error) {
 	s.set(snapshotBytes, float64(v.SnapshotBytes), name)
 	s.set(snapshotTook, v.SnapshotTook.Seconds(), name)
 	if v.Serving {
-		judged := health.Led(&v)
-		judged.Close(closed)
+		judged := health.EvaluateAtLeader(&v)
+		judged.RejectAll(closed)
 		s.health(judged)
 		s.set(lockWaiters, float64(v.Waiting), name)
 		s.set(sessions, float64(g.Sessions()), name)

@@ -39,7 +39,7 @@ func (m *Moves) Check(ctx context.Context, s *system.State) error {
 	}); err != nil {
 		return err
 	}
-	return m.Survey.CheckMove(arriving, leaving)
+	return m.Survey.CheckMigration(arriving, leaving)
 }
 
 // sizesFrom returns the bytes that would leave a group, by destination. It calls all nodes, and only the
