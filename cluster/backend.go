@@ -210,7 +210,7 @@ var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is 
 // them.
 func (b backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
 	if !b.n.isRunning() {
-		return metadata.ErrNotUp
+		return metadata.ErrStarting
 	}
 	s, err := b.n.state.Change(ctx, func(s *system.State) error {
 		if s.Users == nil {

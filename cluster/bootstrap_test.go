@@ -108,7 +108,7 @@ func TestMirrorAtBootstrapAddsSecondReplica(t *testing.T) {
 		if err := n.setState(&g.State); err != nil {
 			t.Fatal(err)
 		}
-		warnings := strings.Join(metadata.Warnings(&g.State, mirrors.Has), "\n")
+		warnings := strings.Join(metadata.ResilienceWarnings(&g.State, mirrors.Has), "\n")
 		if here := len(g.State.Group("east").Learners); early && (here != 2 || warnings != "") ||
 			!early && (here != 1 || !strings.Contains(warnings, "one replica for the mirror of west")) {
 			t.Errorf("mirror configured at bootstrap = %v: got %d learners in west and warnings %q", early, here, warnings)

@@ -67,7 +67,7 @@ func (n *Node) respConfig() redisproto.Config {
 		Config: conf, Log: n.log, LogLevel: n.cfg.LogLevel, MaxMemory: &n.memory.Limit, Shared: &n.settings,
 		Share: func(ctx context.Context, name, value string) error {
 			if !n.isRunning() {
-				return metadata.ErrNotUp
+				return metadata.ErrStarting
 			}
 			_, err := n.state.Share(ctx, name, value)
 			return err

@@ -69,14 +69,14 @@ func (n *Node) Ready(ctx context.Context) error {
 
 func (n *Node) checkLeaders(ctx context.Context) error {
 	if !n.isRunning() {
-		return metadata.ErrNotUp
+		return metadata.ErrStarting
 	}
 	text, err := n.state.Refresh(ctx)
 	if err != nil {
 		return err
 	}
 	if text.Kind != resp.Bulk {
-		return metadata.ErrNotUp // the system group has a leader but no metadata yet
+		return metadata.ErrStarting // the system group has a leader but no metadata yet
 	}
 	for _, name := range n.regionNames() {
 		if err := n.state.Ping(ctx, name); err != nil {

@@ -35,7 +35,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	now := n.tlsConfigs.Load()
 	switch {
 	case !n.isRunning():
-		return metadata.ErrNotUp
+		return metadata.ErrStarting
 	case (nodes == nil) != (now.Nodes == nil):
 		return fmt.Errorf("cluster.tls was turned on or off: %w", errNeedsRestart)
 	case (clients == nil) != (now.Clients == nil):

@@ -48,7 +48,7 @@ type Commands struct {
 	EverywhereReads func() int64
 	Mirror          func() *mirror.Mirror // nil if this region has no mirror
 
-	HasMirror metadata.Mirrors
+	HasMirror metadata.HasMirror
 	Gossip    func() []gossip.Member // the nodes as seen by gossip
 
 	// CertWarnings returns a warning for each local certificate that is due for replacement.
@@ -84,8 +84,8 @@ func (c *Commands) All() []redisproto.Command {
 		container("phonon.region", "Changes the cluster's regions and survival goal.",
 			row("phonon.region|add", -3, "O(N)", "region [DRYRUN]", "Adds a region that nodes can then join. Returns the planned changes.", c.addRegion).ShowArgs(),
 			row("phonon.region|remove", -3, "O(N)", "region [FORCE] [DRYRUN]", "Removes a region: its nodes leave, and its keys get another home region. Returns the planned changes.", c.removeRegion).ShowArgs(),
-			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the system group and of keys without a placement rule. Returns the planned changes.", c.regionRoleCommand(metadata.Primary)).ShowArgs(),
-			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region a witness, which votes but is home to no keys. Returns the planned changes.", c.regionRoleCommand(metadata.Witness)).ShowArgs(),
+			row("phonon.region|primary", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region the home of the system group and of keys without a placement rule. Returns the planned changes.", c.regionRoleCommand(metadata.SetPrimary)).ShowArgs(),
+			row("phonon.region|witness", -3, "O(N)", "region [FORCE] [DRYRUN]", "Makes a region a witness, which votes but is home to no keys. Returns the planned changes.", c.regionRoleCommand(metadata.MakeWitness)).ShowArgs(),
 			row("phonon.region|survive", -3, "O(N)", "node|region [FORCE] [DRYRUN]", "Sets whether the cluster must survive the loss of a node or of a region. Returns the planned changes.", c.survive).ShowArgs(),
 		),
 		container("phonon.place", "Changes the placement of keys.",
@@ -93,8 +93,8 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.place|default", -3, "O(N)", "primary|spread [DRYRUN]", "Changes the placement of keys without a rule, and migrates them. Returns the planned changes.", c.placeDefault).ShowArgs(),
 			row("phonon.place|list", 2, "O(N)", "", "Returns the placement rules and the progress of the current migration.", c.listPlaces).Unaudited(),
 			row("phonon.place|cancel", -2, "O(N)", "[DRYRUN]", "Cancels the current migration and moves migrated keys back. Returns the planned changes.", c.cancelMigration).ShowArgs(),
-			row("phonon.place|pause", 2, "O(N)", "", "Pauses key migration.", c.set(metadata.MovesPaused, "yes")),
-			row("phonon.place|resume", 2, "O(N)", "", "Resumes key migration.", c.set(metadata.MovesPaused, "")),
+			row("phonon.place|pause", 2, "O(N)", "", "Pauses key migration.", c.set(metadata.MigrationPaused, "yes")),
+			row("phonon.place|resume", 2, "O(N)", "", "Resumes key migration.", c.set(metadata.MigrationPaused, "")),
 		),
 		container("phonon.upgrade", "Controls when an upgrade becomes irreversible.",
 			row("phonon.upgrade|status", 2, "O(N)", "", "Returns the progress of the upgrade, and the oldest release that nodes can roll back to.", c.upgradeStatus).Unaudited(),

@@ -61,7 +61,7 @@ func (c *Commands) shortage(name, from string, unreachable []string) string {
 	before := c.State.Load()
 	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
 	after, err := system.Decode(before.Encode())
-	if err != nil || metadata.Recover(after, name, from, up, c.HasMirror) != nil {
+	if err != nil || metadata.RecoverGroup(after, name, from, up, c.HasMirror) != nil {
 		return "" // the recovery itself reports this error
 	}
 	if err := c.Survey.CheckNewReplicas(before, after); err != nil {

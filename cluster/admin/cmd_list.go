@@ -62,7 +62,7 @@ func (c *Commands) regions([][]byte) resp.Value {
 	all := append(state.Homes(), state.Witnesses...)
 	var list []resp.Value
 	for _, r := range state.Regions {
-		if metadata.Vacant(state, r.Name) {
+		if metadata.RegionVacant(state, r.Name) {
 			continue
 		}
 		g := groups[r.Name]

@@ -22,14 +22,14 @@ func (c *Commands) leaveNode(args [][]byte) resp.Value {
 				return err
 			}
 		}
-		return metadata.Leave(s, id, c.HasMirror)
+		return metadata.StartLeave(s, id, c.HasMirror)
 	})
 }
 
 // requireReachable returns an error if a node that must hand off its replicas is down.
 func (c *Commands) requireReachable(id string) error {
 	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
-		return fmt.Errorf("%w: node %s does not answer: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRefused, id, id)
+		return fmt.Errorf("%w: node %s does not answer: restart it or, if it is lost, remove it: phononctl node remove %s", metadata.ErrRejected, id, id)
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func (c *Commands) requireReachable(id string) error {
 //
 // It implies FORCE, because undoing a leave must never be rejected.
 func (c *Commands) cancelLeave(args [][]byte) resp.Value {
-	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.Stay(s, id, c.HasMirror) })
+	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.CancelLeave(s, id, c.HasMirror) })
 }
 
 // membersOf returns the current Raft configuration of each group that has a leader.
@@ -73,17 +73,17 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 	leaving := node != nil && node.Leaving // the operator has already accepted losing it
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
-			return fmt.Errorf("%w: node %s is up; let it leave instead, so that its replicas move first: phononctl node leave %s", metadata.ErrRefused, id, id)
+			return fmt.Errorf("%w: node %s is up; let it leave instead, so that its replicas move first: phononctl node leave %s", metadata.ErrRejected, id, id)
 		}
 		if node := s.Node(id); node != nil && !forced(args) {
 			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 			defer cancel()
 			if group := c.Membership.Needing(ctx, s, node); group != "" {
-				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRefused, group, id)
+				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRejected, group, id)
 			}
 		}
 		metadata.RaiseFeatureLevel(s, level)
-		return metadata.Remove(s, id, c.HasMirror)
+		return metadata.RemoveNode(s, id, c.HasMirror)
 	})
 }
 
@@ -125,8 +125,8 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		}
 	}
 	members := membersOf(groups)
-	before, after, err := c.State.Compare(ctx, dry, func(before, s *system.State) error {
-		metadata.Adopt(s, members)
+	before, after, err := c.State.ChangeOrPreview(ctx, dry, func(before, s *system.State) error {
+		metadata.AdoptMembers(s, members)
 		if err := change(s, string(args[2])); err != nil {
 			return err
 		}
@@ -134,14 +134,14 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 			objection = c.objection(before, s)
 		}
 		if objection != "" && !dry {
-			return fmt.Errorf("%w: %s", metadata.ErrRefused, objection)
+			return fmt.Errorf("%w: %s", metadata.ErrRejected, objection)
 		}
 		return nil
 	})
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	moves := append(metadata.Moves(before, after), c.latencyChanges(before, after)...)
+	moves := append(metadata.DescribeChanges(before, after), c.latencyChanges(before, after)...)
 	if objection != "" {
 		moves = append(moves, "this would be refused: "+objection)
 	}
@@ -151,7 +151,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 // objection returns why a node change requires FORCE, or "" if it does not.
 func (c *Commands) objection(before, after *system.State) string {
 	var reasons []string
-	if weaker := metadata.Weaker(before, after, c.HasMirror); len(weaker) > 0 {
+	if weaker := metadata.AddedWarnings(before, after, c.HasMirror); len(weaker) > 0 {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
 	if len(after.Nodes) >= len(before.Nodes) { // a removed node's replicas are already lost, so waiting would not save them

@@ -33,13 +33,13 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 	return c.place(args[4:], func(s *system.State) error {
 		for _, region := range append(s.RegionNames(), s.Witnesses...) {
 			if strings.EqualFold(region, where) {
-				return metadata.Place(s, prefix, region, c.HasMirror)
+				return metadata.PlacePrefix(s, prefix, region, c.HasMirror)
 			}
 		}
 		if word := strings.ToLower(where); word == metadata.Spread || word == metadata.Default {
-			return metadata.Place(s, prefix, word, c.HasMirror)
+			return metadata.PlacePrefix(s, prefix, word, c.HasMirror)
 		}
-		return metadata.Place(s, prefix, where, c.HasMirror)
+		return metadata.PlacePrefix(s, prefix, where, c.HasMirror)
 	})
 }
 
@@ -58,11 +58,11 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 	if !ok {
 		return resp.ErrSyntax
 	}
-	_, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
+	_, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
 		if err := metadata.CheckFeatureLevel(s, system.FeatureChunks); err != nil {
 			return err
 		}
-		return metadata.ReadIn(s, prefix, where)
+		return metadata.SetReadScope(s, prefix, where)
 	})
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
@@ -80,7 +80,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 	if !ok {
 		return resp.ErrSyntax
 	}
-	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(before, s *system.State) error {
+	before, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(before, s *system.State) error {
 		if backup.Restoring(s.Settings) {
 			return errors.New("a backup is being restored: wait until it is complete")
 		}
@@ -97,11 +97,11 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	lines := metadata.Moves(before, after)
+	lines := metadata.DescribeChanges(before, after)
 	if after.Migration != nil {
 		lines = append(lines, multiKeyNote(after))
 	}
-	if after.Settings[metadata.MovesPaused] != "" {
+	if after.Settings[metadata.MigrationPaused] != "" {
 		lines = append(lines, "key migration is paused: phononctl place --resume resumes it")
 	}
 	return resp.Strs(lines...)
@@ -127,7 +127,7 @@ func multiKeyNote(after *system.State) string {
 // PHONON.PLACE LIST
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // backups rely on fresh metadata: a node unaware of a migration would report no keys in transit
-	paused := s.Settings[metadata.MovesPaused] != ""
+	paused := s.Settings[metadata.MigrationPaused] != ""
 	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Still: true}
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)

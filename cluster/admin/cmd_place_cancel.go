@@ -19,8 +19,8 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	before, after, err := c.State.Compare(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CancelMove(s, c.HasMirror); err != nil {
+	before, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
+		if err := metadata.CancelMigration(s, c.HasMirror); err != nil {
 			return err
 		}
 		return metadata.CheckFeatureLevel(s, system.FeatureMerge)
@@ -28,8 +28,8 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + metadata.Reason(err))
 	}
-	lines := append(metadata.Moves(before, after), "the previous rules apply again, and keys that have already moved will move back")
-	if before.Settings[metadata.MovesPaused] != "" {
+	lines := append(metadata.DescribeChanges(before, after), "the previous rules apply again, and keys that have already moved will move back")
+	if before.Settings[metadata.MigrationPaused] != "" {
 		lines = append(lines, "this also resumes the paused migration")
 	}
 	groups := c.Survey.Groups()
@@ -84,7 +84,7 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	if why := blockingGroups(groups); why != "" {
 		return []string{fmt.Sprintf("%s is waiting until all groups are writable or recovered: %s. %s", what, why, whileBlocked)}
 	}
-	if state.Settings[metadata.MovesPaused] != "" {
+	if state.Settings[metadata.MigrationPaused] != "" {
 		return []string{what + ` is paused; "phononctl place --resume" resumes it` + back}
 	}
 	var leaders []string

@@ -21,14 +21,14 @@ func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system
 			}
 		}
 		if err := config.CheckRegion(name); err != nil {
-			return fmt.Errorf("%w: %w", metadata.ErrRefused, err)
+			return fmt.Errorf("%w: %w", metadata.ErrRejected, err)
 		}
 		return change(s, name)
 	})
 }
 
 // regionRoleCommand returns a command handler that changes a region's role.
-func (c *Commands) regionRoleCommand(change func(s *system.State, name string, mirrors metadata.Mirrors) error) func([][]byte) resp.Value {
+func (c *Commands) regionRoleCommand(change func(s *system.State, name string, mirrors metadata.HasMirror) error) func([][]byte) resp.Value {
 	return func(args [][]byte) resp.Value {
 		return c.changeRegion(args, forced(args), func(s *system.State, name string) error { return change(s, name, c.HasMirror) })
 	}
@@ -36,7 +36,7 @@ func (c *Commands) regionRoleCommand(change func(s *system.State, name string, m
 
 // PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN]
 func (c *Commands) survive(args [][]byte) resp.Value {
-	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.Survive(s, goal, c.HasMirror) })
+	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.SetSurvivalGoal(s, goal, c.HasMirror) })
 }
 
 // PHONON.REGION ADD region [DRYRUN]
@@ -44,8 +44,8 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 	up := slices.Collect(maps.Keys(c.Survey.Nodes()))
 	added := ""
 	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // forced, because a new region has no nodes and always adds a warning
-		if metadata.Reserved(name) {
-			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRefused, strings.ToLower(name))
+		if metadata.IsReservedName(name) {
+			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRejected, strings.ToLower(name))
 		}
 		added = name
 		return metadata.AddRegion(s, name, up, c.HasMirror)

@@ -72,7 +72,7 @@ func afterMigration(state *system.State) *system.State {
 
 // rulesAtHome formats the placement rules, naming each group by its home region.
 func rulesAtHome(state *system.State) string {
-	rules := config.Rules(metadata.Rules(state))
+	rules := config.Rules(metadata.PlacementRules(state))
 	for i := range rules {
 		if g := state.Group(rules[i].Region); g != nil {
 			rules[i].Region = g.Home

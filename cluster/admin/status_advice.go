@@ -31,7 +31,7 @@ func simulate(state *system.State, groups []health.GroupView, change func(*syste
 	if err != nil || !systemHasLeader(groups) || metadata.CheckFeatureLevel(state, system.FeatureMembers) != nil {
 		return nil
 	}
-	metadata.Adopt(after, membersOf(groups))
+	metadata.AdoptMembers(after, membersOf(groups))
 	if change(after) != nil {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (c *Commands) leaveWarning(state *system.State, groups []health.GroupView, 
 		if simulate(state, groups, func(s *system.State) error { return metadata.AddRegion(s, node.Region, nil, c.HasMirror) }) != nil {
 			text += fmt.Sprintf(`; to keep it, first re-add its region with "phononctl region add %s"`, node.Region)
 		}
-	} else if simulate(state, groups, func(s *system.State) error { return metadata.Stay(s, node.ID, c.HasMirror) }) != nil {
+	} else if simulate(state, groups, func(s *system.State) error { return metadata.CancelLeave(s, node.ID, c.HasMirror) }) != nil {
 		text += fmt.Sprintf(`; to keep it, run "phononctl node leave %s --cancel"`, node.ID)
 	}
 	return text
@@ -70,11 +70,11 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	if state.Features < system.FeatureMembers { // the removal raises the feature level if all other nodes support it
 		return "remove it when the other nodes are upgraded: " + command
 	}
-	after := simulate(state, groups, func(s *system.State) error { return metadata.Remove(s, node.ID, c.HasMirror) })
+	after := simulate(state, groups, func(s *system.State) error { return metadata.RemoveNode(s, node.ID, c.HasMirror) })
 	switch {
 	case after == nil:
 		return "start a replacement node, and then remove it"
-	case !node.Leaving && len(metadata.Weaker(state, after, c.HasMirror)) > 0:
+	case !node.Leaving && len(metadata.AddedWarnings(state, after, c.HasMirror)) > 0:
 		return fmt.Sprintf(`start a replacement node and then remove it, or accept reduced fault tolerance with "%s --force"`, command)
 	}
 	return `"` + command + `"`

@@ -40,7 +40,7 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		}
 	}
 	list = append(list, c.migrationWarnings(state, groups)...)
-	return slices.Concat(list, healthWarnings(groups), c.unreachableWarnings(state, groups, unreachable), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.Warnings(state, c.HasMirror))
+	return slices.Concat(list, healthWarnings(groups), c.unreachableWarnings(state, groups, unreachable), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
 }
 
 // unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
@@ -68,7 +68,7 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 			continue
 		}
 		switch {
-		case state.Settings[metadata.MembersPaused] != "" || metadata.Placed(state, g.Name, r.Members()):
+		case state.Settings[metadata.MembersPaused] != "" || metadata.MembersMatch(state, g.Name, r.Members()):
 		case r.Changing != "":
 			list = append(list, fmt.Sprintf("group %s: %s", g.Name, r.Changing))
 		default:

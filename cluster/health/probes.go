@@ -61,7 +61,7 @@ func (p *Probes) up() error {
 	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
 		return ErrStopping
 	case !p.Running():
-		return metadata.ErrNotUp
+		return metadata.ErrStarting
 	}
 	return p.Survey.Gated()
 }

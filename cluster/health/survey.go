@@ -66,7 +66,7 @@ func (s *Survey) Node(ctx context.Context, node string) (all []group.Status, err
 		}
 	}
 	state := s.State.Load()
-	return slices.DeleteFunc(all, func(r group.Status) bool { return metadata.Outdated(state, r.Group, r.Replica) }), nil
+	return slices.DeleteFunc(all, func(r group.Status) bool { return metadata.ReplicaOutdated(state, r.Group, r.Replica) }), nil
 }
 
 // Nodes returns the status of the replicas on every reachable node, by node id.

@@ -47,7 +47,7 @@ func New(n Node) *Reads {
 		Run: func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
 			r := n.Router()
 			if r == nil {
-				return nil, metadata.ErrNotUp
+				return nil, metadata.ErrStarting
 			}
 			return r.Run(ctx, group, calls)
 		},

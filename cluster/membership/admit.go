@@ -32,7 +32,7 @@ const (
 func (m *Membership) giveSeat(a *hello, h hello) bool {
 	node := h.Node
 	if !m.Running() {
-		a.Wait = metadata.ErrNotUp.Error()
+		a.Wait = metadata.ErrStarting.Error()
 		return true
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
@@ -60,16 +60,16 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 		metadata.RaiseFeatureLevel(s, level)
 		switch old := s.Node(node.ID); {
 		case old == nil:
-			return metadata.Join(s, node, m.Config.Mirror.Has)
+			return metadata.AddNode(s, node, m.Config.Mirror.Has)
 		case old.Identity == node.Identity:
 			return nil
 		case old.Identity != lost:
 			return errTaken
 		}
-		return metadata.Replace(s, node)
+		return metadata.ReplaceNode(s, node)
 	})
 	switch {
-	case errors.Is(err, metadata.ErrRefused):
+	case errors.Is(err, metadata.ErrRejected):
 		a.Refused = fmt.Sprintf("node %s cannot join: %s", node.ID, metadata.Reason(err))
 	case err != nil:
 		a.Wait = err.Error()
@@ -119,7 +119,7 @@ var errTaken = errors.New("another process with the same node id was just admitt
 // newerState returns the latest metadata, if the system group's leader responds within admitTimeout.
 func (m *Membership) newerState() (*system.State, error) {
 	if !m.Running() {
-		return nil, metadata.ErrNotUp
+		return nil, metadata.ErrStarting
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
 	defer cancel()

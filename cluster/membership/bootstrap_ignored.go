@@ -33,7 +33,7 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 		compare("default_placement", string(by), string(metadata.DefaultPlacement(s)), "use phononctl place --default to change it")
 	}
 	if len(conf.PlacementRules) > 0 {
-		compare("placement_rules", conf.PlacementRules.Sorted().String(), config.Rules(metadata.Rules(s)).Sorted().String(), "use phononctl place to change it")
+		compare("placement_rules", conf.PlacementRules.Sorted().String(), config.Rules(metadata.PlacementRules(s)).Sorted().String(), "use phononctl place to change it")
 	}
 	return list
 }

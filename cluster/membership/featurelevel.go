@@ -34,7 +34,7 @@ func (m *Membership) Levels(lost string) metadata.FeatureLevels {
 	return rpc.CallAll(m.Peers, func(ctx context.Context, node string) (int, error) {
 		switch node {
 		case lost:
-			return 0, metadata.ErrNotUp
+			return 0, metadata.ErrStarting
 		case m.Self().ID:
 			return system.Features, nil
 		}

@@ -30,7 +30,7 @@ type Genesis struct {
 // node whose id sorts first.
 func Make(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
-	plan, err := placement.Plan(metadata.Seats(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
+	plan, err := placement.Plan(metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
 	if err != nil {
 		return nil, nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}

@@ -45,7 +45,7 @@ func (m *Membership) letGo(id string) {
 		if node := s.Node(id); node == nil || !node.Leaving {
 			return nil
 		}
-		return metadata.Remove(s, id, m.Config.Mirror.Has)
+		return metadata.RemoveNode(s, id, m.Config.Mirror.Has)
 	})
 	if err != nil {
 		m.Log.Warn("failed to remove a leaving node", "other", id, "error", err)

@@ -51,7 +51,7 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 		case !ok:
 			silent = append(silent, node.ID)
 		case e.Position.Index == 0: // no replica, or an empty one
-		case !metadata.Outdated(state, name, e.Replica):
+		case !metadata.ReplicaOutdated(state, name, e.Replica):
 			list = append(list, Survivor{node.ID, e})
 		}
 	}
@@ -110,7 +110,7 @@ func (m *Membership) Recoverable(name string) (list []Survivor, silent []string,
 
 // Recover recovers a group from the replica that an operator has confirmed, which must still be the best one.
 func (m *Membership) Recover(name, from string) error {
-	if metadata.Outdated(m.State.Load(), name, from) {
+	if metadata.ReplicaOutdated(m.State.Load(), name, from) {
 		return outdated(name)
 	}
 	if _, err := m.unled(name, true); err != nil {
@@ -134,7 +134,7 @@ func (m *Membership) Recover(name, from string) error {
 }
 
 func outdated(name string) error {
-	return fmt.Errorf("%w: another operator has just recovered group %s", metadata.ErrRefused, name)
+	return fmt.Errorf("%w: another operator has just recovered group %s", metadata.ErrRejected, name)
 }
 
 // recoverTimeout bounds the metadata change that records a recovery.
@@ -147,10 +147,10 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	defer cancel()
 	if name != placement.System {
 		_, err := m.State.Change(ctx, func(s *system.State) error {
-			if metadata.Outdated(s, name, from.Replica) {
+			if metadata.ReplicaOutdated(s, name, from.Replica) {
 				return outdated(name)
 			}
-			return metadata.Recover(s, name, from.Replica, up, m.Config.Mirror.Has)
+			return metadata.RecoverGroup(s, name, from.Replica, up, m.Config.Mirror.Has)
 		})
 		return err
 	}
@@ -177,7 +177,7 @@ type Rescue struct {
 func (r *Rescue) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
-		err = metadata.Recover(next, placement.System, r.Replica, r.Up, mirrors)
+		err = metadata.RecoverGroup(next, placement.System, r.Replica, r.Up, mirrors)
 	}
 	if err != nil {
 		return nil, nil, err

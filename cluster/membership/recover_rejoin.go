@@ -41,7 +41,7 @@ func (b *returning) look(m *Membership) {
 				return fmt.Errorf("group %s is not serving yet", g.Name)
 			}
 		}
-		return metadata.Return(s, now, m.Config.Mirror.Has)
+		return metadata.ReplanRecovered(s, now, m.Config.Mirror.Has)
 	}); err != nil {
 		m.Log.Warn("failed to assign replicas of the recovered groups to the nodes that are up", "error", err)
 		return

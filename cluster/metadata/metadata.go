@@ -48,7 +48,7 @@ func (s *State) Supports(level int) bool {
 }
 
 // ErrStarting is returned until the node has opened its replicas.
-var ErrNotUp = errors.New("the node is starting: it has not found its cluster yet")
+var ErrStarting = errors.New("the node is starting: it has not found its cluster yet")
 
 // Call builds a request with one command for the system group.
 func Call(args ...string) []command.Call { return []command.Call{system.Commands().Call(args...)} }
@@ -70,7 +70,7 @@ func (s *State) Latest(ctx context.Context) (*system.State, error) {
 		return nil, fmt.Errorf("this cannot be changed while group system has no leader: restart its nodes with their data directories; if most are lost, run phononctl recover system (%w)", err)
 	}
 	if text.Kind != resp.Bulk {
-		return nil, ErrNotUp
+		return nil, ErrStarting
 	}
 	return system.Decode(text.Str)
 }
@@ -111,7 +111,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 
 // ChangeOrPreview is like Change, but returns the metadata from both before and after. With dry, it stores
 // nothing.
-func (s *State) Compare(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
+func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
 	_, err = s.Change(ctx, func(now *system.State) (err error) {
 		if before, err = system.Decode(now.Encode()); err != nil {
 			return err

@@ -18,25 +18,25 @@ const (
 const Home = "home"
 
 // IsReservedName reports whether word is a keyword of phononctl place, and so cannot name a new region.
-func Reserved(word string) bool {
+func IsReservedName(word string) bool {
 	return slices.Contains([]string{Spread, Default, placement.Everywhere, Home}, strings.ToLower(word))
 }
 
 // SetReadScope sets where the keys with a prefix are read: [placement.Everywhere] or [Home].
-func ReadIn(s *system.State, prefix, where string) error {
+func SetReadScope(s *system.State, prefix, where string) error {
 	is, wanted := slices.Contains(s.Everywhere, prefix), where == placement.Everywhere
 	switch {
 	case prefix == "":
-		return refuse("an empty prefix matches every key: give the prefix of the keys to read in every region")
+		return reject("an empty prefix matches every key: give the prefix of the keys to read in every region")
 	case is && wanted:
-		return refuse("the keys that begin with %q are read in every region already", prefix)
+		return reject("the keys that begin with %q are read in every region already", prefix)
 	case !is && !wanted:
-		return refuse("the keys that begin with %q are not read in every region", prefix)
+		return reject("the keys that begin with %q are not read in every region", prefix)
 	case is:
 		s.Everywhere = without(s.Everywhere, prefix)
 		return nil
 	case len(s.Everywhere) >= placement.MaxRules:
-		return refuse("%d prefixes are already read in every region, which is the maximum", len(s.Everywhere))
+		return reject("%d prefixes are already read in every region, which is the maximum", len(s.Everywhere))
 	}
 	s.Everywhere = slices.Sorted(slices.Values(append(slices.Clone(s.Everywhere), prefix)))
 	return nil
@@ -44,24 +44,24 @@ func ReadIn(s *system.State, prefix, where string) error {
 
 // errMigrating is checked before the current rules, because during a migration operators see the rules that
 // will apply after it.
-var errMoving = refuse("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
+var errMigrating = reject("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
 
 // PlacePrefix changes the placement of the keys with a prefix, and starts migrating them. where is a region,
 // Spread or Default. Default also stops reading the prefix everywhere.
-func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
-	to := clonePlaces(s)
+func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error {
+	to := clonePlacement(s)
 	i := slices.IndexFunc(to.Rules, func(r system.Rule) bool { return r.Prefix == prefix })
 	switch {
 	case prefix == "":
-		return refuse("an empty prefix matches every key: use phononctl place --default to place the keys without a rule")
+		return reject("an empty prefix matches every key: use phononctl place --default to place the keys without a rule")
 	case where == Default && i < 0 && slices.Contains(s.Everywhere, prefix):
-		return ReadIn(s, prefix, Home)
+		return SetReadScope(s, prefix, Home)
 	case where == Default && i < 0 && s.Migration != nil:
-		return errMoving
+		return errMigrating
 	case where == Default && i < 0:
-		return refuse("there is no rule for %q", prefix)
+		return reject("there is no rule for %q", prefix)
 	case i < 0 && len(to.Rules) >= placement.MaxRules:
-		return refuse("there are already %d rules, which is the maximum", len(to.Rules))
+		return reject("there are already %d rules, which is the maximum", len(to.Rules))
 	case i >= 0:
 		to.Rules = slices.Delete(to.Rules, i, i+1)
 	}
@@ -69,9 +69,9 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 	switch where {
 	case Default:
 		s.Everywhere = without(s.Everywhere, prefix)
-		return begin(s, to)
+		return startMigration(s, to)
 	case Spread:
-		to.Spread = deal(s) // includes regions added since the last spread
+		to.Spread = spreadSlots(s) // includes regions added since the last spread
 	default:
 		var err error
 		if rule.Region, err = groupAt(s, where, mirrors); err != nil {
@@ -79,40 +79,40 @@ func Place(s *system.State, prefix, where string, mirrors Mirrors) error {
 		}
 	}
 	to.Rules = append(to.Rules, rule)
-	return begin(s, to)
+	return startMigration(s, to)
 }
 
 // PlaceDefault changes the placement of keys that match no rule, and starts migrating them.
-func PlaceDefault(s *system.State, where placement.Default, mirrors Mirrors) error {
+func PlaceDefault(s *system.State, where placement.Default, mirrors HasMirror) error {
 	if s.Migration != nil {
-		return errMoving
+		return errMigrating
 	}
-	to := clonePlaces(s)
+	to := clonePlacement(s)
 	if where == placement.DefaultSpread {
-		to.Slots = deal(s)
-		return begin(s, to)
+		to.Slots = spreadSlots(s)
+		return startMigration(s, to)
 	}
-	if CommonOwner(s) != "" {
-		return refuse("the keys without a rule live in the primary region already")
+	if DefaultOwner(s) != "" {
+		return reject("the keys without a rule live in the primary region already")
 	}
 	owner, err := groupAt(s, s.Group(placement.System).Home, mirrors)
 	if err != nil {
 		return err
 	}
 	to.Slots = []system.Slots{{First: 0, Last: placement.SlotCount - 1, Region: owner}}
-	return begin(s, to)
+	return startMigration(s, to)
 }
 
-func clonePlaces(s *system.State) system.KeyPlacement {
+func clonePlacement(s *system.State) system.KeyPlacement {
 	to := s.KeyPlacement()
 	to.Rules = slices.Clone(to.Rules)
 	return to
 }
 
 // startMigration starts a migration to the given placement.
-func begin(s *system.State, to system.KeyPlacement) error {
+func startMigration(s *system.State, to system.KeyPlacement) error {
 	if s.Migration != nil {
-		return errMoving
+		return errMigrating
 	}
 	if !slices.ContainsFunc(to.Rules, func(r system.Rule) bool { return r.Region == "" }) {
 		to.Spread = nil
@@ -121,7 +121,7 @@ func begin(s *system.State, to system.KeyPlacement) error {
 	byPrefix := func(a, b system.Rule) int { return strings.Compare(a.Prefix, b.Prefix) }
 	slices.SortFunc(to.Rules, byPrefix)
 	if slices.Equal(from.Slots, to.Slots) && slices.Equal(from.Spread, to.Spread) && slices.Equal(slices.SortedFunc(slices.Values(from.Rules), byPrefix), to.Rules) {
-		return refuse("these keys live there already")
+		return reject("these keys live there already")
 	}
 	s.StartMigration(to, nil)
 	return nil
@@ -129,18 +129,18 @@ func begin(s *system.State, to system.KeyPlacement) error {
 
 // CancelMigration starts rolling back the current migration, unless a rollback is already in progress. It also
 // lifts a pause, which would block the rollback.
-func CancelMove(s *system.State, mirrors Mirrors) error {
+func CancelMigration(s *system.State, mirrors HasMirror) error {
 	if s.Migration == nil {
-		return refuse("no keys are being moved: phononctl place --list shows the current placement. To undo a finished migration, place the keys again")
+		return reject("no keys are being moved: phononctl place --list shows the current placement. To undo a finished migration, place the keys again")
 	}
-	if s.Settings[MovesPaused] != "" {
-		s.Settings[MovesPaused] = ""
+	if s.Settings[MigrationPaused] != "" {
+		s.Settings[MigrationPaused] = ""
 	}
 	if s.Migration.Rollback != nil {
 		return nil
 	}
 	s.StartMigration(s.KeyPlacement(), &system.Rollback{Step: system.RollbackHalt, Abandoned: s.Migration.KeyPlacement})
-	owner, primary := s.Group(CommonOwner(s)), s.Group(placement.System).Home
+	owner, primary := s.Group(DefaultOwner(s)), s.Group(placement.System).Home
 	if owner == nil || owner.Home == primary {
 		return nil
 	}
@@ -149,7 +149,7 @@ func CancelMove(s *system.State, mirrors Mirrors) error {
 }
 
 // spreadSlots divides the slots among the groups that are homed in their own region.
-func deal(s *system.State) (ranges []system.Slots) {
+func spreadSlots(s *system.State) (ranges []system.Slots) {
 	var groups []string
 	for _, region := range s.Homes() {
 		if s.Group(region).Home == region {
@@ -165,14 +165,14 @@ func deal(s *system.State) (ranges []system.Slots) {
 // groupAt returns a group whose home is region. Of several, it prefers the default owner, so that commands can
 // combine their keys. After a change of the primary region there may be none; it then rehomes a group that owns
 // no keys.
-func groupAt(s *system.State, region string, mirrors Mirrors) (string, error) {
+func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) {
 	switch {
 	case slices.Contains(s.Witnesses, region):
-		return "", refuse("region %s is a witness region and cannot be home to keys", region)
+		return "", reject("region %s is a witness region and cannot be home to keys", region)
 	case !slices.Contains(s.Homes(), region):
 		return "", unknownRegion(s, region)
-	case CommonOwner(s) != "" && s.Group(CommonOwner(s)).Home == region:
-		return CommonOwner(s), nil
+	case DefaultOwner(s) != "" && s.Group(DefaultOwner(s)).Home == region:
+		return DefaultOwner(s), nil
 	case s.Group(region).Home == region:
 		return region, nil
 	}
@@ -190,10 +190,10 @@ func groupAt(s *system.State, region string, mirrors Mirrors) (string, error) {
 		return g.Name, plan(s, mirrors)
 	}
 	for _, r := range s.Rules { // look for a region with two groups, one of which could be freed
-		if owner := CommonOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
-			return "", refuse("all groups own keys, and none is homed in region %s. Region %s has two: phononctl place %q %s merges their keys and frees one",
+		if owner := DefaultOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
+			return "", reject("all groups own keys, and none is homed in region %s. Region %s has two: phononctl place %q %s merges their keys and frees one",
 				region, s.Group(owner).Home, r.Prefix, s.Group(owner).Home)
 		}
 	}
-	return "", refuse("all groups own keys, and none is homed in region %s: first free a group by moving its keys to another region", region)
+	return "", reject("all groups own keys, and none is homed in region %s: first free a group by moving its keys to another region", region)
 }

@@ -12,38 +12,38 @@ import (
 )
 
 // HasMirror reports whether a region has a mirror.
-type Mirrors func(region string) bool
+type HasMirror func(region string) bool
 
 // ErrRejected is wrapped by the error for a change that would harm the cluster. That error says why, and what
 // to do. Older nodes strip this text from errors that they receive, so it must not change.
-var ErrRefused = errors.New("refused")
+var ErrRejected = errors.New("refused")
 
-func refuse(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+func reject(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRejected, fmt.Sprintf(format, args...))
 }
 
 // maxRevoked is how many revoked member identities are retained.
-const maxGone = 1000
+const maxRevoked = 1000
 
 // AddNode adds a node and replans the replicas.
-func Join(s *system.State, n system.Node, mirrors Mirrors) error {
+func AddNode(s *system.State, n system.Node, mirrors HasMirror) error {
 	if regions := nodeRegions(s); !slices.Contains(regions, n.Region) {
-		return refuse("there is no region %s, only %s: correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
+		return reject("there is no region %s, only %s: correct the region setting, or add it: phononctl region add %s", n.Region, strings.Join(regions, ", "), n.Region)
 	}
-	n.Incarnation = firstStart(s)
+	n.Incarnation = firstIncarnation(s)
 	s.Nodes = append(slices.Clone(s.Nodes), n)
 	return plan(s, mirrors)
 }
 
 // ReplaceNode registers a new member identity for a node that has lost its data directory. All its replicas get
 // new numbers, because they start without votes or entries.
-func Replace(s *system.State, n system.Node) error {
+func ReplaceNode(s *system.State, n system.Node) error {
 	old := s.Node(n.ID)
 	if old.Region != n.Region {
-		return refuse("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
+		return reject("node %s is in region %s, not %s: correct the region setting, or give the new node another id", n.ID, old.Region, n.Region)
 	}
-	retire(s, *old)
-	n.Incarnation, n.Leaving = firstStart(s), old.Leaving
+	revoke(s, *old)
+	n.Incarnation, n.Leaving = firstIncarnation(s), old.Leaving
 	*old = n
 	for i := range s.Groups {
 		g := &s.Groups[i]
@@ -58,19 +58,19 @@ func Replace(s *system.State, n system.Node) error {
 }
 
 // incarnationBits is the number of low bits of an incarnation that count restarts under one member identity.
-const seatBits = 32
+const incarnationBits = 32
 
 // firstIncarnation returns the initial incarnation for a new member identity. Nodes trust the addresses with
 // the higher incarnation, so it must exceed any that a process with an older identity can reach, even if a
 // supervisor keeps restarting it. Its high bits are an unused replica number: the node's replicas with lower
 // numbers belong to an older identity.
-func firstStart(s *system.State) uint64 {
+func firstIncarnation(s *system.State) uint64 {
 	s.LastNumber++
-	return s.LastNumber << seatBits
+	return s.LastNumber << incarnationBits
 }
 
 // StartLeave reassigns a node's replicas to other nodes. The node stays in the cluster until they have moved.
-func Leave(s *system.State, id string, mirrors Mirrors) error {
+func StartLeave(s *system.State, id string, mirrors HasMirror) error {
 	n := s.Node(id)
 	if n == nil {
 		return unknown(s, id)
@@ -81,15 +81,15 @@ func Leave(s *system.State, id string, mirrors Mirrors) error {
 
 // CancelLeave undoes StartLeave. Call [AdoptMembers] first, so that the node keeps any replicas and votes that
 // it still has.
-func Stay(s *system.State, id string, mirrors Mirrors) error {
+func CancelLeave(s *system.State, id string, mirrors HasMirror) error {
 	n := s.Node(id)
 	switch {
 	case n == nil:
 		return unknown(s, id)
 	case !n.Leaving:
-		return refuse("node %s is not leaving", id)
+		return reject("node %s is not leaving", id)
 	case !slices.Contains(nodeRegions(s), n.Region):
-		return refuse("its region %s was removed: phononctl region add %s", n.Region, n.Region)
+		return reject("its region %s was removed: phononctl region add %s", n.Region, n.Region)
 	}
 	n.Leaving = false
 	return plan(s, mirrors)
@@ -101,23 +101,23 @@ type Members struct{ Voters, Learners []string }
 // AdoptMembers resets each group's assignment to its current Raft configuration, where known. Call it before
 // planning a change, so that replicas which are pending removal keep their votes if the new plan wants them.
 // Otherwise they would be replaced by empty ones, reducing fault tolerance meanwhile.
-func Adopt(s *system.State, members map[string]Members) {
+func AdoptMembers(s *system.State, members map[string]Members) {
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
 		if now, known := members[s.Groups[i].Name]; known && s.Groups[i].RecoveredFrom == "" {
-			take(s, &s.Groups[i], now)
+			adopt(s, &s.Groups[i], now)
 		}
 	}
 }
 
 // adopt sets a group's assignment to its current members, except for replicas of removed nodes and replicas
 // lost with a disk: an empty replica must never reuse a lost one's name.
-func take(s *system.State, g *system.Group, now Members) {
+func adopt(s *system.State, g *system.Group, now Members) {
 	g.Numbers = map[string]uint64{}
 	nodes := func(names []string) (list []string) {
 		for _, name := range names {
 			node, number := placement.ReplicaNode(name), placement.ReplicaNumber(name)
-			if n := s.Node(node); n == nil || number < n.Incarnation>>seatBits {
+			if n := s.Node(node); n == nil || number < n.Incarnation>>incarnationBits {
 				continue
 			}
 			list = append(list, node)
@@ -131,7 +131,7 @@ func take(s *system.State, g *system.Group, now Members) {
 }
 
 // RenumberReplica assigns a new number to a replica whose node has deleted its data.
-func Renumber(s *system.State, group, name string) error {
+func RenumberReplica(s *system.State, group, name string) error {
 	if g, node := s.Group(group), placement.ReplicaNode(name); g != nil && slices.Contains(g.Replicas(), node) && placement.ReplicaName(node, g.Numbers[node]) == name {
 		number(s, g, node)
 	}
@@ -139,12 +139,12 @@ func Renumber(s *system.State, group, name string) error {
 }
 
 // RemoveNode removes a node that is permanently down or that no longer has replicas of any data group.
-func Remove(s *system.State, id string, mirrors Mirrors) error {
+func RemoveNode(s *system.State, id string, mirrors HasMirror) error {
 	n := s.Node(id)
 	if n == nil {
 		return unknown(s, id)
 	}
-	retire(s, *n)
+	revoke(s, *n)
 	s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return n.ID == id })
 	return plan(s, mirrors)
 }
@@ -154,13 +154,13 @@ func unknown(s *system.State, id string) error {
 	for _, n := range s.Nodes {
 		ids = append(ids, n.ID)
 	}
-	return refuse("there is no node %q, only %s", id, strings.Join(ids, ", "))
+	return reject("there is no node %q, only %s", id, strings.Join(ids, ", "))
 }
 
 // revoke records that a node's member identity must never be used again.
-func retire(s *system.State, n system.Node) {
+func revoke(s *system.State, n system.Node) {
 	s.Revoked = append(slices.Clone(s.Revoked), system.Identity{Node: n.ID, DirID: n.Identity})
-	s.Revoked = s.Revoked[max(len(s.Revoked)-maxGone, 0):]
+	s.Revoked = s.Revoked[max(len(s.Revoked)-maxRevoked, 0):]
 }
 
 // assignNumber gives a node's replica of a group a number that has never been used.
@@ -175,17 +175,17 @@ func number(s *system.State, g *system.Group, node string) {
 
 // plan assigns replicas to the nodes that are not leaving. Nodes keep their replicas where possible, except in
 // the groups listed in afresh.
-func plan(s *system.State, mirrors Mirrors, afresh ...string) error {
+func plan(s *system.State, mirrors HasMirror, afresh ...string) error {
 	err := planGoal(s, mirrors, afresh...)
 	if errors.Is(err, placement.ErrImpossible) {
-		return refuse("%v, or choose the goal %q: phononctl survive %s", err, placement.GoalNode, placement.GoalNode)
+		return reject("%v, or choose the goal %q: phononctl survive %s", err, placement.GoalNode, placement.GoalNode)
 	}
 	return err
 }
 
 // planGoal is like plan, but returns [placement.ErrImpossible] unchanged if the nodes cannot meet the survival
 // goal.
-func planGoal(s *system.State, mirrors Mirrors, afresh ...string) error {
+func planGoal(s *system.State, mirrors HasMirror, afresh ...string) error {
 	var staying []system.Node
 	for _, n := range s.Nodes {
 		if !n.Leaving {
@@ -193,14 +193,14 @@ func planGoal(s *system.State, mirrors Mirrors, afresh ...string) error {
 		}
 	}
 	if len(staying) == 0 {
-		return refuse("no other node would be left to keep the data: start a new one first")
+		return reject("no other node would be left to keep the data: start a new one first")
 	}
-	p, err := placement.PlanFrom(groups(s, afresh...), Seats(staying, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal))
+	p, err := placement.PlanFrom(groups(s, afresh...), PlacementNodes(staying, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal))
 	switch {
 	case errors.Is(err, placement.ErrImpossible):
 		return err
 	case err != nil:
-		return refuse("%v", err)
+		return reject("%v", err)
 	}
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
@@ -216,9 +216,9 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	next, ok := p.Group(g.Name)
 	switch {
 	case !ok:
-		return refuse("no placement found for group %s", g.Name)
+		return reject("no placement found for group %s", g.Name)
 	case len(next.Leaders) == 0:
-		return refuse("only nodes of witness regions would be left, which cannot lead group %s: start another node first", g.Name)
+		return reject("only nodes of witness regions would be left, which cannot lead group %s: start another node first", g.Name)
 	}
 	if g.Name == placement.System { // a leaving node keeps following the metadata until it is removed
 		for _, n := range s.Nodes {
@@ -256,17 +256,17 @@ func groups(s *system.State, afresh ...string) (list []placement.Group) {
 }
 
 // PlacementNodes converts nodes for package placement.
-func Seats(nodes []system.Node, witnesses []string, mirrors Mirrors) (seats []placement.Node) {
+func PlacementNodes(nodes []system.Node, witnesses []string, mirrors HasMirror) (list []placement.Node) {
 	for _, n := range nodes {
-		seats = append(seats, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region)})
+		list = append(list, placement.Node{ID: n.ID, Region: n.Region, Witness: slices.Contains(witnesses, n.Region), Mirror: mirrors(n.Region)})
 	}
-	return seats
+	return list
 }
 
 // AddedWarnings returns the [ResilienceWarnings] that a change introduces.
-func Weaker(before, after *system.State, mirrors Mirrors) (list []string) {
-	old := Warnings(before, mirrors)
-	for _, w := range Warnings(after, mirrors) {
+func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []string) {
+	old := ResilienceWarnings(before, mirrors)
+	for _, w := range ResilienceWarnings(after, mirrors) {
 		if !slices.Contains(old, w) {
 			list = append(list, w)
 		}
@@ -275,10 +275,10 @@ func Weaker(before, after *system.State, mirrors Mirrors) (list []string) {
 }
 
 // ResilienceWarnings describes the failures that the cluster would not survive.
-func Warnings(s *system.State, mirrors Mirrors) []string {
+func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
 	recovered, _ := recovering(s)
-	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool { return Vacant(s, g.Name) || slices.Contains(recovered, g.Name) })
-	warnings := placement.Existing(Seats(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
+	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool { return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name) })
+	warnings := placement.Existing(PlacementNodes(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list).Warnings()
 	if len(recovered) > 0 {
 		warnings = append(warnings, "these groups were recovered and have reduced fault tolerance until all nodes are up: "+strings.Join(recovered, ", "))
 	}
@@ -287,7 +287,7 @@ func Warnings(s *system.State, mirrors Mirrors) []string {
 
 // DescribeChanges describes the differences in regions and replicas between two states, one line per region or
 // group.
-func Moves(before, after *system.State) (list []string) {
+func DescribeChanges(before, after *system.State) (list []string) {
 	for _, region := range before.Witnesses {
 		if !slices.Contains(after.Witnesses, region) && after.Region(region) != nil {
 			list = append(list, "region "+region+" stops being a witness region")

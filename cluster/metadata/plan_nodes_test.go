@@ -20,7 +20,7 @@ func node(id string) system.Node {
 
 // newState returns the metadata of a new cluster with the given nodes. The first letter of a node's id is its
 // region.
-func made(t *testing.T, ids ...string) *system.State {
+func newState(t *testing.T, ids ...string) *system.State {
 	t.Helper()
 	s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
 	var regions []string
@@ -32,7 +32,7 @@ func made(t *testing.T, ids ...string) *system.State {
 		}
 	}
 	s.Slots = []system.Slots{{Last: 16383, Region: regions[0]}}
-	p, err := placement.Plan(Seats(s.Nodes, nil, noMirrors), regions, placement.GoalNode)
+	p, err := placement.Plan(PlacementNodes(s.Nodes, nil, noMirrors), regions, placement.GoalNode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func made(t *testing.T, ids ...string) *system.State {
 }
 
 // mustBeValid fails the test if the system group would reject s.
-func valid(t *testing.T, s *system.State) {
+func mustBeValid(t *testing.T, s *system.State) {
 	t.Helper()
 	if _, err := system.Decode(s.Encode()); err != nil {
 		t.Fatal(err)
@@ -66,31 +66,31 @@ func describe(g *system.Group) string {
 	return strings.Join(parts, " / ")
 }
 
-func TestChanges(t *testing.T) {
-	s := made(t, "a1", "a2", "a3")
+func TestNodeChangesReassignReplicas(t *testing.T) {
+	s := newState(t, "a1", "a2", "a3")
 	for _, tt := range []struct {
 		what   string
 		change func() error
 		group  string // the replicas of group a after the change
 	}{
-		{"a4 joins as a learner", func() error { return Join(s, node("a4"), noMirrors) }, "a1 a2 a3 / a4#3"},
-		{"a4 gets the vote of the leaving a1", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"a4 joins as a learner", func() error { return AddNode(s, node("a4"), noMirrors) }, "a1 a2 a3 / a4#3"},
+		{"a4 gets the vote of the leaving a1", func() error { return StartLeave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
 		{"a4 loses the vote if a1 cancels in time", func() error {
-			Adopt(s, map[string]Members{"a": {[]string{"a1", "a2", "a3"}, []string{"a4#3"}}})
-			return Stay(s, "a1", noMirrors)
+			AdoptMembers(s, map[string]Members{"a": {[]string{"a1", "a2", "a3"}, []string{"a4#3"}}})
+			return CancelLeave(s, "a1", noMirrors)
 		}, "a1 a2 a3 / a4#3"},
-		{"a1 leaves again", func() error { return Leave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
+		{"a1 leaves again", func() error { return StartLeave(s, "a1", noMirrors) }, "a2 a3 a4#3 / "},
 		{"a1 cancels late and gets a new replica", func() error {
-			Adopt(s, map[string]Members{"a": {[]string{"a2", "a3", "a4#3"}, nil}})
-			return Stay(s, "a1", noMirrors)
+			AdoptMembers(s, map[string]Members{"a": {[]string{"a2", "a3", "a4#3"}, nil}})
+			return CancelLeave(s, "a1", noMirrors)
 		}, "a2 a3 a4#3 / a1#4"},
-		{"a lost disk", func() error { n := node("a2"); n.Identity = "new"; return Replace(s, n) }, "a2#7 a3 a4#3 / a1#4"},
-		{"a lost node", func() error { return Remove(s, "a3", noMirrors) }, "a1#4 a2#7 a4#3 / "},
+		{"a lost disk", func() error { n := node("a2"); n.Identity = "new"; return ReplaceNode(s, n) }, "a2#7 a3 a4#3 / a1#4"},
+		{"a lost node", func() error { return RemoveNode(s, "a3", noMirrors) }, "a1#4 a2#7 a4#3 / "},
 	} {
 		if err := tt.change(); err != nil {
 			t.Fatalf("%s: %v", tt.what, err)
 		}
-		valid(t, s)
+		mustBeValid(t, s)
 		if got := describe(s.Group("a")); got != tt.group {
 			t.Errorf("%s: the group has %s, want %s", tt.what, got, tt.group)
 		}
@@ -104,38 +104,38 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	s := made(t, "a1", "a2", "a3")
+func TestInvalidNodeChangesAreRejected(t *testing.T) {
+	s := newState(t, "a1", "a2", "a3")
 	for _, tt := range []struct {
 		err  error
 		says string
 	}{
-		{Join(s, node("b1"), noMirrors), "there is no region b, only a"},
-		{Leave(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
-		{Remove(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
-		{Stay(s, "a1", noMirrors), "node a1 is not leaving"},
-		{Leave(made(t, "a1"), "a1", noMirrors), "no other node would be left to keep the data"},
-		{Replace(s, system.Node{ID: "a1", Region: "b", Identity: "new"}), "node a1 is in region a, not b"},
+		{AddNode(s, node("b1"), noMirrors), "there is no region b, only a"},
+		{StartLeave(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
+		{RemoveNode(s, "a9", noMirrors), `there is no node "a9", only a1, a2, a3`},
+		{CancelLeave(s, "a1", noMirrors), "node a1 is not leaving"},
+		{StartLeave(newState(t, "a1"), "a1", noMirrors), "no other node would be left to keep the data"},
+		{ReplaceNode(s, system.Node{ID: "a1", Region: "b", Identity: "new"}), "node a1 is in region a, not b"},
 	} {
-		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
+		if !errors.Is(tt.err, ErrRejected) || !strings.Contains(tt.err.Error(), tt.says) {
 			t.Errorf("%v, want %q", tt.err, tt.says)
 		}
 	}
-	before := made(t, "a1", "a2", "a3")
-	if err := Remove(s, "a1", noMirrors); err != nil {
+	before := newState(t, "a1", "a2", "a3")
+	if err := RemoveNode(s, "a1", noMirrors); err != nil {
 		t.Fatal(err)
 	}
-	if weaker := Weaker(before, s, noMirrors); len(weaker) != 1 || !strings.Contains(weaker[0], "no node to spare") {
+	if weaker := AddedWarnings(before, s, noMirrors); len(weaker) != 1 || !strings.Contains(weaker[0], "no node to spare") {
 		t.Errorf("AddedWarnings = %q, want one about fault tolerance", weaker)
 	}
 }
 
 // Adding or removing one node in a random cluster replaces at most one voter per group, unless the number of
 // voters changes.
-func TestOneNodeMovesOneVoter(t *testing.T) {
+func TestAddingOrRemovingNodeReplacesAtMostOneVoter(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
-		s := made(t, "a1", "a2", "a3", "b1", "b2", "c1")
+		s := newState(t, "a1", "a2", "a3", "b1", "b2", "c1")
 		numbers := map[string]bool{}
 		for i := range 20 {
 			before, err := system.Decode(s.Encode())
@@ -143,14 +143,14 @@ func TestOneNodeMovesOneVoter(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(s.Nodes) < 4 || rnd.IntN(2) == 0 {
-				err = Join(s, node(fmt.Sprintf("%c%d", 'a'+rnd.IntN(3), 10+i)), noMirrors)
+				err = AddNode(s, node(fmt.Sprintf("%c%d", 'a'+rnd.IntN(3), 10+i)), noMirrors)
 			} else {
-				err = Remove(s, s.Nodes[rnd.IntN(len(s.Nodes))].ID, noMirrors)
+				err = RemoveNode(s, s.Nodes[rnd.IntN(len(s.Nodes))].ID, noMirrors)
 			}
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			valid(t, s)
+			mustBeValid(t, s)
 			for _, g := range s.Groups {
 				was := before.Group(g.Name)
 				lost := 0
@@ -174,22 +174,22 @@ func TestOneNodeMovesOneVoter(t *testing.T) {
 	}
 }
 
-func TestRecover(t *testing.T) {
-	s := made(t, "a1", "a2", "b1", "b2")
+func TestRecoveredGroupsMoveBackAsNodesReturn(t *testing.T) {
+	s := newState(t, "a1", "a2", "b1", "b2")
 	for _, tt := range []struct {
 		what          string
 		change        func() error
 		system, group string // the nodes of groups system and a after the change
 	}{
-		{"region a is lost", func() error { return Recover(s, "system", "b1", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "a1 a2 b2 / "},
-		{"and its group recovered", func() error { return Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "b1 b2 / "},
-		{"one node is back, another away", func() error { return Return(s, []string{"a2", "b1"}, noMirrors) }, "a2 b1 b2 / ", "a2 b1 b2 / "},
-		{"all are back", func() error { return Return(s, []string{"a1", "a2", "b1", "b2"}, noMirrors) }, "a1 a2 b1 / b2", "a1 a2 b2 / "},
+		{"region a is lost", func() error { return RecoverGroup(s, "system", "b1", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "a1 a2 b2 / "},
+		{"and its group recovered", func() error { return RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors) }, "b1 b2 / ", "b1 b2 / "},
+		{"one node is back, another away", func() error { return ReplanRecovered(s, []string{"a2", "b1"}, noMirrors) }, "a2 b1 b2 / ", "a2 b1 b2 / "},
+		{"all are back", func() error { return ReplanRecovered(s, []string{"a1", "a2", "b1", "b2"}, noMirrors) }, "a1 a2 b1 / b2", "a1 a2 b2 / "},
 	} {
 		if err := tt.change(); err != nil {
 			t.Fatalf("%s: %v", tt.what, err)
 		}
-		valid(t, s)
+		mustBeValid(t, s)
 		for name, want := range map[string]string{"system": tt.system, "a": tt.group} {
 			g := *s.Group(name)
 			g.Numbers = nil
@@ -198,18 +198,18 @@ func TestRecover(t *testing.T) {
 			}
 		}
 	}
-	if a := s.Group("a"); a.RecoveredFrom != "" || !Outdated(s, "a", "b2") || Outdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
+	if a := s.Group("a"); a.RecoveredFrom != "" || !ReplicaOutdated(s, "a", "b2") || ReplicaOutdated(s, "a", fmt.Sprint("a1#", a.Numbers["a1"])) {
 		t.Errorf("unexpected recovered group %+v", a)
 	}
 }
 
 // A node change must not take a recovered group off the node that it is being recovered from.
-func TestTheOnlyDataStays(t *testing.T) {
-	s := made(t, "a1", "a2", "b1", "b2")
-	if err := errors.Join(Recover(s, "a", "b2", []string{"b1", "b2"}, noMirrors), Leave(s, "b2", noMirrors)); err != nil {
+func TestRecoverySourceKeepsReplicaWhenLeaving(t *testing.T) {
+	s := newState(t, "a1", "a2", "b1", "b2")
+	if err := errors.Join(RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors), StartLeave(s, "b2", noMirrors)); err != nil {
 		t.Fatal(err)
 	}
-	valid(t, s)
+	mustBeValid(t, s)
 	if a := s.Group("a"); !slices.Contains(a.Learners, "b2") || a.Numbers["b2"] < a.RecoveryGen {
 		t.Errorf("unexpected recovered group %+v", a)
 	}
@@ -217,22 +217,22 @@ func TestTheOnlyDataStays(t *testing.T) {
 
 // The Raft configuration still lists a replica that was lost with its disk. The node must not get that name
 // again.
-func TestAdoptLostReplica(t *testing.T) {
-	s := made(t, "a1", "a2", "a3")
+func TestAdoptMembersNeverReusesLostReplicaName(t *testing.T) {
+	s := newState(t, "a1", "a2", "a3")
 	now := map[string]Members{"a": {[]string{"a1", "a2", "a3"}, nil}}
 	n := node("a2")
 	n.Identity = "new"
-	if err := Replace(s, n); err != nil {
+	if err := ReplaceNode(s, n); err != nil {
 		t.Fatal(err)
 	}
-	Adopt(s, now)
+	AdoptMembers(s, now)
 	if got := describe(s.Group("a")); got != "a1 a3 / " {
 		t.Errorf("adopted replicas = %s, want a1 and a3", got)
 	}
-	if err := Primary(s, "a", noMirrors); !errors.Is(err, ErrRefused) {
+	if err := SetPrimary(s, "a", noMirrors); !errors.Is(err, ErrRejected) {
 		t.Fatal(err)
 	}
-	if err := Survive(s, "node", noMirrors); err != nil {
+	if err := SetSurvivalGoal(s, "node", noMirrors); err != nil {
 		t.Fatal(err)
 	}
 	if got := describe(s.Group("a")); !strings.Contains(got, "a2#") {
@@ -240,7 +240,7 @@ func TestAdoptLostReplica(t *testing.T) {
 	}
 }
 
-func TestMoves(t *testing.T) {
+func TestDescribeChangesListsReplicaAndRegionChanges(t *testing.T) {
 	before := &system.State{Groups: []system.Group{
 		{Name: "system", Voters: []string{"a-1", "a-2", "a-3"}, Learners: []string{"a-4"}},
 		{Name: "a", Voters: []string{"a-1", "a-2", "a-3"}, Learners: []string{"a-4"}},
@@ -252,18 +252,18 @@ func TestMoves(t *testing.T) {
 		{Name: "b", Voters: []string{"b-1"}},
 	}}
 	want := []string{"group system: a-1 becomes a learner, a-4 becomes a voter", "group a: a-1 leaves, a-4 becomes a voter, a-5 becomes a learner"}
-	if got := Moves(before, after); !slices.Equal(got, want) {
+	if got := DescribeChanges(before, after); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	after.Nodes = []system.Node{{ID: "a-1", Leaving: true}}
 	before.Witnesses, after.Regions = []string{"w"}, []system.Region{{Name: "w"}}
 	want = []string{"region w stops being a witness region", "group system: a-1 leaves, a-4 becomes a voter", want[1]}
-	if got := Moves(before, after); !slices.Equal(got, want) {
+	if got := DescribeChanges(before, after); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	before.Regions, after.Witnesses = []system.Region{{Name: "b"}}, []string{"b", "x"}
 	want = append([]string{want[0], "region x is new: a witness region without nodes, until some join there"}, want[1:]...)
-	if got := Moves(before, after); !slices.Equal(got, want) {
+	if got := DescribeChanges(before, after); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

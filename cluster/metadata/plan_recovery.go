@@ -10,25 +10,25 @@ import (
 
 // voidNumbers is the minimum count of replica numbers skipped when the system group is recovered. The lost
 // quorum may still be running behind a partition, and assigning numbers.
-const lifeNumbers = 1 << 20
+const voidNumbers = 1 << 20
 
 // RecoverGroup plans a new recovery generation for a group that has permanently lost quorum. The group restarts
 // from the replica named from, on the nodes that are up. Nodes that are down get new replicas when they return:
 // see [ReplanRecovered].
-func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) error {
+func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMirror) error {
 	g := s.Group(name)
 	if g == nil {
-		return refuse("there is no group %s", name)
+		return reject("there is no group %s", name)
 	}
 	regions := nodeRegions(s)
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return !slices.Contains(up, n.ID) || !slices.Contains(regions, n.Region) })
-	p, err := placement.PlanFrom(groups(s, append(s.RegionNames(), placement.System)...), Seats(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
+	p, err := placement.PlanFrom(groups(s, append(s.RegionNames(), placement.System)...), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
-		return refuse("%v", err)
+		return reject("%v", err)
 	}
 	next, ok := p.Group(name)
 	if !ok {
-		return refuse("no placement found for group %s", name)
+		return reject("no placement found for group %s", name)
 	}
 	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
@@ -36,7 +36,7 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 	}
 	if name == placement.System {
 		void := system.Numbers{First: s.LastNumber + 1}
-		s.LastNumber += lifeNumbers + rand.Uint64N(lifeNumbers) // random, so that recoveries on both sides of a partition get different generations
+		s.LastNumber += voidNumbers + rand.Uint64N(voidNumbers) // random, so that recoveries on both sides of a partition get different generations
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
@@ -51,7 +51,7 @@ func Recover(s *system.State, name, from string, up []string, mirrors Mirrors) e
 // are up. If that is all of them, the recovery is complete and the groups are placed from scratch. Until then,
 // a node that got a replica since the recovery keeps it while it is down, as in any other group. Every
 // recovered group must have a leader, because before that its data may exist on only one node.
-func Return(s *system.State, up []string, mirrors Mirrors) error {
+func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	recovered, members := recovering(s)
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
 	if !slices.ContainsFunc(s.Nodes, absent) {
@@ -61,9 +61,9 @@ func Return(s *system.State, up []string, mirrors Mirrors) error {
 		return plan(s, mirrors, recovered...)
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return absent(n) && !slices.Contains(members, n.ID) || n.Leaving })
-	p, err := placement.PlanFrom(groups(s), Seats(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
+	p, err := placement.PlanFrom(groups(s), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
-		return refuse("%v", err)
+		return reject("%v", err)
 	}
 	for _, name := range recovered {
 		if err := place(s, s.Group(name), p); err != nil {
@@ -86,13 +86,13 @@ func recovering(s *system.State) (names, members []string) {
 
 // PendingRecoveredGroup returns a recovered group in which a returning node is about to get a replica or a
 // vote, or "".
-func Awaits(s *system.State, node string, mirrors Mirrors) string {
+func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) string {
 	recovered, members := recovering(s)
 	if len(recovered) == 0 {
 		return ""
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n system.Node) bool { return n.ID != node && !slices.Contains(members, n.ID) || n.Leaving })
-	p, err := placement.PlanFrom(groups(s), Seats(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
+	p, err := placement.PlanFrom(groups(s), PlacementNodes(nodes, s.Witnesses, mirrors), s.Homes(), placement.GoalNode)
 	if err != nil {
 		return ""
 	}
@@ -110,7 +110,7 @@ func Awaits(s *system.State, node string, mirrors Mirrors) string {
 // ReplicaOutdated reports whether a replica belongs to an earlier recovery generation of its group. That
 // includes a generation started on the far side of a partition while the system group was being recovered on
 // this side.
-func Outdated(s *system.State, group, replica string) bool {
+func ReplicaOutdated(s *system.State, group, replica string) bool {
 	g, number := s.Group(group), placement.ReplicaNumber(replica)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }
 	return g != nil && (number < g.RecoveryGen || slices.ContainsFunc(s.VoidNumbers, void))

@@ -12,18 +12,18 @@ import (
 // AddRegion adds a region with its own group. No keys move. The region has no nodes yet, so the group starts on
 // nodes of other regions; up lists the reachable nodes. A witness region or a removed region becomes an
 // ordinary region again, and the home of its keys.
-func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error {
+func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) error {
 	r := s.Region(name)
 	switch {
 	case r != nil && !r.Removed:
-		return refuse("there is a region %s already", name)
+		return reject("there is a region %s already", name)
 	case r == nil && len(s.Regions) >= placement.MaxRegions:
-		return refuse("there are already %d regions, which is the maximum", len(s.Regions))
+		return reject("there are already %d regions, which is the maximum", len(s.Regions))
 	}
 	s.Witnesses = without(s.Witnesses, name)
 	if r != nil {
 		r.Removed = false
-		if name != CommonOwner(s) { // the default owner stays in the primary region
+		if name != DefaultOwner(s) { // the default owner stays in the primary region
 			s.Group(name).Home = name
 		}
 		return plan(s, mirrors)
@@ -42,17 +42,17 @@ func AddRegion(s *system.State, name string, up []string, mirrors Mirrors) error
 		}
 	}
 	if len(ready) <= len(g.Voters)/2 {
-		return refuse("a quorum of the new group's voters must be up: %s", strings.Join(g.Voters, ", "))
+		return reject("a quorum of the new group's voters must be up: %s", strings.Join(g.Voters, ", "))
 	}
 	return nil
 }
 
 // RemoveRegion removes a region. Its nodes leave the cluster, and its groups are rehomed to the nearest region.
-func RemoveRegion(s *system.State, name string, mirrors Mirrors) error {
+func RemoveRegion(s *system.State, name string, mirrors HasMirror) error {
 	if slices.Contains(s.Witnesses, name) {
 		for _, n := range s.Nodes {
 			if n.Region == name {
-				return refuse("witness region %s has the node %s, which must leave first: phononctl node leave %s", name, n.ID, n.ID)
+				return reject("witness region %s has the node %s, which must leave first: phononctl node leave %s", name, n.ID, n.ID)
 			}
 		}
 		s.Witnesses = without(s.Witnesses, name)
@@ -71,9 +71,9 @@ func RemoveRegion(s *system.State, name string, mirrors Mirrors) error {
 }
 
 // MakeWitness makes a region a witness, which votes but is home to no group. The region need not exist yet.
-func Witness(s *system.State, name string, mirrors Mirrors) error {
+func MakeWitness(s *system.State, name string, mirrors HasMirror) error {
 	if slices.Contains(s.Witnesses, name) {
-		return refuse("region %s is a witness region already", name)
+		return reject("region %s is a witness region already", name)
 	}
 	if slices.Contains(s.Homes(), name) {
 		if err := vacate(s, name); err != nil {
@@ -91,9 +91,9 @@ func vacate(s *system.State, name string) error {
 	case !slices.Contains(homes, name):
 		return unknownRegion(s, name)
 	case s.Group(placement.System).Home == name && len(homes) > 1:
-		return refuse("region %s is the primary region: choose another one first: phononctl region primary NAME", name)
+		return reject("region %s is the primary region: choose another one first: phononctl region primary NAME", name)
 	case len(homes) == 1:
-		return refuse("region %s is the only one that can have keys", name)
+		return reject("region %s is the only one that can have keys", name)
 	}
 	distance := placement.ByOrder(homes)
 	others := without(homes, name)
@@ -110,17 +110,17 @@ func vacate(s *system.State, name string) error {
 
 // SetPrimary makes a region the home of the system group and of the [DefaultOwner], if there is one. Keys that
 // a rule places in that group move with it.
-func Primary(s *system.State, name string, mirrors Mirrors) error {
+func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	first := s.Group(placement.System)
 	switch {
 	case slices.Contains(s.Witnesses, name):
-		return refuse("region %s is a witness region and cannot be home to keys: phononctl region add %s makes it an ordinary one", name, name)
+		return reject("region %s is a witness region and cannot be home to keys: phononctl region add %s makes it an ordinary one", name, name)
 	case !slices.Contains(s.Homes(), name):
 		return unknownRegion(s, name)
 	case first.Home == name:
-		return refuse("region %s is the primary region already", name)
+		return reject("region %s is the primary region already", name)
 	case !slices.ContainsFunc(s.Nodes, func(n system.Node) bool { return n.Region == name && !n.Leaving }):
-		return refuse("region %s has no node: start one there first", name)
+		return reject("region %s has no node: start one there first", name)
 	}
 	s.Groups = slices.Clone(s.Groups)
 	s.Group(placement.System).Home = name
@@ -128,7 +128,7 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 	if s.Migration != nil { // the keys must end up in the primary region after the migration
 		to = s.Migration.KeyPlacement
 	}
-	if owner := commonOwner(to); owner != "" {
+	if owner := defaultOwner(to); owner != "" {
 		s.Group(owner).Home = name
 	}
 	return plan(s, mirrors)
@@ -136,9 +136,9 @@ func Primary(s *system.State, name string, mirrors Mirrors) error {
 
 // DefaultOwner returns the group that owns all keys matching no rule, or "" if those keys are spread. Like the
 // system group, it is homed in the primary region.
-func CommonOwner(s *system.State) string { return commonOwner(s.KeyPlacement()) }
+func DefaultOwner(s *system.State) string { return defaultOwner(s.KeyPlacement()) }
 
-func commonOwner(p system.KeyPlacement) string {
+func defaultOwner(p system.KeyPlacement) string {
 	owner := p.Slots[0].Region
 	if slices.ContainsFunc(p.Slots, func(r system.Slots) bool { return r.Region != owner }) {
 		return ""
@@ -147,7 +147,7 @@ func commonOwner(p system.KeyPlacement) string {
 }
 
 // RegionVacant reports whether a region was removed and its group can own no keys.
-func Vacant(s *system.State, name string) bool {
+func RegionVacant(s *system.State, name string) bool {
 	r := s.Region(name)
 	return r != nil && r.Removed && !ownsKeys(s, name)
 }
@@ -167,14 +167,14 @@ func ownsKeys(s *system.State, name string) bool {
 }
 
 // SetSurvivalGoal changes the survival goal and replans the replicas.
-func Survive(s *system.State, goal string, mirrors Mirrors) error {
+func SetSurvivalGoal(s *system.State, goal string, mirrors HasMirror) error {
 	g, err := placement.ParseGoal(strings.ToLower(goal))
 	if err != nil {
-		return refuse("%v", err)
+		return reject("%v", err)
 	}
 	s.Goal = string(g)
 	if err = planGoal(s, mirrors); errors.Is(err, placement.ErrImpossible) {
-		return refuse("%v", err) // without plan's advice to choose the other goal
+		return reject("%v", err) // without plan's advice to choose the other goal
 	}
 	return err
 }
@@ -183,7 +183,7 @@ func Survive(s *system.State, goal string, mirrors Mirrors) error {
 func nodeRegions(s *system.State) []string { return append(s.Homes(), s.Witnesses...) }
 
 func unknownRegion(s *system.State, name string) error {
-	return refuse("there is no region %q, only %s", name, strings.Join(nodeRegions(s), ", "))
+	return reject("there is no region %q, only %s", name, strings.Join(nodeRegions(s), ", "))
 }
 
 func without(list []string, name string) []string {

@@ -12,8 +12,8 @@ import (
 	"phonond/fsm/system"
 )
 
-func TestRegions(t *testing.T) {
-	s := made(t, "a1", "a2", "a3", "b1", "b2")
+func TestRegionChangesRehomeGroups(t *testing.T) {
+	s := newState(t, "a1", "a2", "a3", "b1", "b2")
 	up := []string{"a1", "a2", "b1", "b2"}
 	homes := func() string {
 		var list []string
@@ -29,23 +29,23 @@ func TestRegions(t *testing.T) {
 	}{
 		{"a new region", func() error { return AddRegion(s, "c", up, noMirrors) }, "system in a, a in a, b in b, c in c"},
 		{"its first nodes", func() error {
-			return errors.Join(Join(s, node("c1"), noMirrors), Join(s, node("c2"), noMirrors), Join(s, node("c3"), noMirrors))
+			return errors.Join(AddNode(s, node("c1"), noMirrors), AddNode(s, node("c2"), noMirrors), AddNode(s, node("c3"), noMirrors))
 		}, "system in a, a in a, b in b, c in c"},
-		{"another primary region", func() error { return Primary(s, "c", noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"the goal region", func() error { return Survive(s, "Region", noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"the goal node", func() error { return Survive(s, "node", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"another primary region", func() error { return SetPrimary(s, "c", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"the goal region", func() error { return SetSurvivalGoal(s, "Region", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"the goal node", func() error { return SetSurvivalGoal(s, "node", noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"a region is removed", func() error { return RemoveRegion(s, "b", noMirrors) }, "system in c, a in c, b in a, c in c"},
 		{"and comes back", func() error { return AddRegion(s, "b", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"one only votes", func() error { return Witness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"one only votes", func() error { return MakeWitness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"it has a home again, but not for all keys", func() error { return AddRegion(s, "a", nil, noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"and only votes again", func() error { return Witness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
-		{"so does a new one", func() error { return Witness(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"and only votes again", func() error { return MakeWitness(s, "a", noMirrors) }, "system in c, a in c, b in b, c in c"},
+		{"so does a new one", func() error { return MakeWitness(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
 		{"which is removed", func() error { return RemoveRegion(s, "w", noMirrors) }, "system in c, a in c, b in b, c in c"},
 	} {
 		if err := tt.change(); err != nil {
 			t.Fatalf("%s: %v", tt.what, err)
 		}
-		valid(t, s)
+		mustBeValid(t, s)
 		if got := homes(); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.what, got, tt.want)
 		}
@@ -59,36 +59,36 @@ func TestRegions(t *testing.T) {
 		says string
 	}{
 		{AddRegion(s, "c", up, noMirrors), "there is a region c already"},
-		{AddRegion(made(t, "a1"), "d", nil, noMirrors), "a quorum of the new group's voters must be up"},
+		{AddRegion(newState(t, "a1"), "d", nil, noMirrors), "a quorum of the new group's voters must be up"},
 		{RemoveRegion(s, "c", noMirrors), "region c is the primary region: choose another one first"},
 		{RemoveRegion(s, "a", noMirrors), "witness region a has the node a1, which must leave first"},
 		{RemoveRegion(s, "x", noMirrors), `there is no region "x", only b, c, a`},
-		{RemoveRegion(made(t, "a1"), "a", noMirrors), "region a is the only one that can have keys"},
-		{Primary(s, "a", noMirrors), "region a is a witness region and cannot be home to keys"},
-		{Primary(s, "x", noMirrors), `there is no region "x", only b, c, a`},
-		{Primary(s, "c", noMirrors), "region c is the primary region already"},
-		{Witness(s, "a", noMirrors), "region a is a witness region already"},
-		{Survive(s, "zone", noMirrors), `unknown survival goal "zone"`},
-		{Survive(made(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
+		{RemoveRegion(newState(t, "a1"), "a", noMirrors), "region a is the only one that can have keys"},
+		{SetPrimary(s, "a", noMirrors), "region a is a witness region and cannot be home to keys"},
+		{SetPrimary(s, "x", noMirrors), `there is no region "x", only b, c, a`},
+		{SetPrimary(s, "c", noMirrors), "region c is the primary region already"},
+		{MakeWitness(s, "a", noMirrors), "region a is a witness region already"},
+		{SetSurvivalGoal(s, "zone", noMirrors), `unknown survival goal "zone"`},
+		{SetSurvivalGoal(newState(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
 	} {
 		if strings.Contains(tt.err.Error(), "phononctl survive") {
 			t.Errorf("error %q suggests the survival goal that is already set", tt.err)
 		}
-		if !errors.Is(tt.err, ErrRefused) || !strings.Contains(tt.err.Error(), tt.says) {
+		if !errors.Is(tt.err, ErrRejected) || !strings.Contains(tt.err.Error(), tt.says) {
 			t.Errorf("%v, want %q", tt.err, tt.says)
 		}
 	}
 }
 
 // Keys without a rule end up in the new primary region, and any second migration is rejected meanwhile.
-func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
-	s := made(t, "a1", "a2", "b1", "b2")
+func TestPrimaryRegionChangeDuringMigration(t *testing.T) {
+	s := newState(t, "a1", "a2", "b1", "b2")
 	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {
 		if err := PlaceDefault(s, where, noMirrors); err != nil {
 			t.Fatal(err)
 		}
-		for _, err := range []error{PlaceDefault(s, where, noMirrors), Place(s, "x:", Default, noMirrors), Place(s, "x:", "a", noMirrors)} {
-			if !errors.Is(err, errMoving) {
+		for _, err := range []error{PlaceDefault(s, where, noMirrors), PlacePrefix(s, "x:", Default, noMirrors), PlacePrefix(s, "x:", "a", noMirrors)} {
+			if !errors.Is(err, errMigrating) {
 				t.Errorf("second migration = %v, want errMigrating", err)
 			}
 		}
@@ -96,23 +96,23 @@ func TestThePrimaryRegionChangesWhileKeysMove(t *testing.T) {
 		if s.Group(placement.System).Home == primary {
 			primary = "a"
 		}
-		if err := Primary(s, primary, noMirrors); err != nil {
+		if err := SetPrimary(s, primary, noMirrors); err != nil {
 			t.Fatal(err)
 		}
 		s.FinishMigration()
-		valid(t, s)
-		if owner := CommonOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
+		mustBeValid(t, s)
+		if owner := DefaultOwner(s); where == placement.DefaultPrimary && s.Group(owner).Home != primary {
 			t.Errorf("default owner is homed in %s, want primary region %s", s.Group(owner).Home, primary)
 		}
 	}
 }
 
 // The placement rules stay consistent as regions are added and the primary region changes.
-func TestPlace(t *testing.T) {
-	s := made(t, "a1", "a2", "b1", "b2", "c1", "c2")
+func TestPlacementRulesFollowRegionChanges(t *testing.T) {
+	s := newState(t, "a1", "a2", "b1", "b2", "c1", "c2")
 	place := func(prefix, where string) func() error {
 		return func() error {
-			err := Place(s, prefix, where, noMirrors)
+			err := PlacePrefix(s, prefix, where, noMirrors)
 			if err == nil {
 				s.FinishMigration()
 			}
@@ -130,7 +130,7 @@ func TestPlace(t *testing.T) {
 		{"they are spread over it, too", place("jobs:", Spread), "jobs:= over a,b,c,d"},
 		{"they go back", place("jobs:", Default), ""},
 		{"others go to a region", place("eu:", "b"), "eu:=b"},
-		{"which becomes the primary one", func() error { return Primary(s, "b", noMirrors) }, "eu:=b"},
+		{"which becomes the primary one", func() error { return SetPrimary(s, "b", noMirrors) }, "eu:=b"},
 		{"and has them together with all others", place("eu:", "b"), "eu:=a"},
 	} {
 		got := ""
@@ -156,10 +156,10 @@ func TestPlace(t *testing.T) {
 
 // Every accepted random change must yield valid metadata in which each group has voters and a preferred leader
 // on nodes that are not leaving.
-func TestRegionsStayConsistent(t *testing.T) {
+func TestRandomRegionChangesKeepMetadataValid(t *testing.T) {
 	for seed := range uint64(300) {
 		rnd := rand.New(rand.NewPCG(seed, 7))
-		s := made(t, "a1", "a2", "b1", "b2")
+		s := newState(t, "a1", "a2", "b1", "b2")
 		for step := range 40 {
 			region := string(rune('a' + rnd.IntN(5)))
 			next, err := system.Decode(s.Encode())
@@ -177,22 +177,22 @@ func TestRegionsStayConsistent(t *testing.T) {
 			case 1:
 				err = RemoveRegion(next, region, noMirrors)
 			case 2:
-				err = Primary(next, region, noMirrors)
+				err = SetPrimary(next, region, noMirrors)
 			case 3:
-				err = Witness(next, region, noMirrors)
+				err = MakeWitness(next, region, noMirrors)
 			case 4:
-				err = Survive(next, []string{"node", "region"}[rnd.IntN(2)], noMirrors)
+				err = SetSurvivalGoal(next, []string{"node", "region"}[rnd.IntN(2)], noMirrors)
 			case 5, 6:
 				id := fmt.Sprint(region, step+3)
-				err = Join(next, system.Node{ID: id, Region: region, Identity: id}, noMirrors)
+				err = AddNode(next, system.Node{ID: id, Region: region, Identity: id}, noMirrors)
 			case 7:
 				i := slices.IndexFunc(next.Nodes, func(n system.Node) bool { return n.Leaving })
 				if i < 0 {
 					continue
 				}
-				err = Remove(next, next.Nodes[i].ID, noMirrors)
+				err = RemoveNode(next, next.Nodes[i].ID, noMirrors)
 			}
-			if errors.Is(err, ErrRefused) {
+			if errors.Is(err, ErrRejected) {
 				continue
 			}
 			if err != nil {

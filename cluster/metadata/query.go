@@ -10,15 +10,15 @@ import (
 
 // These settings, while not empty, pause membership changes and key migration respectively.
 const (
-	MembersPaused = "members-paused"
-	MovesPaused   = "moves-paused"
+	MembersPaused   = "members-paused"
+	MigrationPaused = "moves-paused"
 )
 
 // Reason returns the text of err for operators, without the prefix of [ErrRejected].
-func Reason(err error) string { return strings.TrimPrefix(err.Error(), ErrRefused.Error()+": ") }
+func Reason(err error) string { return strings.TrimPrefix(err.Error(), ErrRejected.Error()+": ") }
 
 // ReplicaNames returns the names of the replicas assigned to a group.
-func Names(g *system.Group) (voters, learners []string) {
+func ReplicaNames(g *system.Group) (voters, learners []string) {
 	for _, node := range g.Voters {
 		voters = append(voters, placement.ReplicaName(node, g.Numbers[node]))
 	}
@@ -29,12 +29,12 @@ func Names(g *system.Group) (voters, learners []string) {
 }
 
 // MembersMatch reports whether a group's Raft configuration matches its assignment in s.
-func Placed(s *system.State, group string, members []placement.Member) bool {
+func MembersMatch(s *system.State, group string, members []placement.Member) bool {
 	spec := s.Group(group)
 	if s.Features < system.FeatureMembers || spec == nil {
 		return true
 	}
-	voters, learners := Names(spec)
+	voters, learners := ReplicaNames(spec)
 	for _, m := range members {
 		if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
 			return false
@@ -45,14 +45,14 @@ func Placed(s *system.State, group string, members []placement.Member) bool {
 
 // DefaultPlacement returns the placement of keys that match no rule.
 func DefaultPlacement(s *system.State) placement.Default {
-	if CommonOwner(s) == "" {
+	if DefaultOwner(s) == "" {
 		return placement.DefaultSpread
 	}
 	return placement.DefaultPrimary
 }
 
 // PlacementRules returns the cluster's placement rules. Each names a group or [placement.Everywhere].
-func Rules(s *system.State) (rules []placement.Rule) {
+func PlacementRules(s *system.State) (rules []placement.Rule) {
 	for _, r := range s.Rules {
 		rules = append(rules, placement.Rule(r))
 	}

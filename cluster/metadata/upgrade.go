@@ -64,14 +64,14 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
 			releases[system.Features-1])
 	}
-	var deaf []string // they ignore the hold, and raise the level if they lead the system group
+	var unaware []string // they ignore the hold, and raise the level if they lead the system group
 	for _, node := range s.Nodes {
 		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
-			deaf = append(deaf, node.ID)
+			unaware = append(unaware, node.ID)
 		}
 	}
-	if len(deaf) > 0 {
-		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s", strings.Join(deaf, ", "))
+	if len(unaware) > 0 {
+		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s", strings.Join(unaware, ", "))
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ func stateOf(level int, held string) *system.State {
 }
 
 // Each case is one stage of an upgrade from an older release.
-func TestUpgrade(t *testing.T) {
+func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 	newest := system.Features
 	all := FeatureLevels{"a": newest, "b": newest, "c": newest}
 	for name, tt := range map[string]struct {
@@ -57,7 +57,7 @@ func TestUpgrade(t *testing.T) {
 }
 
 // The error suggests finishing the upgrade only if a hold is what blocks the change.
-func TestCheck(t *testing.T) {
+func TestFeatureLevelErrorMentionsHoldOnlyIfHeld(t *testing.T) {
 	if err := CheckFeatureLevel(stateOf(3, "yes"), 3); err != nil {
 		t.Error(err)
 	}

@@ -54,7 +54,7 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	led, since := c.led, c.applied
 	c.led = g.IsLeader()
 	c.applied, _ = g.Digest()
-	if !c.led || metadata.Placed(l.State.Load(), g.Name(), g.Configuration()) {
+	if !c.led || metadata.MembersMatch(l.State.Load(), g.Name(), g.Configuration()) {
 		c.waits = ""
 		g.SetChangeBlocker("")
 		return
@@ -91,11 +91,11 @@ func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, 
 	if s.Settings[metadata.MembersPaused] != "" {
 		return placement.Step{Blocker: "membership changes are paused: phononctl node resume"}, nil
 	}
-	if metadata.Outdated(s, g.Name(), g.Replica()) {
+	if metadata.ReplicaOutdated(s, g.Name(), g.Replica()) {
 		l.State.Follow(resp.Str(s.Encode())) // retires this replica, which leads an earlier recovery generation of the group
-		return step, metadata.ErrNotUp
+		return step, metadata.ErrStarting
 	}
-	voters, learners := metadata.Names(s.Group(g.Name()))
+	voters, learners := metadata.ReplicaNames(s.Group(g.Name()))
 	step = placement.NextStep(g.Replica(), g.ProbeMembers(since), voters, learners)
 	if step.Action == "" {
 		return step, nil

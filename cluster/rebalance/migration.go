@@ -85,7 +85,7 @@ func (m *mover) run() error {
 		switch {
 		case at.Cleared == fsm.AllSlots:
 			return nil
-		case at.Closed == at.Cleared && m.State.Load().Settings[metadata.MovesPaused] != "":
+		case at.Closed == at.Cleared && m.State.Load().Settings[metadata.MigrationPaused] != "":
 			return nil
 		case !m.from.IsLeader() || m.superseded():
 			return nil

@@ -114,7 +114,7 @@ func (m *Manager) Open(g *membership.Genesis, target *mirror.Target, table *atom
 			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.DamageAdvice)
 		case current == nil:
 			continue // Run opens it once this node's metadata includes the group
-		case metadata.Outdated(state, name, replica) && current.RecoveredFrom != replica:
+		case metadata.ReplicaOutdated(state, name, replica) && current.RecoveredFrom != replica:
 			m.identity.Drop(dir) // the group was recovered while this node was down
 			continue
 		}

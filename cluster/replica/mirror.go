@@ -49,12 +49,12 @@ func (s mirrorSource) SinceLeader() time.Duration {
 // replica returns its own number, which is also outdated when read as a generation.
 func (s mirrorSource) Life() uint64 {
 	state := s.manager.State.Load()
-	if g := state.Group(s.Name()); g != nil && !metadata.Outdated(state, s.Name(), s.Replica()) {
+	if g := state.Group(s.Name()); g != nil && !metadata.ReplicaOutdated(state, s.Name(), s.Replica()) {
 		return g.RecoveryGen
 	}
 	return placement.ReplicaNumber(s.Replica())
 }
 
 func (s mirrorSource) Outdated(generation uint64) bool {
-	return metadata.Outdated(s.manager.State.Load(), s.Name(), placement.ReplicaName(s.manager.node, generation))
+	return metadata.ReplicaOutdated(s.manager.State.Load(), s.Name(), placement.ReplicaName(s.manager.node, generation))
 }

@@ -52,7 +52,7 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 	name := placement.ReplicaName(m.node, spec.Numbers[m.node])
 	old := set.retired[spec.Name]
 	switch local := set.active[spec.Name]; {
-	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()): // s predates the recovery; the next pass reads newer metadata
+	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()): // s predates the recovery; the next pass reads newer metadata
 	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
 		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
@@ -62,7 +62,7 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 		}
 	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
 		// The node's removal was cancelled just after it deleted the replica. An empty replica must not vote under that name.
-		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.Renumber(s, spec.Name, name) }); err != nil {
+		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.RenumberReplica(s, spec.Name, name) }); err != nil {
 			m.Log.Error("failed to assign a new replica number", "group", spec.Name, "error", err)
 		}
 	case local == nil && wanted:
@@ -130,7 +130,7 @@ func (m *Manager) CheckComplete() error {
 			return fmt.Errorf("the replica of group %s is being copied", spec.Name)
 		}
 	}
-	if name := metadata.Awaits(s, m.node, m.Settings.Mirror.Has); name != "" {
+	if name := metadata.PendingRecoveredGroup(s, m.node, m.Settings.Mirror.Has); name != "" {
 		return fmt.Errorf("group %s was recovered without this node, which will get a new replica shortly", name)
 	}
 	return nil

@@ -21,7 +21,7 @@ import (
 // RetireOutdated takes the replicas of earlier recovery generations out of service.
 func (m *Manager) RetireOutdated(s *system.State) {
 	for name, g := range m.Groups() {
-		if metadata.Outdated(s, name, g.Replica()) {
+		if metadata.ReplicaOutdated(s, name, g.Replica()) {
 			m.retire(g)
 		}
 	}
