@@ -58,11 +58,11 @@ var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNo
 func TestBootstrapCreatesValidMetadata(t *testing.T) {
 	n := unstarted(t, "e1", "east")
 	n.cfg.Config.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}}
-	a, _, err := membership.Make(n.cfg.Config, three, nil)
+	a, _, err := membership.Bootstrap(n.cfg.Config, three, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, _, err := membership.Make(n.cfg.Config, three, nil)
+	b, _, err := membership.Bootstrap(n.cfg.Config, three, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestBootstrapCreatesValidMetadata(t *testing.T) {
 		t.Errorf("groups = %v, want system, east, west", names)
 	}
 	n.cfg.Config.SurvivalGoal = placement.GoalRegion
-	if _, _, err := membership.Make(n.cfg.Config, three, nil); err == nil {
+	if _, _, err := membership.Bootstrap(n.cfg.Config, three, nil); err == nil {
 		t.Error("Bootstrap accepted survival goal region with only two regions")
 	}
 }
@@ -101,7 +101,7 @@ func TestMirrorAtBootstrapAddsSecondReplica(t *testing.T) {
 		if early {
 			n.cfg.Config.Mirror = mirrors
 		}
-		g, _, err := membership.Make(n.cfg.Config, nodes, nil)
+		g, _, err := membership.Bootstrap(n.cfg.Config, nodes, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 // Ignored returns a warning for each setting that has no effect because the cluster was bootstrapped with
 // another value. It reads the cluster's values from the data directory.
 func Ignored(conf *config.Config) []string {
-	if s := membership.StateIn(conf.DataDir); s != nil {
+	if s := membership.SavedState(conf.DataDir); s != nil {
 		return membership.IgnoredSettings(conf, s)
 	}
 	return nil

@@ -114,7 +114,7 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 	} {
 		n := unstarted(t, "e1", "east")
 		n.cfg.Config.DefaultPlacement, n.cfg.Config.PlacementRules = tt.by, tt.rules
-		g, _, err := membership.Make(n.cfg.Config, three, nil)
+		g, _, err := membership.Bootstrap(n.cfg.Config, three, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

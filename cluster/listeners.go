@@ -26,14 +26,14 @@ func (n *Node) openMux() (err error) {
 	n.mux, err = transport.New(transport.Config{
 		Network: n.cfg.Network, Addr: conf.Cluster.Listen, TLS: n.cfg.ClusterTLS, Log: n.log,
 		Self:    transport.Identity{ClusterName: conf.Cluster.Name, Region: n.self.Region, Node: n.self.ID},
-		Resolve: n.book.Addr, Trust: n.membership.Acquaint,
+		Resolve: n.book.Addr, Trust: n.membership.ExchangePositions,
 	})
 	if err != nil {
 		return err
 	}
 	n.membership.Mux = n.mux
 	hellos := n.mux.Handle(transport.Hello, "")
-	n.tasks.Go(func() { n.membership.AnswerHellos(hellos) })
+	n.tasks.Go(func() { n.membership.ServeHellos(hellos) })
 	return nil
 }
 
@@ -125,7 +125,7 @@ func (n *Node) openGossip() (err error) {
 func (n *Node) gossipConfig() gossip.Config {
 	conf := n.cfg.Config
 	return gossip.Config{
-		Self: membership.Member(n.me()), ClusterName: conf.Cluster.Name, BindAddr: conf.Gossip.Listen, AdvertiseAddr: conf.GossipAddr(),
+		Self: membership.GossipMember(n.me()), ClusterName: conf.Cluster.Name, BindAddr: conf.Gossip.Listen, AdvertiseAddr: conf.GossipAddr(),
 		Keys: n.cfg.GossipKeys, Transport: n.cfg.Gossip, WAN: len(conf.Regions) > 1, Seeds: n.seeds, Lookup: n.cfg.Lookup, Log: n.log,
 		OnChange: func(ms []gossip.Member) {
 			for _, m := range ms {
@@ -154,7 +154,7 @@ func (n *Node) seeds() []string {
 // loadUsers sets the ACL users before the first client connects: from the saved metadata if there is any,
 // otherwise from the configuration.
 func (n *Node) loadUsers(server *redisproto.Server) error {
-	if s := membership.StateIn(n.cfg.Config.DataDir); s != nil {
+	if s := membership.SavedState(n.cfg.Config.DataDir); s != nil {
 		server.SetUsers(s.Users)
 		return nil
 	}

@@ -49,13 +49,13 @@ func (n *Node) follow(text resp.Value) {
 			n.replicas.RetireOutdated(s)
 		}
 		if s.Epoch != old.Epoch || s.RecoveryGen() != old.RecoveryGen() {
-			n.membership.KeepState(s)
+			n.membership.SaveState(s)
 		}
 	}
 	if err != nil {
 		n.cfg.Fatal(err) // with stale metadata, this node would route commands to the wrong groups
 	}
-	if err == nil && membership.Gone(s, n.self) {
+	if err == nil && membership.IdentityRevoked(s, n.self) {
 		n.cfg.Fatal(membership.ErrLeft)
 	}
 }

@@ -125,7 +125,7 @@ func (n *Node) openData() error {
 	}
 	n.log = n.log.With("node", id.Node)
 	n.self = system.Node{
-		ID: id.Node, Region: id.Region, Identity: id.Seat, Incarnation: id.Incarnation, Version: n.cfg.Version,
+		ID: id.Node, Region: id.Region, Identity: id.Mark, Incarnation: id.Incarnation, Version: n.cfg.Version,
 		ClusterAddr: conf.ClusterAddr(), RESPAddr: conf.RESPAddr(), GossipAddr: conf.GossipAddr(),
 	}
 	n.book, err = gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), n.log)
@@ -202,7 +202,7 @@ func (n *Node) findAndJoin() error {
 	if err != nil {
 		return err
 	}
-	state, err := membership.LastState(n.cfg.Config.DataDir, g)
+	state, err := membership.LoadState(n.cfg.Config.DataDir, g)
 	if err != nil {
 		n.log.Warn("cannot load the saved cluster metadata; starting from the bootstrap metadata", "error", err)
 	}
@@ -252,7 +252,7 @@ func (n *Node) run(r *route.Router) {
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){
 		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
-		n.membership.TellPositions, n.membership.FindAgain, n.membership.CompleteChanges,
+		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges,
 		n.leader.PreferHome, n.leader.Shed, n.leader.LeaveSlowDisk, n.leader.ChangeMembers,
 	} {
 		n.tasks.Go(task)

@@ -54,7 +54,7 @@ func (n *Node) stop(ctx context.Context) {
 	n.starting.Wait()
 	n.stopClients(ctx)
 	if r := n.router.Load(); r != nil {
-		n.membership.TellLast(ctx)
+		n.membership.ReportFinalPosition(ctx)
 		r.AbortDetached()
 		n.peers.Close()
 		r.Sessions.Close()

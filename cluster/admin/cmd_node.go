@@ -78,7 +78,7 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 		if node := s.Node(id); node != nil && !forced(args) {
 			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 			defer cancel()
-			if group := c.Membership.Needing(ctx, s, node); group != "" {
+			if group := c.Membership.LeaderlessGroup(ctx, s, node); group != "" {
 				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRejected, group, id)
 			}
 		}

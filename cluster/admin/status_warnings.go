@@ -34,7 +34,7 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		list = append(list, replicaWarnings(state, &g)...)
 		list = append(list, leaderWarnings(state, groups, &g)...)
 	}
-	if refusals := c.Membership.Refusals.Load(); refusals != nil {
+	if refusals := c.Membership.Rejections.Load(); refusals != nil {
 		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
 			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*refusals)[addr]))
 		}

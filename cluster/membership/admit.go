@@ -19,7 +19,7 @@ import (
 // admit's requests to groups, and must be shorter than helloTimeout.
 const (
 	aliveTimeout = time.Second
-	seatTimeout  = 2500 * time.Millisecond
+	admitTimeout = 2500 * time.Millisecond
 )
 
 // admit fills in the reply a to the hello of a node with an empty data directory. It rejects the node if
@@ -29,20 +29,20 @@ const (
 // If the level is too low but all nodes support a sufficient one, admit raises it. The joining node cannot
 // serve RPCs yet, so its level is taken from its hello. This lets a cluster that lost a disk before an upgrade
 // still replace the node.
-func (m *Membership) giveSeat(a *hello, h hello) bool {
+func (m *Membership) admit(a *hello, h hello) bool {
 	node := h.Node
 	if !m.Running() {
 		a.Wait = metadata.ErrStarting.Error()
 		return true
 	}
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, admitTimeout)
 	defer cancel()
 	state, err := m.State.Latest(ctx)
 	if err != nil {
 		a.Wait = err.Error()
 		return true
 	}
-	lost, free := m.lostSeat(ctx, a, state, node)
+	lost, free := m.replaceable(ctx, a, state, node)
 	if !free {
 		return true
 	}
@@ -70,7 +70,7 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 	})
 	switch {
 	case errors.Is(err, metadata.ErrRejected):
-		a.Refused = fmt.Sprintf("node %s cannot join: %s", node.ID, metadata.Reason(err))
+		a.Rejected = fmt.Sprintf("node %s cannot join: %s", node.ID, metadata.Reason(err))
 	case err != nil:
 		a.Wait = err.Error()
 	default:
@@ -82,17 +82,17 @@ func (m *Membership) giveSeat(a *hello, h hello) bool {
 
 // replaceable returns the member identity that a node had with its previous data directory, or "" if it is new.
 // If that identity is still running or a group may need it, replaceable fills in the reply a and returns false.
-func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State, node system.Node) (seat string, free bool) {
+func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.State, node system.Node) (identity string, free bool) {
 	old := state.Node(node.ID)
 	if old == nil || old.Identity == node.Identity {
 		return "", true
 	}
 	m.Learn(*old) // it may have joined a moment ago
 	if addr, up := m.upWith(node.ID, old.Identity); up {
-		a.Refused = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id", node.ID, addr)
+		a.Rejected = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id", node.ID, addr)
 		return "", false
 	}
-	if group := m.Needing(ctx, state, old); group != "" {
+	if group := m.LeaderlessGroup(ctx, state, old); group != "" {
 		a.Wait = fmt.Sprintf("group %s has no leader, and may need the previous data directory of node %s to elect one: start the node with that directory, or first start another node of the group", group, node.ID)
 		return "", false
 	}
@@ -101,7 +101,7 @@ func (m *Membership) lostSeat(ctx context.Context, a *hello, state *system.State
 
 // LeaderlessGroup returns a group without a leader in which node may be a voter, or "". Without that node's
 // data directory, the group might never elect a leader again.
-func (m *Membership) Needing(ctx context.Context, s *system.State, node *system.Node) string {
+func (m *Membership) LeaderlessGroup(ctx context.Context, s *system.State, node *system.Node) string {
 	for _, g := range s.Groups {
 		if g.Name == placement.System || g.Home != node.Region && !slices.Contains(g.Voters, node.ID) {
 			continue
@@ -121,7 +121,7 @@ func (m *Membership) newerState() (*system.State, error) {
 	if !m.Running() {
 		return nil, metadata.ErrStarting
 	}
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, seatTimeout)
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, admitTimeout)
 	defer cancel()
 	return m.State.Latest(ctx)
 }

@@ -23,8 +23,8 @@ const genesisFile = "cluster.json"
 // joinRetryInterval is how often a node without a cluster greets the others, and joinLogInterval how often it
 // logs what it is waiting for.
 const (
-	askEvery = 200 * time.Millisecond
-	sayEvery = 10 * time.Second
+	joinRetryInterval = 200 * time.Millisecond
+	joinLogInterval   = 10 * time.Second
 )
 
 // Find joins or bootstraps this node's cluster, and returns its genesis and id.
@@ -37,7 +37,7 @@ func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, e
 	if err != nil {
 		return nil, id, err
 	}
-	if seat := g.State.Node(m.Self().ID); seat == nil || seat.Identity != m.Self().Identity {
+	if member := g.State.Node(m.Self().ID); member == nil || member.Identity != m.Self().Identity {
 		return nil, id, fmt.Errorf("%s describes a cluster that this node does not belong to: the data directory mixes files from two different directories", genesisFile)
 	}
 	return g, id, nil
@@ -69,20 +69,20 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 	case !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	}
-	var said time.Time
+	var logged time.Time
 	for {
-		answers, missing := m.greetAll(ctx)
-		g, err := m.decide(answers, missing)
+		replies, missing := m.greetAll(ctx)
+		g, err := m.decide(replies, missing)
 		if err != nil {
 			return nil, err
 		}
 		if g != nil {
 			return g, writeJSON(path, g)
 		}
-		waits := reasons(answers)
+		waits := waitReasons(replies)
 		m.Waits.Store(&waits)
-		if time.Since(said) > sayEvery {
-			said = time.Now()
+		if time.Since(logged) > joinLogInterval {
+			logged = time.Now()
 			if len(waits) > 0 {
 				m.Log.Info("waiting to be admitted to the cluster", "reasons", waits)
 			} else if len(missing) > 0 {
@@ -92,7 +92,7 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(askEvery):
+		case <-time.After(joinRetryInterval):
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (m *Membership) whyMissing(err error) string {
 }
 
 // greetAll greets all configured nodes concurrently. missing lists the addresses that did not respond.
-func (m *Membership) greetAll(ctx context.Context) (answers []hello, missing []string) {
+func (m *Membership) greetAll(ctx context.Context) (replies []hello, missing []string) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for _, r := range m.Config.Regions {
@@ -123,21 +123,21 @@ func (m *Membership) greetAll(ctx context.Context) (answers []hello, missing []s
 				case err != nil:
 					missing = append(missing, addr+m.whyMissing(err))
 				case h.Node.Region != r.Name:
-					answers = append(answers, hello{Refused: fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s", addr, r.Name, h.Node.ID, h.Node.Region)})
+					replies = append(replies, hello{Rejected: fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s", addr, r.Name, h.Node.ID, h.Node.Region)})
 				default:
-					answers = append(answers, h)
+					replies = append(replies, h)
 				}
 			})
 		}
 	}
 	wg.Wait()
 	slices.Sort(missing)
-	return answers, missing
+	return replies, missing
 }
 
 // waitReasons returns why an existing cluster has not admitted this node yet.
-func reasons(answers []hello) (waits []string) {
-	for _, a := range answers {
+func waitReasons(replies []hello) (waits []string) {
+	for _, a := range replies {
 		if a.Wait != "" {
 			waits = append(waits, fmt.Sprintf("node %s: %s", a.Node.ID, a.Wait))
 		}
@@ -146,11 +146,11 @@ func reasons(answers []hello) (waits []string) {
 }
 
 // decide returns the genesis that follows from the replies to a round of hellos, or nil if the node must retry.
-func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error) {
+func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
 	nodes, features := map[string]system.Node{}, cmp.Or(m.Level, system.Features)
-	for _, a := range answers {
-		if a.Refused != "" {
-			return nil, fmt.Errorf("%w: %s", errRefused, a.Refused)
+	for _, a := range replies {
+		if a.Rejected != "" {
+			return nil, fmt.Errorf("%w: %s", errRejected, a.Rejected)
 		}
 		if a.Wait != "" {
 			continue
@@ -162,15 +162,15 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 			return a.Genesis, nil
 		}
 		if other, ok := nodes[a.Node.ID]; ok && other != a.Node {
-			return nil, fmt.Errorf("%w: two nodes have the id %s", errRefused, a.Node.ID)
+			return nil, fmt.Errorf("%w: two nodes have the id %s", errRejected, a.Node.ID)
 		}
 		nodes[a.Node.ID], features = a.Node, min(features, a.Features)
 	}
-	if len(missing) > 0 || len(reasons(answers)) > 0 {
+	if len(missing) > 0 || len(waitReasons(replies)) > 0 {
 		return nil, nil
 	}
 	if _, ok := nodes[m.Self().ID]; !ok {
-		return nil, fmt.Errorf("%w: none of the configured regions lists this node, whose address is %s", errRefused, m.Self().ClusterAddr)
+		return nil, fmt.Errorf("%w: none of the configured regions lists this node, whose address is %s", errRejected, m.Self().ClusterAddr)
 	}
 	list := make([]system.Node, 0, len(nodes))
 	for _, node := range nodes {
@@ -180,7 +180,7 @@ func (m *Membership) decide(answers []hello, missing []string) (*Genesis, error)
 	if list[0].ID != m.Self().ID {
 		return nil, nil // the first node bootstraps the cluster, and sends the genesis in reply to a later hello
 	}
-	g, warnings, err := Make(m.Config, list, m.Users)
+	g, warnings, err := Bootstrap(m.Config, list, m.Users)
 	if err != nil {
 		return nil, err
 	}

@@ -13,18 +13,18 @@ import (
 
 // IgnoredSettings returns a warning for each bootstrap setting in conf that differs from the cluster's metadata.
 func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
-	compare := func(setting, here, there, cure string) {
+	compare := func(setting, here, there, remedy string) {
 		if here != there {
 			list = append(list, fmt.Sprintf("%s has no effect: it says %s, but this cluster has %s. It applies only at bootstrap; %s",
-				setting, cmp.Or(here, "nothing"), cmp.Or(there, "nothing"), cure))
+				setting, cmp.Or(here, "nothing"), cmp.Or(there, "nothing"), remedy))
 		}
 	}
 	regions := s.Homes()
-	if here := slices.DeleteFunc(conf.Homes(), func(r string) bool { return slices.Contains(s.Witnesses, r) }); !slices.Equal(here, both(regions, here)) {
+	if here := slices.DeleteFunc(conf.Homes(), func(r string) bool { return slices.Contains(s.Witnesses, r) }); !slices.Equal(here, intersect(regions, here)) {
 		compare("the list of names in regions", strings.Join(here, ", "), strings.Join(regions, ", "), "use phononctl region to change it. The addresses in regions are still used at every start to find the other nodes")
 	}
 	if len(conf.WitnessRegions) > 0 {
-		compare("witness_regions", sorted(conf.WitnessRegions), sorted(both(s.Witnesses, conf.Regions.Names())), "use phononctl region to change it")
+		compare("witness_regions", sorted(conf.WitnessRegions), sorted(intersect(s.Witnesses, conf.Regions.Names())), "use phononctl region to change it")
 	}
 	if conf.SurvivalGoal != config.Default().SurvivalGoal { // the default may just mean that the setting is absent
 		compare("survival_goal", string(conf.SurvivalGoal), s.Goal, "use phononctl survive to change it")
@@ -40,7 +40,7 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 
 // intersect returns the cluster's regions that the configuration also names. A joining node needs to list only
 // its own region and that of one running node.
-func both(cluster, named []string) []string {
+func intersect(cluster, named []string) []string {
 	return slices.DeleteFunc(slices.Clone(cluster), func(r string) bool { return !slices.Contains(named, r) })
 }
 

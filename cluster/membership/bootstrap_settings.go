@@ -14,7 +14,7 @@ import (
 )
 
 // settingsHash returns a hash that is equal on all nodes that would bootstrap the same cluster.
-func (m *Membership) planMark() string {
+func (m *Membership) settingsHash() string {
 	c := m.Config
 	// Release 0.1.0 always spreads keys and has no Default in its hash. So omit Default where that release
 	// would bootstrap the same cluster: if keys are spread, or only one region can own keys.
@@ -35,7 +35,7 @@ func (m *Membership) planMark() string {
 }
 
 // bootstrapSettings returns the settings behind settingsHash as text, by name.
-func (m *Membership) planned() map[string]string {
+func (m *Membership) bootstrapSettings() map[string]string {
 	c := m.Config
 	return map[string]string{
 		"cluster.name":      c.Cluster.Name,
@@ -45,7 +45,7 @@ func (m *Membership) planned() map[string]string {
 		"default_placement": string(cmp.Or(c.DefaultPlacement, placement.DefaultPrimary)),
 		"placement_rules":   cmp.Or(c.PlacementRules.Sorted().String(), "nothing"),
 		"mirror":            fmt.Sprint(c.Mirror.Regions()),
-		"resp.users_file":   usersMark(m.Users),
+		"resp.users_file":   usersFingerprint(m.Users),
 	}
 }
 
@@ -65,7 +65,7 @@ func differences(a, b hello) string {
 }
 
 // usersFingerprint identifies a set of users and their rules without revealing them.
-func usersMark(users map[string]string) string {
+func usersFingerprint(users map[string]string) string {
 	if len(users) == 0 {
 		return "nothing"
 	}

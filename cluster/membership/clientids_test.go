@@ -7,7 +7,7 @@ import (
 	"phonond/fsm/system"
 )
 
-func TestNodesHaveDifferentNumbers(t *testing.T) {
+func TestClientIDPrefixesAreUniquePerNode(t *testing.T) {
 	var nodes []system.Node
 	for i := range 2000 { // enough to cause hash collisions
 		nodes = append(nodes, system.Node{ID: fmt.Sprint("n", i)})

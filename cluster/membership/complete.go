@@ -9,14 +9,14 @@ import (
 )
 
 // completeInterval is how often the system group's leader checks for changes to complete.
-const lookEvery = 2 * time.Second
+const completeInterval = 2 * time.Second
 
 // CompleteChanges runs until the node stops, and acts only while it leads the system group. It raises the
 // feature level once all nodes support a higher one and the upgrade is not held, removes leaving nodes once
 // their replicas have moved, and replans recovered groups as nodes return.
 func (m *Membership) CompleteChanges() {
-	var back returning
-	for m.Tasks.Pause(lookEvery, false) {
+	var back rejoinWatcher
+	for m.Tasks.Pause(completeInterval, false) {
 		if g := m.Groups()[placement.System]; g == nil || !g.IsLeader() {
 			continue
 		}
@@ -24,10 +24,10 @@ func (m *Membership) CompleteChanges() {
 			m.RaiseLevel()
 		}
 		for _, node := range m.State.Load().Nodes {
-			if node.Leaving && m.moved(node.ID) {
-				m.letGo(node.ID)
+			if node.Leaving && m.replicasMoved(node.ID) {
+				m.finishLeave(node.ID)
 			}
 		}
-		back.look(m)
+		back.check(m)
 	}
 }

@@ -28,7 +28,7 @@ type Genesis struct {
 
 // Bootstrap creates a cluster with the given nodes and initial users. It is called once per cluster, on the
 // node whose id sorts first.
-func Make(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
+func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string) (g *Genesis, warnings []string, err error) {
 	regions := conf.Homes()
 	plan, err := placement.Plan(metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has), regions, conf.SurvivalGoal)
 	if err != nil {

@@ -33,13 +33,13 @@ type hello struct {
 	system.Version
 	Latest *system.State `json:"latest,omitempty"`
 	// Positions holds the last known position of each node, by member identity.
-	Positions map[string]reach `json:"positions,omitempty"`
+	Positions map[string]nodePosition `json:"positions,omitempty"`
 	// Clock is set in replies. Older releases do not send it.
 	Clock *clock.Report `json:"clock,omitempty"`
 	// Genesis is set in a reply to a member of the cluster.
 	Genesis *Genesis `json:"genesis,omitempty"`
 	// Rejected is set in a reply to a node that cannot be a member, and gives the reason.
-	Refused string `json:"refused,omitempty"`
+	Rejected string `json:"refused,omitempty"`
 	// Replaced is set in a reply to a node whose member identity was revoked. That node must stop permanently.
 	Replaced bool `json:"replaced,omitempty"`
 	// Wait is set in a reply to a node that may be admitted later, and gives the reason for the delay.
@@ -98,13 +98,13 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 		if h.Clock != nil {
 			m.Clocks.Record(h.Node.ID, *h.Clock, asked)
 		}
-		m.heard(h)
+		m.onHello(h)
 	}
 	return h, err
 }
 
 // ServeHellos replies to hellos until the listener is closed.
-func (m *Membership) AnswerHellos(ln net.Listener) {
+func (m *Membership) ServeHellos(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
@@ -120,8 +120,8 @@ func (m *Membership) AnswerHellos(ln net.Listener) {
 			if peer, ok := transport.Peer(c); !ok || peer.From != h.Node.ID {
 				return // the hello claims a different node id than the connection
 			}
-			m.heard(h)
-			a, clock := m.answer(h), m.Clock()
+			m.onHello(h)
+			a, clock := m.reply(h), m.Clock()
 			a.Clock = &clock
 			writeHello(c, a)
 		})
@@ -129,7 +129,7 @@ func (m *Membership) AnswerHellos(ln net.Listener) {
 }
 
 func (m *Membership) hello() hello {
-	h := hello{Node: m.Self(), Plan: m.planMark(), Settings: m.planned(), Features: system.Features, Positions: m.Positions.all()}
+	h := hello{Node: m.Self(), Plan: m.settingsHash(), Settings: m.bootstrapSettings(), Features: system.Features, Positions: m.Positions.all()}
 	if g := m.Genesis.Load(); g != nil {
 		h.Cluster = g.State.ID
 	}
@@ -140,13 +140,13 @@ func (m *Membership) hello() hello {
 }
 
 // reply returns the reply to another node's hello.
-func (m *Membership) answer(h hello) hello {
+func (m *Membership) reply(h hello) hello {
 	a := m.hello()
 	g := m.Genesis.Load()
 	if g == nil {
 		// Plan also hashes the order of rules and witnesses, which is irrelevant, so compare the settings too.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
-			a.Refused = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
+			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
 		}
 		return a
 	}
@@ -154,7 +154,7 @@ func (m *Membership) answer(h hello) hello {
 	if h.Cluster == a.Cluster && state.Version().After(h.Version) {
 		a.Latest = state
 	}
-	if seat := state.Node(h.Node.ID); h.Cluster == a.Cluster && (seat == nil || seat.Identity != h.Node.Identity) && !Gone(state, h.Node) {
+	if member := state.Node(h.Node.ID); h.Cluster == a.Cluster && (member == nil || member.Identity != h.Node.Identity) && !IdentityRevoked(state, h.Node) {
 		latest, err := m.newerState() // the node may have been admitted a moment ago
 		if err != nil {
 			a.Wait = err.Error()
@@ -162,26 +162,26 @@ func (m *Membership) answer(h hello) hello {
 		}
 		state = latest
 	}
-	seat := state.Node(h.Node.ID)
+	member := state.Node(h.Node.ID)
 	name, told := h.Settings["cluster.name"]
 	switch {
 	case h.Cluster != "" && h.Cluster != a.Cluster:
-		a.Refused = fmt.Sprintf("node %s belongs to cluster %s, node %s to cluster %s: one of them has the data directory of another cluster", h.Node.ID, h.Cluster, a.Node.ID, a.Cluster)
+		a.Rejected = fmt.Sprintf("node %s belongs to cluster %s, node %s to cluster %s: one of them has the data directory of another cluster", h.Node.ID, h.Cluster, a.Node.ID, a.Cluster)
 	case h.Cluster == "" && told && name != g.State.Name:
-		a.Refused = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions", h.Node.ID, name, a.Node.ID, g.State.Name)
-	case Gone(state, h.Node):
+		a.Rejected = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions", h.Node.ID, name, a.Node.ID, g.State.Name)
+	case IdentityRevoked(state, h.Node):
 		a.Replaced = true
-		a.Refused = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was offline: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
-	case seat != nil && seat.Identity == h.Node.Identity:
+		a.Rejected = fmt.Sprintf("node %s was removed from the cluster, or rejoined with another data directory while this one was offline: keep it stopped, or remove its data_dir so that it joins as a new node", h.Node.ID)
+	case member != nil && member.Identity == h.Node.Identity:
 		m.Learn(h.Node)
 		if a.Genesis = g.forNode(state, h.Node.ID); a.Genesis == nil {
 			a.Wait = "this node does not have the bootstrap configuration; ask another one"
 		}
-	case h.Cluster == "" && m.giveSeat(&a, h):
-	case seat == nil:
-		a.Refused = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s", g.State.Name, g.State.ID, h.Node.ID)
+	case h.Cluster == "" && m.admit(&a, h):
+	case member == nil:
+		a.Rejected = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s", g.State.Name, g.State.ID, h.Node.ID)
 	default:
-		a.Refused = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too", h.Node.ID)
+		a.Rejected = fmt.Sprintf("node %s is registered with another data directory, and this one lacks its votes. Start the node with the directory that it used last; an older copy is rejected too", h.Node.ID)
 	}
 	return a
 }

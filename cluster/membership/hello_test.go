@@ -48,27 +48,27 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 // newGenesis returns the genesis of a three-node cluster.
 func made(t *testing.T) *Genesis {
 	t.Helper()
-	g, _, err := Make(unstarted(t, three[0]).Config, three, nil)
+	g, _, err := Bootstrap(unstarted(t, three[0]).Config, three, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return g
 }
 
-func seat(id, region string) system.Node {
+func testNode(id, region string) system.Node {
 	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
 // three holds the nodes that unstarted configures.
-var three = []system.Node{seat("e1", "east"), seat("e2", "east"), seat("w1", "west")}
+var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
 
-func TestDecide(t *testing.T) {
+func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 	cluster := made(t)
 	all := []hello{{Node: three[0]}, {Node: three[1]}, {Node: three[2]}}
 	for _, tc := range []struct {
 		name    string
 		self    system.Node
-		answers []hello
+		replies []hello
 		missing []string
 		made    bool   // whether decide returns a genesis
 		refused string // substring of the error; "" for no error
@@ -79,16 +79,16 @@ func TestDecide(t *testing.T) {
 		{"nobody answers", three[0], nil, []string{"e1:7379", "e2:7379", "w1:7379"}, false, ""},
 		{"another has the cluster, others are missing", three[2], []hello{{Node: three[0], Genesis: cluster}}, []string{"e2:7379"}, true, ""},
 		{"another has the cluster", three[0], []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]}, nil, true, ""},
-		{"refused", three[0], []hello{all[0], {Node: three[1], Refused: "not a member"}, all[2]}, nil, false, "not a member"},
-		{"two with one id", three[0], []hello{all[0], {Node: seat("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
+		{"refused", three[0], []hello{all[0], {Node: three[1], Rejected: "not a member"}, all[2]}, nil, false, "not a member"},
+		{"two with one id", three[0], []hello{all[0], {Node: testNode("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
 		{"two addresses of one node", three[0], append([]hello{all[1]}, all...), nil, true, ""},
-		{"not listed", seat("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
+		{"not listed", testNode("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := unstarted(t, tc.self)
-			g, err := n.decide(tc.answers, tc.missing)
+			g, err := n.decide(tc.replies, tc.missing)
 			if tc.refused != "" {
-				if !errors.Is(err, errRefused) || !strings.Contains(err.Error(), tc.refused) {
+				if !errors.Is(err, errRejected) || !strings.Contains(err.Error(), tc.refused) {
 					t.Errorf("decide = %v, want an error with %q", err, tc.refused)
 				}
 				return
@@ -104,11 +104,11 @@ func TestDecide(t *testing.T) {
 }
 
 // Only a node of release 64484a1, which reports no feature level, keeps a new cluster at the base level.
-func TestNewClusterHasWhatAllItsNodesSupport(t *testing.T) {
-	n := unstarted(t, seat("e1", "east"))
+func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
+	n := unstarted(t, testNode("e1", "east"))
 	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
-		answers := []hello{{Node: three[0], Features: system.Features}, {Node: three[1], Features: oldest}, {Node: three[2], Features: system.Features}}
-		g, err := n.decide(answers, nil)
+		replies := []hello{{Node: three[0], Features: system.Features}, {Node: three[1], Features: oldest}, {Node: three[2], Features: system.Features}}
+		g, err := n.decide(replies, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,10 +118,10 @@ func TestNewClusterHasWhatAllItsNodesSupport(t *testing.T) {
 	}
 }
 
-func TestAnswer(t *testing.T) {
-	first := unstarted(t, seat("e1", "east"))
+func TestHelloReplyAcceptsOnlyMembers(t *testing.T) {
+	first := unstarted(t, testNode("e1", "east"))
 	cluster := made(t)
-	mark, spreading := first.planMark(), first.planned()
+	mark, spreading := first.settingsHash(), first.bootstrapSettings()
 	spreading["default_placement"] = "spread"
 	for _, tc := range []struct {
 		name    string
@@ -133,29 +133,29 @@ func TestAnswer(t *testing.T) {
 		{"before the cluster", false, hello{Node: three[1], Plan: mark}, "", false},
 		{"other settings", false, hello{Node: three[1], Plan: "x", Settings: spreading},
 			"node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
-		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.planned()}, "", false},
+		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()}, "", false},
 		{"other settings, 64484a1", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
 		{"a member", true, hello{Node: three[1], Plan: mark}, "", true},
 		{"settings changed since", true, hello{Node: three[1], Plan: "x"}, "", true},
 		{"back with its cluster", true, hello{Node: three[1], Cluster: cluster.State.ID}, "", true},
 		{"of another cluster", true, hello{Node: three[1], Cluster: "ffff"}, "data directory of another cluster", false},
-		{"unknown to this starting node", true, hello{Node: seat("x9", "west"), Cluster: cluster.State.ID}, "", false},
-		{"for a cluster with another name", true, hello{Node: seat("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
+		{"unknown to this starting node", true, hello{Node: testNode("x9", "west"), Cluster: cluster.State.ID}, "", false},
+		{"for a cluster with another name", true, hello{Node: testNode("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
 		{"identity differs from this starting node's record", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n := unstarted(t, seat("e1", "east"))
+			n := unstarted(t, testNode("e1", "east"))
 			if tc.cluster {
 				n.Genesis.Store(cluster)
 			}
-			a := n.answer(tc.ask)
-			if (a.Refused == "") != (tc.refused == "") || !strings.Contains(a.Refused, tc.refused) {
-				t.Errorf("Rejected = %q, want %q", a.Refused, tc.refused)
+			a := n.reply(tc.ask)
+			if (a.Rejected == "") != (tc.refused == "") || !strings.Contains(a.Rejected, tc.refused) {
+				t.Errorf("Rejected = %q, want %q", a.Rejected, tc.refused)
 			}
 			if (a.Genesis != nil) != tc.genesis {
 				t.Errorf("Genesis = %v, want one: %v", a.Genesis, tc.genesis)
 			}
-			if tc.cluster && a.Refused == "" && (a.Wait == "") != tc.genesis {
+			if tc.cluster && a.Rejected == "" && (a.Wait == "") != tc.genesis {
 				t.Errorf("Wait = %q, want a reason exactly if there is no genesis", a.Wait)
 			}
 			if a.Node != n.Self() || (a.Cluster != "") != tc.cluster {
@@ -170,27 +170,27 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-func TestPlannedSettingsHaveNoOrder(t *testing.T) {
-	n, m := unstarted(t, seat("e1", "east")), unstarted(t, seat("e2", "east"))
+func TestBootstrapSettingsIgnoreRuleOrder(t *testing.T) {
+	n, m := unstarted(t, testNode("e1", "east")), unstarted(t, testNode("e2", "east"))
 	n.Config.PlacementRules = config.Rules{{Prefix: "a", Region: "east"}, {Prefix: "b", Region: "west"}}
 	m.Config.PlacementRules = config.Rules{{Prefix: "b", Region: "west"}, {Prefix: "a", Region: "east"}}
-	if a := n.answer(m.hello()); a.Refused != "" {
-		t.Errorf("reordered rules were rejected: %s", a.Refused)
+	if a := n.reply(m.hello()); a.Rejected != "" {
+		t.Errorf("reordered rules were rejected: %s", a.Rejected)
 	}
 	cluster := made(t)
 	m.Genesis.Store(cluster)
-	if a := n.answer(m.hello()); a.Refused != "" {
-		t.Errorf("a node that already has a cluster was rejected: %s", a.Refused)
+	if a := n.reply(m.hello()); a.Rejected != "" {
+		t.Errorf("a node that already has a cluster was rejected: %s", a.Rejected)
 	}
 	m.Config.PlacementRules[0].Region = "east"
-	if a := n.answer(m.hello()); !strings.Contains(a.Refused, "placement_rules (a=east;b=east on e2, a=east;b=west on e1)") {
-		t.Errorf("rejection of different rules = %q, want it to name both", a.Refused)
+	if a := n.reply(m.hello()); !strings.Contains(a.Rejected, "placement_rules (a=east;b=east on e2, a=east;b=west on e1)") {
+		t.Errorf("rejection of different rules = %q, want it to name both", a.Rejected)
 	}
 }
 
-func TestPlanMarkCoversWhatMustBeEqual(t *testing.T) {
-	same := unstarted(t, seat("w1", "west")).planMark()
-	if got := unstarted(t, seat("e1", "east")).planMark(); got != same {
+func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
+	same := unstarted(t, testNode("w1", "west")).settingsHash()
+	if got := unstarted(t, testNode("e1", "east")).settingsHash(); got != same {
 		t.Error("nodes of one cluster have different hashes")
 	}
 	for name, change := range map[string]func(c *config.Config){
@@ -202,26 +202,26 @@ func TestPlanMarkCoversWhatMustBeEqual(t *testing.T) {
 		"rules":     func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "p", Region: "west"}} },
 		"mirrors":   func(c *config.Config) { c.Mirror = config.Mirrors{"west": {}} },
 	} {
-		n := unstarted(t, seat("e1", "east"))
-		if change(n.Config); n.planMark() == same {
+		n := unstarted(t, testNode("e1", "east"))
+		if change(n.Config); n.settingsHash() == same {
 			t.Errorf("changing %s does not change the hash", name)
 		}
 	}
-	n := unstarted(t, seat("e1", "east"))
-	if n.Config.DataDir = "/elsewhere"; n.planMark() != same {
+	n := unstarted(t, testNode("e1", "east"))
+	if n.Config.DataDir = "/elsewhere"; n.settingsHash() != same {
 		t.Error("changing the data directory changes the hash")
 	}
 }
 
-func TestHelloOnTheWire(t *testing.T) {
-	h := hello{Node: three[0], Plan: "p", Cluster: "c", Refused: "r", Genesis: &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}}}
+func TestHelloRoundTripsAndRejectsMalformedInput(t *testing.T) {
+	h := hello{Node: three[0], Plan: "p", Cluster: "c", Rejected: "r", Genesis: &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}}}
 	var b bytes.Buffer
 	if err := writeHello(&b, h); err != nil {
 		t.Fatal(err)
 	}
 	whole := b.Bytes()
 	got, err := readHello(bytes.NewReader(whole))
-	if err != nil || got.Node != h.Node || got.Genesis.Seed != h.Genesis.Seed || got.Refused != h.Refused {
+	if err != nil || got.Node != h.Node || got.Genesis.Seed != h.Genesis.Seed || got.Rejected != h.Rejected {
 		t.Errorf("readHello = %+v, %v; want the hello that was written", got, err)
 	}
 	for name, in := range map[string][]byte{
@@ -236,19 +236,19 @@ func TestHelloOnTheWire(t *testing.T) {
 
 // A running node may learn from a hello that it was removed. Unlike a node with a stale data directory, it must
 // not exit immediately, because its clients are waiting for replies.
-func TestRemovedNodeAnswersItsClients(t *testing.T) {
+func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 	for _, tc := range []struct {
-		name     string
-		running  bool
-		replaced bool // by a node with a different data directory
-		atOnce   bool
+		name      string
+		running   bool
+		replaced  bool // by a node with a different data directory
+		immediate bool
 	}{
 		{"removed while it runs", true, false, false},
 		{"removed before it started", false, false, true},
 		{"replaced while it runs", true, true, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n, peer := unstarted(t, seat("e1", "east")), unstarted(t, seat("e2", "east"))
+			n, peer := unstarted(t, testNode("e1", "east")), unstarted(t, testNode("e2", "east"))
 			cluster := made(t)
 			later := cluster.State
 			later.Revoked = []system.Identity{{Node: n.Self().ID, DirID: n.Self().Identity}}
@@ -261,18 +261,18 @@ func TestRemovedNodeAnswersItsClients(t *testing.T) {
 				node.State.Store(&later)
 			}
 			n.Running = func() bool { return tc.running }
-			atOnce := false
-			n.Fatal = func(err error) { atOnce = atOnce || errors.Is(err, ErrReplaced) }
-			a := peer.answer(n.hello())
-			if n.heard(a); !a.Replaced || atOnce != tc.atOnce {
-				t.Errorf("exits immediately = %v after rejection %q, want %v", atOnce, a.Refused, tc.atOnce)
+			immediate := false
+			n.Fatal = func(err error) { immediate = immediate || errors.Is(err, ErrReplaced) }
+			a := peer.reply(n.hello())
+			if n.onHello(a); !a.Replaced || immediate != tc.immediate {
+				t.Errorf("exits immediately = %v after rejection %q, want %v", immediate, a.Rejected, tc.immediate)
 			}
 		})
 	}
 }
 
 // A node that joined later must not pass its own replica numbers to a founding member.
-func TestGenesisForNode(t *testing.T) {
+func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
 	first := made(t)
 	s := first.State
 	s.LastNumber = 7
@@ -285,23 +285,23 @@ func TestGenesisForNode(t *testing.T) {
 	if got := first.forNode(&s, "e2"); got != first {
 		t.Errorf("genesis for a founding member = %+v, want the original", got)
 	}
-	n := unstarted(t, seat("w1", "west"))
+	n := unstarted(t, testNode("w1", "west"))
 	n.Genesis.Store(joined)
-	if a := n.answer(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
+	if a := n.reply(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
 		t.Errorf("reply to a founding member = %+v, want Wait and no genesis", a)
 	}
 }
 
 // Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 64484a1 are
 // compatible with nodes that spread keys.
-func TestNodesAgreeWhereKeysLive(t *testing.T) {
+func TestSettingsHashDependsOnDefaultPlacement(t *testing.T) {
 	mark := func(by placement.Default, regions int) string {
-		n := unstarted(t, seat("e1", "east"))
+		n := unstarted(t, testNode("e1", "east"))
 		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]
-		return n.planMark()
+		return n.settingsHash()
 	}
 	released := func(regions int) string {
-		c := unstarted(t, seat("e1", "east")).Config
+		c := unstarted(t, testNode("e1", "east")).Config
 		b, err := json.Marshal(struct{ Name, Regions, Witnesses, Goal, Rules, Mirrors any }{
 			c.Cluster.Name, c.Regions[:regions], c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions()})
 		if err != nil {

@@ -22,7 +22,7 @@ type Identity struct {
 	Region string `json:"region"`
 	// Mark is a random value unique to the data directory. A node with the same id but a different mark has
 	// lost its votes, and must not vote as the same member.
-	Seat string `json:"seat"`
+	Mark string `json:"seat"`
 	// Incarnation counts the node's starts.
 	Incarnation uint64 `json:"incarnation"`
 	// Groups lists the directories of the node's replicas. A listed replica whose log is missing must not be
@@ -30,7 +30,7 @@ type Identity struct {
 	Groups []string `json:"groups,omitempty"`
 	// LeaseGrant is the longest leader lease, in ms, that the node's replicas may have granted before it
 	// stopped.
-	Promise int64 `json:"promise,omitempty"`
+	LeaseGrant int64 `json:"promise,omitempty"`
 	// Dropped lists the directories of removed replicas.
 	Dropped []string `json:"dropped,omitempty"`
 }
@@ -54,7 +54,7 @@ const IdentityFile = "node.json"
 // LoadIdentity reads or creates the node's identity and increments its incarnation. The caller must save it.
 func LoadIdentity(dir, node, region string) (Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
-	id := Identity{Node: node, Region: region, Seat: randomHex(16)}
+	id := Identity{Node: node, Region: region, Mark: randomHex(16)}
 	if id.Node == "" {
 		id.Node = region + "-" + randomHex(4)
 	}

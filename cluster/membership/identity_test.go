@@ -10,13 +10,13 @@ import (
 	"phonond/cluster/storage"
 )
 
-func TestIdentityIsForEver(t *testing.T) {
+func TestDataDirIsBoundToNodeAndRegion(t *testing.T) {
 	dir := t.TempDir()
 	first, err := startAs(dir, "e1", "east")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first.Node != "e1" || len(first.Seat) != 32 || first.Incarnation != 1 {
+	if first.Node != "e1" || len(first.Mark) != 32 || first.Incarnation != 1 {
 		t.Errorf("unexpected first identity %+v", first)
 	}
 	first.Groups = []string{"east"}
@@ -25,7 +25,7 @@ func TestIdentityIsForEver(t *testing.T) {
 	}
 	for i, node := range []string{"e1", ""} { // the configuration may omit the id
 		id, err := startAs(dir, node, "east")
-		if err != nil || id.Node != "e1" || id.Seat != first.Seat || id.Incarnation != uint64(i+2) || len(id.Groups) != 1 {
+		if err != nil || id.Node != "e1" || id.Mark != first.Mark || id.Incarnation != uint64(i+2) || len(id.Groups) != 1 {
 			t.Errorf("start %d: %+v, %v", i+2, id, err)
 		}
 	}
@@ -48,7 +48,7 @@ func TestIdentityIsForEver(t *testing.T) {
 	}
 }
 
-func TestNamelessNodeMakesAnId(t *testing.T) {
+func TestUnnamedNodeGeneratesUniqueID(t *testing.T) {
 	a, err := startAs(t.TempDir(), "", "east")
 	if err != nil {
 		t.Fatal(err)
@@ -57,12 +57,12 @@ func TestNamelessNodeMakesAnId(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.HasPrefix(a.Node, "east-") || a.Node == b.Node || a.Seat == b.Seat {
+	if !strings.HasPrefix(a.Node, "east-") || a.Node == b.Node || a.Mark == b.Mark {
 		t.Errorf("identities %+v and %+v, want distinct ids that start with the region", a, b)
 	}
 }
 
-func TestDamagedIdentityIsNotReplaced(t *testing.T) {
+func TestCorruptIdentityFileIsNotOverwritten(t *testing.T) {
 	for name, content := range map[string]string{"empty": "", "cut short": `{"node": "e1", "seat`, "zeros": "\x00\x00\x00"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -82,7 +82,7 @@ func TestDamagedIdentityIsNotReplaced(t *testing.T) {
 }
 
 // If a value cannot be encoded, the old file stays intact.
-func TestWriteJSONKeepsWhatItCannotReplace(t *testing.T) {
+func TestWriteJSONKeepsOldFileOnError(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.json")
 	if err := readJSON(path, new([]int)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("readJSON of a missing file = %v, want ErrNotExist", err)

@@ -11,22 +11,22 @@ import (
 )
 
 // errRejected is returned if another node replies that this node cannot be a member.
-var errRefused = errors.New("the cluster rejects this node")
+var errRejected = errors.New("the cluster rejects this node")
 
 // ErrReplaced is returned to a node that was removed, or whose id now belongs to another data directory.
-var ErrReplaced = fmt.Errorf("%w", errRefused)
+var ErrReplaced = fmt.Errorf("%w", errRejected)
 
 // ErrLeft is the fatal error of a running node that has been removed.
 var ErrLeft = errors.New("this node has left the cluster, or was removed: it can be switched off, and its data directory deleted")
 
 // IdentityRevoked reports whether a node's member identity has been revoked.
-func Gone(s *system.State, node system.Node) bool {
+func IdentityRevoked(s *system.State, node system.Node) bool {
 	return slices.Contains(s.Revoked, system.Identity{Node: node.ID, DirID: node.Identity})
 }
 
 // replicasMoved reports whether a leaving node has no replica of a data group left, and no vote in the system
 // group.
-func (m *Membership) moved(id string) bool {
+func (m *Membership) replicasMoved(id string) bool {
 	for _, g := range m.Survey.Groups() {
 		if g.Leader == "" {
 			return false
@@ -40,7 +40,7 @@ func (m *Membership) moved(id string) bool {
 	return true
 }
 
-func (m *Membership) letGo(id string) {
+func (m *Membership) finishLeave(id string) {
 	_, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
 		if node := s.Node(id); node == nil || !node.Leaving {
 			return nil
@@ -57,5 +57,5 @@ func (m *Membership) letGo(id string) {
 // removed reports whether this node was removed from the cluster while running. Its data directory is not stale
 // in that case: following the metadata stops the node with ErrLeft, which lets it reply to its clients first.
 func (m *Membership) removed(s *system.State) bool {
-	return m.Running() && Gone(s, m.Self()) && s.Node(m.Self().ID) == nil
+	return m.Running() && IdentityRevoked(s, m.Self()) && s.Node(m.Self().ID) == nil
 }

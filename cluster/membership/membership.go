@@ -52,22 +52,22 @@ type Membership struct {
 
 	// Waits holds the reasons why the cluster has not admitted this node yet. Rejections holds, by address, the
 	// reasons why configured nodes reject it.
-	Waits    atomic.Pointer[[]string]
-	Refusals atomic.Pointer[map[string]string]
+	Waits      atomic.Pointer[[]string]
+	Rejections atomic.Pointer[map[string]string]
 	// Genesis is nil until the node has joined its cluster.
 	Genesis atomic.Pointer[Genesis]
 }
 
 // Handlers returns the RPC handlers of this package by method name.
-func (m *Membership) Answers() map[string]rpc.Handler {
+func (m *Membership) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the highest feature level that this node supports
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
 		// the last log position of a local replica
-		"end": m.endOf,
+		"end": m.handleLogEnd,
 		// records the position that the caller reports
-		"position": rpc.Action(func(s statement) error {
-			m.Positions.note(s)
+		"position": rpc.Action(func(s positionReport) error {
+			m.Positions.record(s)
 			m.catchUp(s)
 			return nil
 		}),
@@ -77,12 +77,12 @@ func (m *Membership) Answers() map[string]rpc.Handler {
 // Learn records a node's addresses in the address book.
 func (m *Membership) Learn(s system.Node) {
 	if s.ID != m.Self().ID {
-		m.Book.Learn(Member(s))
+		m.Book.Learn(GossipMember(s))
 	}
 }
 
 // GossipMember converts a node record for package gossip.
-func Member(s system.Node) gossip.Member {
+func GossipMember(s system.Node) gossip.Member {
 	return gossip.Member{
 		ID: s.ID, Region: s.Region, ClusterAddr: s.ClusterAddr, RESPAddr: s.RESPAddr, GossipAddr: s.GossipAddr,
 		Version: s.Version, Incarnation: s.Incarnation,

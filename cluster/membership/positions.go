@@ -17,69 +17,69 @@ import (
 const positionsFile = "positions.json"
 
 // nodePosition holds the log position and vote of each of a node's replicas.
-type reach map[string]group.Position
+type nodePosition map[string]group.Position
 
 // Positions detects stale copies of a data directory. Every node reports its position to the others, which
 // store it and send it back when the node restarts. If the node's disk is behind that position, it is not the
 // disk that the node last used.
 type Positions struct {
-	path, seat string // identity is this node's member identity
+	path, identity string // identity is this node's member identity
 
 	mu sync.Mutex
 	// known is the highest position of each node by member identity, as reported by that node or relayed by
 	// another.
-	known map[string]reach
+	known map[string]nodePosition
 	// local is this node's position: what it found on disk at startup, plus what it has reported since.
-	here    reach
+	local   nodePosition
 	met     map[string]bool // the nodes that have sent their known positions since startup
-	gone    map[string]bool // revoked member identities, whose positions are discarded
+	revoked map[string]bool // revoked member identities, whose positions are discarded
 	unsaved bool
 }
 
 // OpenPositions loads the positions saved in a data directory.
-func OpenPositions(dir, seat string) (*Positions, error) {
-	p := &Positions{path: filepath.Join(dir, positionsFile), seat: seat, known: map[string]reach{}, here: reach{}, met: map[string]bool{}}
+func OpenPositions(dir, identity string) (*Positions, error) {
+	p := &Positions{path: filepath.Join(dir, positionsFile), identity: identity, known: map[string]nodePosition{}, local: nodePosition{}, met: map[string]bool{}}
 	b, err := atomicfile.Read(p.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil
 	}
-	var known map[string]reach
+	var known map[string]nodePosition
 	if err == nil {
 		err = json.Unmarshal(b, &known)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: if it is damaged, remove it: the other nodes have the same information", p.path, err)
 	}
-	for seat, r := range known {
-		p.add(seat, r)
+	for identity, r := range known {
+		p.add(identity, r)
 	}
 	return p, nil
 }
 
 // all returns a copy of known.
-func (p *Positions) all() map[string]reach {
+func (p *Positions) all() map[string]nodePosition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.copyKnown()
 }
 
-func (p *Positions) copyKnown() map[string]reach {
+func (p *Positions) copyKnown() map[string]nodePosition {
 	all := maps.Clone(p.known)
-	for seat, r := range all {
-		all[seat] = maps.Clone(r)
+	for identity, r := range all {
+		all[identity] = maps.Clone(r)
 	}
 	return all
 }
 
 // merge adds the positions known to another node. It returns an error if this node's disk lacks votes or
 // entries that this node reported earlier.
-func (p *Positions) hear(node string, known map[string]reach) error {
+func (p *Positions) merge(node string, known map[string]nodePosition) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for seat, r := range known {
-		p.add(seat, r)
+	for identity, r := range known {
+		p.add(identity, r)
 	}
-	for name := range p.here {
+	for name := range p.local {
 		if err := p.check(name); err != nil {
 			return err
 		}
@@ -89,20 +89,20 @@ func (p *Positions) hear(node string, known map[string]reach) error {
 }
 
 // record stores the position that another node reports for itself.
-func (p *Positions) note(s statement) {
+func (p *Positions) record(s positionReport) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.add(s.Seat, s.Reach)
+	p.add(s.Identity, s.Position)
 }
 
 // Forget discards the positions of revoked member identities. Otherwise every lost disk and removed node would
 // make each hello larger forever.
-func (p *Positions) Forget(seats []system.Identity) {
+func (p *Positions) Forget(revoked []system.Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.gone = make(map[string]bool, len(seats))
-	for _, s := range seats {
-		p.gone[s.DirID] = true
+	p.revoked = make(map[string]bool, len(revoked))
+	for _, s := range revoked {
+		p.revoked[s.DirID] = true
 		if _, known := p.known[s.DirID]; known {
 			delete(p.known, s.DirID)
 			p.unsaved = true
@@ -110,26 +110,26 @@ func (p *Positions) Forget(seats []system.Identity) {
 	}
 }
 
-func (p *Positions) add(seat string, r reach) {
-	if p.gone[seat] { // sent by a node that has not seen the revocation yet
+func (p *Positions) add(identity string, r nodePosition) {
+	if p.revoked[identity] { // sent by a node that has not seen the revocation yet
 		return
 	}
-	if p.known[seat] == nil {
-		p.known[seat] = reach{}
+	if p.known[identity] == nil {
+		p.known[identity] = nodePosition{}
 	}
 	for name, at := range r {
-		if was := p.known[seat][name]; was.Behind(at) {
-			p.known[seat][name], p.unsaved = was.Max(at), true
+		if was := p.known[identity][name]; was.Behind(at) {
+			p.known[identity][name], p.unsaved = was.Max(at), true
 		}
 	}
 }
 
 // advanceLocal must be called before this node reports a position.
-func (p *Positions) told(r reach) {
+func (p *Positions) advanceLocal(r nodePosition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name, at := range r {
-		p.here[name] = p.here[name].Max(at)
+		p.local[name] = p.local[name].Max(at)
 	}
 }
 
@@ -138,23 +138,23 @@ func (p *Positions) told(r reach) {
 func (p *Positions) Admit(name string, found group.Position) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.here[name] = found
+	p.local[name] = found
 	return p.check(name)
 }
 
 // errStaleDirectory is returned if a data directory lacks votes or entries that its node has acknowledged.
-var errOldDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
+var errStaleDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
 	`If that is lost, start the node with an empty one and it will resync its replicas; see "An old data directory" in docs/troubleshoot.md`)
 
 // check returns an error if a local replica is behind the highest position that other nodes have on record for
 // it.
 func (p *Positions) check(name string) error {
-	here, known := p.here[name], p.known[p.seat][name]
+	here, known := p.local[name], p.known[p.identity][name]
 	if !here.Behind(known) {
 		return nil
 	}
 	return fmt.Errorf("the local log of group %s ends at entry %d of term %d, but the node had acknowledged entry %d of term %d and may have voted in term %d: %w",
-		name, here.Index, here.Term, known.Index, known.Term, known.Vote, errOldDirectory)
+		name, here.Index, here.Term, known.Index, known.Term, known.Vote, errStaleDirectory)
 }
 
 func (p *Positions) hasMet(node string) bool {

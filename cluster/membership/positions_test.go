@@ -20,7 +20,7 @@ func open(t *testing.T, dir string) *Positions {
 	return p
 }
 
-func TestOldCopyIsTold(t *testing.T) {
+func TestStaleDataDirIsDetected(t *testing.T) {
 	known := group.Position{Vote: 5, Term: 4, Index: 100}
 	for _, tc := range []struct {
 		name  string
@@ -37,10 +37,10 @@ func TestOldCopyIsTold(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := open(t, t.TempDir())
-			if err := p.hear("n2", map[string]reach{"mine": {"eu": known, "us": known}, "another": {"eu": {Index: 1e6}}}); err != nil {
+			if err := p.merge("n2", map[string]nodePosition{"mine": {"eu": known, "us": known}, "another": {"eu": {Index: 1e6}}}); err != nil {
 				t.Fatalf("merge before any replica is open: %v", err)
 			}
-			if err := p.Admit("eu", tc.found); errors.Is(err, errOldDirectory) != tc.old {
+			if err := p.Admit("eu", tc.found); errors.Is(err, errStaleDirectory) != tc.old {
 				t.Errorf("Admit after merge = %v, want stale %v", err, tc.old)
 			}
 
@@ -48,7 +48,7 @@ func TestOldCopyIsTold(t *testing.T) {
 			if err := p.Admit("eu", tc.found); err != nil {
 				t.Fatalf("Admit without known positions: %v", err)
 			}
-			if err := p.hear("n2", map[string]reach{"mine": {"eu": known}}); errors.Is(err, errOldDirectory) != tc.old {
+			if err := p.merge("n2", map[string]nodePosition{"mine": {"eu": known}}); errors.Is(err, errStaleDirectory) != tc.old {
 				t.Errorf("merge after Admit = %v, want stale %v", err, tc.old)
 			}
 			if p.hasMet("n2") == tc.old {
@@ -60,26 +60,26 @@ func TestOldCopyIsTold(t *testing.T) {
 
 // Other nodes echo positions that this node reported after startup. Those must not look like proof of a stale
 // disk.
-func TestWhatANodeSaysComesBack(t *testing.T) {
+func TestEchoedOwnPositionIsNotTreatedAsStale(t *testing.T) {
 	p := open(t, t.TempDir())
 	if err := p.Admit("eu", group.Position{Vote: 1, Term: 1, Index: 1}); err != nil {
 		t.Fatal(err)
 	}
-	later := reach{"eu": {Vote: 2, Term: 2, Index: 50}}
-	p.told(later)
-	if err := p.hear("n2", map[string]reach{"mine": later}); err != nil {
+	later := nodePosition{"eu": {Vote: 2, Term: 2, Index: 50}}
+	p.advanceLocal(later)
+	if err := p.merge("n2", map[string]nodePosition{"mine": later}); err != nil {
 		t.Error(err)
 	}
-	if err := p.hear("n3", nil); err != nil || !p.hasMet("n3") {
+	if err := p.merge("n3", nil); err != nil || !p.hasMet("n3") {
 		t.Errorf("merge from a node without positions = %v, want nil and the node marked as met", err)
 	}
 }
 
-func TestPositionsAreKept(t *testing.T) {
+func TestHighestPositionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
-	p.note(statement{"theirs", reach{"eu": {Vote: 3, Term: 2, Index: 50}}, system.Version{}})
-	p.note(statement{"theirs", reach{"eu": {Vote: 3, Term: 2, Index: 40}}, system.Version{}}) // an older report that arrives late
+	p.record(positionReport{"theirs", nodePosition{"eu": {Vote: 3, Term: 2, Index: 50}}, system.Version{}})
+	p.record(positionReport{"theirs", nodePosition{"eu": {Vote: 3, Term: 2, Index: 40}}, system.Version{}}) // an older report that arrives late
 	if err := p.save(); err != nil {
 		t.Fatal(err)
 	}
@@ -97,12 +97,12 @@ func TestPositionsAreKept(t *testing.T) {
 
 // The position of a revoked identity is dropped, even though nodes that have not seen the revocation keep
 // sending it.
-func TestPositionsOfGoneSeats(t *testing.T) {
+func TestPositionsOfRevokedIdentitiesAreDropped(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
-	said := map[string]reach{"lost": {"eu": {Index: 7}}, "kept": {"eu": {Index: 8}}}
+	logged := map[string]nodePosition{"lost": {"eu": {Index: 7}}, "kept": {"eu": {Index: 8}}}
 	for range 2 {
-		if err := p.hear("n2", said); err != nil {
+		if err := p.merge("n2", logged); err != nil {
 			t.Fatal(err)
 		}
 		p.Forget([]system.Identity{{Node: "n3", DirID: "lost"}})

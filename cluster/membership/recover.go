@@ -22,7 +22,7 @@ import (
 // new recovery generation: see system.Group.RecoveryGen.
 
 // logEnd describes the last entry in a replica's log.
-type end struct {
+type logEnd struct {
 	Replica  string         `json:"replica"`
 	Position group.Position `json:"position"`
 	Wall     int64          `json:"wall"` // when that entry was created, in Unix ms
@@ -31,13 +31,13 @@ type end struct {
 // Survivor is a replica that a group could be recovered from.
 type Survivor struct {
 	Node string
-	end
+	logEnd
 }
 
 // survivors queries all nodes for their replicas of a group. It returns the replicas, most up-to-date first,
 // and the unreachable nodes. It returns an error if there is no replica.
-func (m *Membership) survivors(name string) (list []Survivor, silent []string, err error) {
-	answers := rpc.CallAll(m.Peers, func(ctx context.Context, node string) (e end, err error) {
+func (m *Membership) survivors(name string) (list []Survivor, unreachable []string, err error) {
+	replies := rpc.CallAll(m.Peers, func(ctx context.Context, node string) (e logEnd, err error) {
 		out, err := m.Peers.Call(ctx, node, "end", []byte(name))
 		if err != nil {
 			return e, err
@@ -46,10 +46,10 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 	})
 	state := m.State.Load()
 	for _, node := range state.Nodes {
-		e, ok := answers[node.ID]
+		e, ok := replies[node.ID]
 		switch {
 		case !ok:
-			silent = append(silent, node.ID)
+			unreachable = append(unreachable, node.ID)
 		case e.Position.Index == 0: // no replica, or an empty one
 		case !metadata.ReplicaOutdated(state, name, e.Replica):
 			list = append(list, Survivor{node.ID, e})
@@ -61,25 +61,25 @@ func (m *Membership) survivors(name string) (list []Survivor, silent []string, e
 	slices.SortStableFunc(list, func(a, b Survivor) int {
 		return -cmp.Or(cmp.Compare(a.Position.Term, b.Position.Term), cmp.Compare(a.Position.Index, b.Position.Index))
 	})
-	return list, silent, nil
+	return list, unreachable, nil
 }
 
 // handleLogEnd handles the "end" RPC. The reply is a zero logEnd if this node has no replica of the group.
-func (m *Membership) endOf(name []byte) ([]byte, error) {
+func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
 	g := m.Groups()[string(name)]
 	if g == nil {
-		return json.Marshal(end{})
+		return json.Marshal(logEnd{})
 	}
 	at, wall, err := g.LogEnd()
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(end{g.Replica(), at, wall})
+	return json.Marshal(logEnd{g.Replica(), at, wall})
 }
 
 // checkRecoverable returns an error if a group needs no recovery. first names a group that must be recovered
 // before it; with strict, that is an error too.
-func (m *Membership) unled(name string, sure bool) (first string, err error) {
+func (m *Membership) checkRecoverable(name string, strict bool) (first string, err error) {
 	for _, g := range m.Survey.Groups() {
 		switch {
 		case g.Name == name && g.Leader != "":
@@ -89,7 +89,7 @@ func (m *Membership) unled(name string, sure bool) (first string, err error) {
 		case g.Name != placement.System || g.Leader != "":
 		case g.Spare() >= 0:
 			return "", errors.New("group system is about to elect a leader: try again in a few seconds")
-		case name != g.Name && sure:
+		case name != g.Name && strict:
 			return "", errors.New("group system has no leader either: recover it first")
 		case name != g.Name:
 			first = g.Name
@@ -100,12 +100,12 @@ func (m *Membership) unled(name string, sure bool) (first string, err error) {
 
 // Recoverable returns the replicas that a group could be recovered from, best first, and the unreachable nodes.
 // first names a group that must be recovered before this one, or is "".
-func (m *Membership) Recoverable(name string) (list []Survivor, silent []string, first string, err error) {
-	if first, err = m.unled(name, false); err != nil {
+func (m *Membership) Recoverable(name string) (list []Survivor, unreachable []string, first string, err error) {
+	if first, err = m.checkRecoverable(name, false); err != nil {
 		return nil, nil, "", err
 	}
-	list, silent, err = m.survivors(name)
-	return list, silent, first, err
+	list, unreachable, err = m.survivors(name)
+	return list, unreachable, first, err
 }
 
 // Recover recovers a group from the replica that an operator has confirmed, which must still be the best one.
@@ -113,10 +113,10 @@ func (m *Membership) Recover(name, from string) error {
 	if metadata.ReplicaOutdated(m.State.Load(), name, from) {
 		return outdated(name)
 	}
-	if _, err := m.unled(name, true); err != nil {
+	if _, err := m.checkRecoverable(name, true); err != nil {
 		return err
 	}
-	list, silent, err := m.survivors(name)
+	list, unreachable, err := m.survivors(name)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (m *Membership) Recover(name, from string) error {
 	}
 	up := []string{}
 	for _, node := range m.State.Load().Nodes {
-		if !slices.Contains(silent, node.ID) {
+		if !slices.Contains(unreachable, node.ID) {
 			up = append(up, node.ID)
 		}
 	}
@@ -154,7 +154,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 		})
 		return err
 	}
-	in, err := json.Marshal(Rescue{from.Replica, up})
+	in, err := json.Marshal(SystemRecovery{from.Replica, up})
 	if err != nil {
 		return err
 	}
@@ -167,14 +167,14 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 
 // SystemRecovery asks a node to recover the system group from its replica. No group is available to store this
 // decision, so that node stores it as the first change of the new recovery generation.
-type Rescue struct {
+type SystemRecovery struct {
 	Replica string   `json:"replica"`
 	Up      []string `json:"up"`
 }
 
 // Plan returns the metadata of the recovered system group, and the command that stores it. replica is the
 // encoded metadata in the replica, and known is the metadata that its node has cached.
-func (r *Rescue) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
+func (r *SystemRecovery) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
 		err = metadata.RecoverGroup(next, placement.System, r.Replica, r.Up, mirrors)

@@ -10,34 +10,34 @@ import (
 )
 
 // rejoinWatcher tracks which nodes are up during a recovery.
-type returning struct {
+type rejoinWatcher struct {
 	up      []string // at the previous check
 	planned []string // the nodes that were up when the recovered groups were last planned
 }
 
 // check replans the recovered groups when nodes have returned. A node must be up at two consecutive checks,
 // because one that has just started may still exit.
-func (b *returning) look(m *Membership) {
+func (b *rejoinWatcher) check(m *Membership) {
 	s := m.State.Load()
 	if !slices.ContainsFunc(s.Groups, func(g system.Group) bool { return g.RecoveredFrom != "" }) {
-		*b = returning{}
+		*b = rejoinWatcher{}
 		return
 	}
-	answers := m.Survey.Nodes()
-	now := slices.Sorted(maps.Keys(answers))
+	replies := m.Survey.Nodes()
+	now := slices.Sorted(maps.Keys(replies))
 	steady := slices.Equal(now, b.up)
 	if b.up = now; !steady || !slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) }) {
 		return
 	}
-	lives := map[string]uint64{} // of the groups that are serving again
-	for _, r := range slices.Concat(slices.Collect(maps.Values(answers))...) {
+	generations := map[string]uint64{} // of the groups that are serving again
+	for _, r := range slices.Concat(slices.Collect(maps.Values(replies))...) {
 		if spec := s.Group(r.Group); spec != nil && r.Serving {
-			lives[r.Group] = spec.RecoveryGen
+			generations[r.Group] = spec.RecoveryGen
 		}
 	}
 	if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
 		for _, g := range s.Groups {
-			if born, leads := lives[g.Name]; g.RecoveredFrom != "" && (!leads || born != g.RecoveryGen) {
+			if generation, leads := generations[g.Name]; g.RecoveredFrom != "" && (!leads || generation != g.RecoveryGen) {
 				return fmt.Errorf("group %s is not serving yet", g.Name)
 			}
 		}

@@ -9,8 +9,8 @@ import (
 
 // The surviving replica may lag behind the metadata that its node has learned from others. Recovering from the
 // older metadata would remove healthy voters from the other groups.
-func TestSystemGoesOnFromTheLatestState(t *testing.T) {
-	at := func(epoch, born uint64, voters ...string) *system.State {
+func TestSystemRecoveryUsesNewestKnownMetadata(t *testing.T) {
+	at := func(epoch, generation uint64, voters ...string) *system.State {
 		s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: epoch, Goal: "node", LastNumber: 9}
 		for _, id := range []string{"a1", "a2", "a3"} {
 			s.Nodes = append(s.Nodes, system.Node{ID: id, Region: "a", Identity: "disk of " + id, Incarnation: 1})
@@ -19,7 +19,7 @@ func TestSystemGoesOnFromTheLatestState(t *testing.T) {
 		for _, name := range []string{"system", "a"} {
 			s.Groups = append(s.Groups, system.Group{Name: name, Home: "a", Voters: voters, Leaders: voters})
 		}
-		s.Group("system").RecoveryGen = born
+		s.Group("system").RecoveryGen = generation
 		return s
 	}
 	for _, c := range []struct {

@@ -8,11 +8,11 @@ import (
 	"phonond/cluster/transport"
 )
 
-const meetEvery = 10 * time.Second
+const rediscoverInterval = 10 * time.Second
 
 // Rediscover periodically sends a hello to every configured address, so that the nodes find each other even if
 // all their addresses have changed.
-func (m *Membership) FindAgain() {
+func (m *Membership) Rediscover() {
 	refused := map[string]string{} // the last rejection reason, by address
 	for {
 		for _, r := range m.Config.Regions {
@@ -23,7 +23,7 @@ func (m *Membership) FindAgain() {
 				h, err := m.Greet(m.Tasks.Ctx, addr)
 				reason := ""
 				if h.Cluster != "" { // a node without a cluster is about to join this one, so its complaints about bootstrap settings are irrelevant
-					reason = h.Refused
+					reason = h.Rejected
 				}
 				if errors.Is(err, transport.ErrWrongCluster) {
 					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
@@ -40,8 +40,8 @@ func (m *Membership) FindAgain() {
 			}
 		}
 		latest := maps.Clone(refused)
-		m.Refusals.Store(&latest)
-		if !m.Tasks.Pause(meetEvery, false) {
+		m.Rejections.Store(&latest)
+		if !m.Tasks.Pause(rediscoverInterval, false) {
 			return
 		}
 	}

@@ -14,7 +14,7 @@ const stateFile = "state.json"
 
 // LoadState returns the metadata saved in the data directory, or the genesis metadata if there is nothing
 // newer.
-func LastState(dir string, g *Genesis) (*system.State, error) {
+func LoadState(dir string, g *Genesis) (*system.State, error) {
 	s := new(system.State)
 	err := readJSON(filepath.Join(dir, stateFile), s)
 	if err == nil {
@@ -31,17 +31,17 @@ func LastState(dir string, g *Genesis) (*system.State, error) {
 
 // SavedState returns the metadata saved in a data directory. It returns nil if there is no cluster yet, or if
 // the genesis file is corrupt, which the node reports at startup.
-func StateIn(dir string) *system.State {
+func SavedState(dir string) *system.State {
 	g := new(Genesis)
 	if err := readJSON(filepath.Join(dir, genesisFile), g); err != nil {
 		return nil
 	}
-	s, _ := LastState(dir, g)
+	s, _ := LoadState(dir, g)
 	return s
 }
 
 // SaveState saves the metadata to the data directory, unless the disk is full.
-func (m *Membership) KeepState(s *system.State) {
+func (m *Membership) SaveState(s *system.State) {
 	if m.DiskFull() {
 		return
 	}

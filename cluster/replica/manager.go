@@ -69,7 +69,7 @@ type replicaSet struct {
 
 // NewManager returns a manager without open replicas for the data directory that id was loaded from.
 func NewManager(cfg Config, id membership.Identity) *Manager {
-	m := &Manager{Config: cfg, node: id.Node, identity: id, priorGrant: time.Duration(id.Promise) * time.Millisecond, started: cfg.Uptime()}
+	m := &Manager{Config: cfg, node: id.Node, identity: id, priorGrant: time.Duration(id.LeaseGrant) * time.Millisecond, started: cfg.Uptime()}
 	m.set.Store(&replicaSet{map[string]*group.Group{}, map[string]*group.Group{}})
 	return m
 }
@@ -97,7 +97,7 @@ func (m *Manager) Open(g *membership.Genesis, target *mirror.Target, table *atom
 			return err
 		}
 	}
-	m.Membership.MeetAll(g)
+	m.Membership.ExchangeAllPositions(g)
 	dirs := slices.Clone(m.identity.Groups)
 	for _, spec := range g.State.Groups {
 		dir := placement.ReplicaDir(spec.Name, placement.ReplicaName(m.node, g.Numbers[spec.Name]))
@@ -138,7 +138,7 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 	if err != nil {
 		return err
 	}
-	stream := newStream(m.Membership.Mux, m.Membership.Acquaint, m.node, spec.Name, name)
+	stream := newStream(m.Membership.Mux, m.Membership.ExchangePositions, m.node, spec.Name, name)
 	conf := group.Config{
 		Name: spec.Name, Node: m.node, Replica: name, OpenContext: m.Tasks.Ctx, Storage: store, Stream: stream, Servers: bootstrapServers(spec, name),
 		CheckPosition: func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
@@ -194,7 +194,7 @@ func (m *Manager) leaseGrant() time.Duration {
 // RecordStart saves the identity file with the incarnation of this process. Replicas may grant leases only afterwards.
 // A longer grant by an earlier process stays on record, because it still binds the node if it restarts again soon.
 func (m *Manager) RecordStart(incarnation uint64) error {
-	m.identity.Incarnation, m.identity.Promise = incarnation, max(m.leaseGrant(), m.priorGrant).Milliseconds()
+	m.identity.Incarnation, m.identity.LeaseGrant = incarnation, max(m.leaseGrant(), m.priorGrant).Milliseconds()
 	return m.identity.Save(m.Settings.DataDir)
 }
 
@@ -211,7 +211,7 @@ func (m *Manager) Close() {
 	if m.priorGrant <= m.leaseGrant() || m.Uptime() < m.started+m.priorGrant {
 		return
 	}
-	m.identity.Promise = m.leaseGrant().Milliseconds()
+	m.identity.LeaseGrant = m.leaseGrant().Milliseconds()
 	if err := m.identity.Save(m.Settings.DataDir); err != nil {
 		m.Log.Warn("failed to save the node identity; the node will briefly refuse to vote after its next start", "error", err)
 	}

@@ -31,7 +31,7 @@ func zeroUptime() time.Duration { return 0 }
 // A node that granted a 10 s lease restarts with leases disabled. The grant binds it until one run has lasted that long.
 func TestLeaseGrantSurvivesQuickRestarts(t *testing.T) {
 	now, dir := time.Hour, t.TempDir()
-	if err := (membership.Identity{Node: "e1", Region: "east", Promise: 10_000}).Save(dir); err != nil {
+	if err := (membership.Identity{Node: "e1", Region: "east", LeaseGrant: 10_000}).Save(dir); err != nil {
 		t.Fatal(err)
 	}
 	for i, tt := range []struct{ want, runFor time.Duration }{{10 * time.Second, time.Second}, {10 * time.Second, 11 * time.Second}, {0, time.Second}, {0, 0}} {

@@ -49,7 +49,7 @@ func (m *Manager) Handlers() map[string]rpc.Handler {
 }
 
 // recoverSystem recovers the system group from the local replica.
-func (m *Manager) recoverSystem(q membership.Rescue) error {
+func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.Groups()[placement.System]
