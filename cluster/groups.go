@@ -33,7 +33,7 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 // setMachine configures the state machine of a group.
 func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	conf.Group, conf.Seed, conf.Table = name, seed, systemCommands
-	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, rebalance.ParsePlaces, route.Tag
+	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, rebalance.ParsePlan, route.Tag
 	conf.OnPanic = func(command string, p any) {
 		n.log.Error("command panicked and was rolled back; this is a bug", "group", name, "command", command, "panic", p)
 	}
@@ -63,7 +63,7 @@ func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
 	conf.Peers = n.peers.ForGroup(name)
-	conf.FailoverOrder = func(leader string) []string { return rebalance.Heirs(n.state.Load(), name, leader) }
+	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }
 
 // setScripts configures how a leader runs scripts and checks their commands.

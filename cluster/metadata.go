@@ -81,7 +81,7 @@ func (n *Node) invalidateReplicas(s *system.State) {
 
 // setState applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (n *Node) setState(s *system.State) error {
-	table, err := rebalance.Table(s, n.table.Load())
+	table, err := rebalance.RoutingTable(s, n.table.Load())
 	if err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ type Node struct {
 	state        metadata.State
 	peers        *rpc.Peers
 	survey       health.Survey
-	leader       *rebalance.Lead
+	leader       *rebalance.Leader
 	table        atomic.Pointer[route.Table]
 	router       atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
 	fencing      metrics.FencingRejects
@@ -135,7 +135,7 @@ type Node struct {
 	libraries    scripting.Commands
 	settings     admin.SharedSettings
 	admin        admin.Commands
-	migrator     rebalance.Moves
+	migrator     rebalance.Migrator
 	backup       backup.Commands
 	info         admin.InfoCommands
 	// restoreGate rejects data commands while a backup is restored into an empty cluster.
@@ -198,7 +198,7 @@ func (n *Node) Statuses() []group.Status {
 	full, used := n.memory.Full(), n.memory.Used().Live
 	for _, g := range n.localGroups() {
 		s := g.Status()
-		s.SlowDisk = n.leader.Slow.Lately()
+		s.SlowDisk = n.leader.Slow.Recently()
 		s.MemoryUsed, s.MemoryLimit, s.MemoryFull = used, n.memory.Limit.Load(), full
 		if err := n.rejectsClients(); err != nil {
 			s.ClientRefusal = err.Error()

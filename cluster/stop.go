@@ -27,7 +27,7 @@ func (n *Node) Stop(ctx context.Context) {
 		wg.Go(func() { g.ReleaseLease(ctx) })
 		if g.IsLeader() {
 			wg.Go(func() {
-				if err := n.leader.HandOver(ctx, g, ""); err != nil {
+				if err := n.leader.Transfer(ctx, g, ""); err != nil {
 					n.log.Warn("failed to transfer leadership", "group", g.Name(), "error", err)
 				}
 			})

@@ -69,8 +69,8 @@ func (n *Node) wireServices() {
 		Tasks: &n.tasks, Survey: &n.survey, Running: n.isRunning, Groups: n.localGroups,
 		Complete: n.replicas.CheckComplete, Essential: n.essentialGroups, RejectsClients: n.rejectsClients,
 	}
-	n.leader = &rebalance.Lead{
-		Node: n.self.ID, Region: n.self.Region, Settle: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
+	n.leader = &rebalance.Leader{
+		Node: n.self.ID, Region: n.self.Region, HomeDelay: n.cfg.Settle, Log: n.log, Tasks: &n.tasks, State: &n.state, Peers: n.peers,
 		Survey: &n.survey, Writes: &n.disk.Writes, Space: n.disk.Space, Groups: n.localGroups,
 	}
 	gossipMembers := func() []gossip.Member { return n.gossip.Members() }
@@ -85,9 +85,9 @@ func (n *Node) wireServices() {
 	}
 	n.backup = backup.Commands{State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups, Libraries: n.libraries.Parse, Tasks: &n.tasks, Log: n.log}
 	n.backup.Readers.Served = n.requestsServed
-	n.migrator = rebalance.Moves{
+	n.migrator = rebalance.Migrator{
 		Log: n.log, Tasks: &n.tasks, State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Groups: n.localGroups,
-		Ended: n.admin.AnnounceMigration,
+		OnFinish: n.admin.AnnounceMigration,
 	}
 	n.libraries = scripting.Commands{
 		Scripts: n.scripts, State: &n.state, Peers: n.peers, Router: n.router.Load, Groups: n.localGroups,

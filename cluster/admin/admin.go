@@ -37,9 +37,9 @@ type Commands struct {
 	Peers      *rpc.Peers
 	Survey     *health.Survey
 	Clock      *clock.Monitor
-	Migrator   *rebalance.Moves
+	Migrator   *rebalance.Migrator
 	History    *metrics.Recorder
-	Leader     *rebalance.Lead
+	Leader     *rebalance.Leader
 	Membership *membership.Membership
 	Router     func() *route.Router
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.

@@ -21,7 +21,7 @@ func (c *Commands) transferLeader(args [][]byte) resp.Value {
 	case len(args) == 3:
 		to = string(args[2])
 	}
-	if err := c.Leader.Give(name, to); err != nil {
+	if err := c.Leader.TransferGroup(name, to); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
 	return resp.OK

@@ -128,15 +128,15 @@ func multiKeyNote(after *system.State) string {
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // backups rely on fresh metadata: a node unaware of a migration would report no keys in transit
 	paused := s.Settings[metadata.MigrationPaused] != ""
-	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Still: true}
+	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Idle: true}
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)
-		places, percent, at.Still = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Still && paused
+		places, percent, at.Idle = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Idle && paused
 		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these steps
-			percent, at.Still = 0, false
+			percent, at.Idle = 0, false
 		}
 	}
-	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Still,
+	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Idle,
 		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...))
 }
 

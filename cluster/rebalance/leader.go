@@ -20,9 +20,9 @@ import (
 )
 
 // Leader manages the leadership and membership of the groups that this node leads.
-type Lead struct {
+type Leader struct {
 	Node, Region string        // of this node
-	Settle       time.Duration // how long a home voter must stay healthy before leadership returns to it
+	HomeDelay    time.Duration // how long a home voter must stay healthy before leadership returns to it
 	Log          *slog.Logger
 	Tasks        *tasks.Tasks
 	State        *metadata.State
@@ -37,45 +37,45 @@ type Lead struct {
 
 const (
 	// checkInterval is how often a leader checks whether another node should lead.
-	lookEvery = time.Second
+	checkInterval = time.Second
 	// transferTimeout bounds a leadership transfer.
 	transferTimeout = 10 * time.Second
 )
 
 // Handlers returns the RPC handlers for leadership transfers by method name.
-func (l *Lead) Answers() map[string]rpc.Handler {
+func (l *Leader) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// transfers the leadership of a group
-		"transfer": rpc.Action(l.answerTransfer),
+		"transfer": rpc.Action(l.handleTransfer),
 	}
 }
 
 // Transfer transfers the leadership of a locally led group to a node, or to the best voter if to is "".
-func (l *Lead) HandOver(ctx context.Context, g *group.Group, to string) error {
+func (l *Leader) Transfer(ctx context.Context, g *group.Group, to string) error {
 	candidates := []string{to}
 	if to == "" {
 		candidates = l.State.Load().Group(g.Name()).Leaders
 	}
-	successor, err := l.successor(g, candidates, storage.SpaceFull) // a leader with a full disk is better than none
+	target, err := l.pickTarget(g, candidates, storage.SpaceFull) // a leader with a full disk is better than none
 	if err != nil {
 		return err
 	}
-	return g.TransferLeadership(ctx, successor)
+	return g.TransferLeadership(ctx, target)
 }
 
 // transferTo transfers leadership to target and logs a failure. All writes block until it returns.
-func (l *Lead) transfer(g *group.Group, heir string) {
+func (l *Leader) transferTo(g *group.Group, target string) {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout)
 	defer cancel()
-	if err := g.TransferLeadership(ctx, heir); err != nil {
-		l.Log.Warn("failed to transfer leadership", "group", g.Name(), "to", heir, "error", err)
+	if err := g.TransferLeadership(ctx, target); err != nil {
+		l.Log.Warn("failed to transfer leadership", "group", g.Name(), "to", target, "error", err)
 	}
 }
 
 // FailoverOrder returns the nodes that stand for election, in order, when a leader's process exits: the voters
 // in the home region, which are close to each other, and then one other. Distant voters could start elections
 // simultaneously and split the vote.
-func Heirs(state *system.State, name, leader string) (list []string) {
+func FailoverOrder(state *system.State, name, leader string) (list []string) {
 	spec := state.Group(name)
 	if spec == nil {
 		return nil

@@ -12,12 +12,12 @@ import (
 const (
 	// maxDiskWait is how long clients may be kept waiting solely by the leader's disk before it transfers
 	// leadership to a voter with a clearly faster one.
-	patience = 3 * time.Second
+	maxDiskWait = 3 * time.Second
 	// slowDiskPenalty is how long a disk stays marked as slow, so that an intermittently slow disk does not
 	// make leadership flap.
-	slowMemory = 10 * time.Minute
+	slowDiskPenalty = 10 * time.Minute
 	// slowerThanRemote is the write latency above which a leader in another region is preferable.
-	slowerThanFar = storage.VerySlowWrite
+	slowerThanRemote = storage.VerySlowWrite
 )
 
 // SlowDisk records that this node's disk was recently slow.
@@ -26,49 +26,49 @@ type SlowDisk struct {
 }
 
 // Recently reports whether the disk is marked as slow. If so, this node should lead only when no other can.
-func (s *SlowDisk) Lately() bool {
+func (s *SlowDisk) Recently() bool {
 	until := s.until.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
 // mark marks the disk as slow, and reports whether it was unmarked before.
-func (s *SlowDisk) note() (news bool) {
-	news = !s.Lately()
-	until := time.Now().Add(slowMemory)
+func (s *SlowDisk) mark() (changed bool) {
+	changed = !s.Recently()
+	until := time.Now().Add(slowDiskPenalty)
 	s.until.Store(&until)
-	return news
+	return changed
 }
 
 // ShedSlowDisk transfers leadership away while this node's disk keeps clients waiting, until the node stops.
-func (l *Lead) LeaveSlowDisk() {
+func (l *Leader) ShedSlowDisk() {
 	notBefore := map[string]time.Time{}
-	for l.Tasks.Pause(lookEvery, false) {
-		if l.Writes.Slow() && l.Slow.note() {
+	for l.Tasks.Pause(checkInterval, false) {
+		if l.Writes.Slow() && l.Slow.mark() {
 			l.Log.Warn("the disk of this node is slow: no group should depend on it")
 		}
 		for name, g := range l.Groups() {
 			waited, write := g.DiskWait()
-			if write < storage.SlowWrite || !l.Slow.Lately() && (!g.IsLeader() || waited < patience) {
+			if write < storage.SlowWrite || !l.Slow.Recently() && (!g.IsLeader() || waited < maxDiskWait) {
 				continue
 			}
-			if l.Slow.note() {
+			if l.Slow.mark() {
 				l.Log.Warn("the disk of this node is slow, and clients wait for it", "group", name, "write", write, "waited", waited)
 			}
-			if !g.IsLeader() || waited < patience || time.Now().Before(notBefore[name]) {
+			if !g.IsLeader() || waited < maxDiskWait || time.Now().Before(notBefore[name]) {
 				continue
 			}
-			if heir := l.fasterHeir(name, g, write); heir != "" {
-				l.Log.Warn("transferring leadership to a node with a faster disk", "group", name, "to", heir)
-				l.transfer(g, heir)
+			if target := l.fasterTarget(name, g, write); target != "" {
+				l.Log.Warn("transferring leadership to a node with a faster disk", "group", name, "to", target)
+				l.transferTo(g, target)
 			}
-			notBefore[name] = time.Now().Add(shedEvery)
+			notBefore[name] = time.Now().Add(transferBackoff)
 		}
 	}
 }
 
 // fasterTarget returns a transfer target with a faster disk than this node's, whose write latency is given. It
 // returns "" if a transfer would not help.
-func (l *Lead) fasterHeir(name string, g *group.Group, write time.Duration) string {
+func (l *Leader) fasterTarget(name string, g *group.Group, write time.Duration) string {
 	others := map[string]time.Duration{}
 	for _, id := range g.Status().Voters {
 		if id != l.Node {
@@ -86,8 +86,8 @@ func (l *Lead) fasterHeir(name string, g *group.Group, write time.Duration) stri
 	state := l.State.Load()
 	candidates := slices.DeleteFunc(slices.Clone(state.Group(name).Leaders), func(id string) bool {
 		node := state.Node(id)
-		return !faster[id] || node == nil || node.Region != l.Region && write < slowerThanFar
+		return !faster[id] || node == nil || node.Region != l.Region && write < slowerThanRemote
 	})
-	heir, _ := l.successor(g, candidates, storage.SpaceOK)
-	return heir
+	target, _ := l.pickTarget(g, candidates, storage.SpaceOK)
+	return target
 }

@@ -13,17 +13,17 @@ import (
 )
 
 // maxContactAge is how recently a transfer target must have heard from the leader.
-const maxSilence = time.Second
+const maxContactAge = time.Second
 
 // errNoTarget is returned if no candidate can take over leadership.
-var errNoSuccessor = errors.New("no other voter is healthy and up to date")
+var errNoTarget = errors.New("no other voter is healthy and up to date")
 
 // pickTarget returns the best transfer target among candidates: a voter that is in contact with the leader, has
 // all committed entries, and whose disk level is no worse than worst. Call it before every transfer, because
 // even a doomed attempt blocks all requests.
-func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Level) (string, error) {
+func (l *Leader) pickTarget(g *group.Group, candidates []string, worst storage.Level) (string, error) {
 	mine := g.Status()
-	reason := errNoSuccessor
+	reason := errNoTarget
 	best := "" // the first candidate with the best disk level so far
 	for _, id := range candidates {
 		if id == l.Node || !slices.Contains(mine.Voters, id) {
@@ -50,7 +50,7 @@ func (l *Lead) successor(g *group.Group, candidates []string, worst storage.Leve
 				reason = fmt.Errorf("node %s: its disk is %s", id, s.Space.Describe())
 				continue
 			}
-			if s.Term == mine.Term && s.LastLog >= mine.Commit && s.LastContact >= 0 && s.LastContact < maxSilence {
+			if s.Term == mine.Term && s.LastLog >= mine.Commit && s.LastContact >= 0 && s.LastContact < maxContactAge {
 				if level == storage.SpaceOK {
 					return id, nil
 				}

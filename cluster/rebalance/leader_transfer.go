@@ -15,19 +15,19 @@ import (
 const (
 	// takeoverTimeout is how long the new leader has to start serving. Added to transferTimeout and
 	// rpc.Timeout, it must stay below the time that clients wait for a reply.
-	takeoverTime = 2 * time.Second
-	takeoverLook = 50 * time.Millisecond
+	takeoverTimeout      = 2 * time.Second
+	takeoverPollInterval = 50 * time.Millisecond
 )
 
 // transferRequest is the request of the "transfer" RPC.
-type transfer struct {
+type transferRequest struct {
 	Group string `json:"group"`
 	To    string `json:"to"` // "" selects the best voter
 }
 
 // TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
 // if to is "". It returns nil once the new leader is serving.
-func (l *Lead) Give(name, to string) error {
+func (l *Leader) TransferGroup(name, to string) error {
 	spec := l.State.Load().Group(name)
 	switch {
 	case to != "" && !slices.Contains(spec.Voters, to):
@@ -49,7 +49,7 @@ func (l *Lead) Give(name, to string) error {
 	case leader == to:
 		return nil
 	}
-	if err := l.askToHandOver(leader, transfer{name, to}); err != nil {
+	if err := l.requestTransfer(leader, transferRequest{name, to}); err != nil {
 		return fmt.Errorf("leadership was not transferred: %w", err)
 	}
 	switch next := l.leaderAfter(term, name, spec.Voters); {
@@ -63,7 +63,7 @@ func (l *Lead) Give(name, to string) error {
 
 // requestTransfer asks a leader to transfer leadership. It returns an error only if that node replies that it
 // failed; without a reply, the outcome is unknown.
-func (l *Lead) askToHandOver(leader string, t transfer) error {
+func (l *Leader) requestTransfer(leader string, t transferRequest) error {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout)
 	defer cancel()
 	in, err := json.Marshal(t)
@@ -77,8 +77,8 @@ func (l *Lead) askToHandOver(leader string, t transfer) error {
 }
 
 // leaderAfter waits for a serving leader of the group in a later term. It returns "" after takeoverTimeout.
-func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
-	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, takeoverTime)
+func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
+	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, takeoverTimeout)
 	defer cancel()
 	found := make(chan string, len(voters))
 	for _, id := range voters {
@@ -90,7 +90,7 @@ func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
 					return
 				}
 				select {
-				case <-time.After(takeoverLook):
+				case <-time.After(takeoverPollInterval):
 				case <-ctx.Done():
 				}
 			}
@@ -105,26 +105,26 @@ func (l *Lead) leaderAfter(term uint64, name string, voters []string) string {
 }
 
 // handleTransfer handles the "transfer" RPC.
-func (l *Lead) answerTransfer(t transfer) error {
+func (l *Leader) handleTransfer(t transferRequest) error {
 	g := l.Groups()[t.Group]
 	if g == nil || !g.IsLeader() {
 		return errors.New("node " + l.Node + " does not lead the group any more")
 	}
-	return l.handOverNow(g, t.To)
+	return l.transferAndWait(g, t.To)
 }
 
 // transferAndWait is like [Leader.Transfer], but waits for the outcome. It returns nil if this node is no
 // longer the leader.
-func (l *Lead) handOverNow(g *group.Group, to string) error {
+func (l *Leader) transferAndWait(g *group.Group, to string) error {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second) // leave time to report the error to the caller
 	defer cancel()
-	err := l.HandOver(ctx, g, to)
+	err := l.Transfer(ctx, g, to)
 	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil { // another transfer is in progress, for example away from a slow disk
-		time.Sleep(takeoverLook)
-		err = l.HandOver(ctx, g, to)
+		time.Sleep(takeoverPollInterval)
+		err = l.Transfer(ctx, g, to)
 	}
 	if errors.Is(err, group.ErrTransferUnconfirmed) { // clients are still served while waiting
-		awaitLoss(ctx, g)
+		awaitStepDown(ctx, g)
 	}
 	if !g.IsLeader() {
 		return nil
@@ -133,7 +133,7 @@ func (l *Lead) handOverNow(g *group.Group, to string) error {
 }
 
 // awaitStepDown blocks until this node no longer leads g, or ctx is done.
-func awaitLoss(ctx context.Context, g *group.Group) {
+func awaitStepDown(ctx context.Context, g *group.Group) {
 	for {
 		changed := g.LeaderChanged()
 		if !g.IsLeader() {

@@ -13,14 +13,14 @@ import (
 
 // stepInterval is how often a leader compares its Raft configuration with the metadata. A learner must keep up
 // for this long before it is promoted.
-const stepEvery = time.Second
+const stepInterval = time.Second
 
 // ChangeMembers converges the Raft configuration of each locally led group on the metadata, one step at a time,
 // until the node stops. Only the leader does this, because it alone tracks which replicas are caught up, and no
 // other node can then take a concurrent step. The next leader resumes an interrupted change.
-func (l *Lead) ChangeMembers() {
+func (l *Leader) ChangeMembers() {
 	changers := map[string]*changer{}
-	for l.Tasks.Pause(stepEvery, false) {
+	for l.Tasks.Pause(stepInterval, false) {
 		for name, g := range l.Groups() {
 			c := changers[name]
 			if c == nil {
@@ -30,7 +30,7 @@ func (l *Lead) ChangeMembers() {
 			if !c.busy.Swap(true) { // a slow step in one group must not block the others
 				l.Tasks.Go(func() {
 					defer c.busy.Store(false)
-					c.look(l, g)
+					c.check(l, g)
 				})
 			}
 		}
@@ -46,11 +46,11 @@ type changer struct {
 	led     bool
 	applied uint64
 	waits   string    // what the next step is waiting for
-	later   time.Time // earliest time to retry a failed leadership transfer
+	retryAt time.Time // earliest time to retry a failed leadership transfer
 }
 
 // check takes the next step if one is due.
-func (c *changer) look(l *Lead, g *group.Group) {
+func (c *changer) check(l *Leader, g *group.Group) {
 	led, since := c.led, c.applied
 	c.led = g.IsLeader()
 	c.applied, _ = g.Digest()
@@ -73,17 +73,17 @@ func (c *changer) look(l *Lead, g *group.Group) {
 	}
 	c.waits = step.Blocker
 	g.SetChangeBlocker(step.Blocker)
-	if step.TransferLeadership && time.Now().After(c.later) {
-		if err := l.HandOver(l.Tasks.Ctx, g, ""); err != nil {
+	if step.TransferLeadership && time.Now().After(c.retryAt) {
+		if err := l.Transfer(l.Tasks.Ctx, g, ""); err != nil {
 			l.Log.Warn("failed to transfer leadership of a group that this node is leaving", "group", g.Name(), "error", err)
-			c.later = time.Now().Add(shedEvery) // each attempt blocks writes
+			c.retryAt = time.Now().Add(transferBackoff) // each attempt blocks writes
 		}
 	}
 }
 
 // changeMember takes the next step. It reads the latest metadata, because a stale copy may still list a replica
 // that has been lost.
-func (l *Lead) changeMember(g *group.Group, since uint64) (step placement.Step, err error) {
+func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step, err error) {
 	s, err := l.State.Latest(l.Tasks.Ctx)
 	if err != nil {
 		return step, err

@@ -17,38 +17,38 @@ import (
 
 const (
 	// chunkBytes is the approximate amount of data migrated at a time. Commands on those keys block meanwhile.
-	pieceBytes = 256 << 10
+	chunkBytes = 256 << 10
 	keyBytes   = 64 // per-key overhead added to the size of its value
 	// maxScannedKeys is how many key names a leader keeps in memory. With more keys, it scans the state
 	// repeatedly.
-	knownKeys = 500_000
+	maxScannedKeys = 500_000
 	// clearBatch is how many migrated keys one entry deletes. No other entry is applied meanwhile.
-	clearAtOnce = 4000
+	clearBatch = 4000
 	// throttleFactor is the pause after each chunk, as a multiple of the work it took, which leaves disks and
 	// CPUs to clients. It must be large: a chunk occupies the state machines of all replicas, and clients get
 	// almost nothing done meanwhile.
-	giveWay = 9
+	throttleFactor = 9
 	// stepTimeout bounds one step of a migration. The next pass retries it.
-	moveTimeout = 30 * time.Second
+	stepTimeout = 30 * time.Second
 )
 
 // migration moves the keys that leave one source group.
-type mover struct {
-	*Moves
+type migration struct {
+	*Migrator
 	from   *group.Group
 	move   uint64 // the migration's number
 	text   string // the encoded migrationPlan
 	places fsm.MigrationPlan
 	// returning is set during a rollback, which skips the waits for capacity and offsite copies. Otherwise a
 	// migration stuck on one of them could not be cancelled.
-	returning bool
-	uncopied  bool // the wait for offsite copies has been abandoned
+	returning   bool
+	skipOffsite bool // the wait for offsite copies has been abandoned
 
 	mu       sync.Mutex
 	changed  map[int]map[fsm.KeyName]string // keys changed since the last scan, by slot, with their destination groups
 	replaced bool                           // changed is incomplete, because a snapshot has replaced the state since the scan
 	keys     map[int][]leavingKey           // by slot
-	known    int                            // keys covers the slots below this one
+	scanned  int                            // keys covers the slots below this one
 	// idle is the shortest observed duration of a chunk's two steps that do no work. It estimates how much of
 	// the other steps is network latency.
 	idle time.Duration
@@ -65,21 +65,21 @@ type leavingKey struct {
 // run migrates keys until none are left. It returns early if migration is paused and no slot is closed, if this
 // node stops or loses leadership, if the migration is cancelled, or on an error such as an unreachable or full
 // destination. [Migrator.Run] calls it again a second later, on whichever node then leads.
-func (m *mover) run() error {
+func (m *migration) run() error {
 	if m.progress().Cleared == fsm.AllSlots {
 		return nil
 	}
 	var err error
-	if m.places, err = ParsePlaces(m.text); err != nil {
+	if m.places, err = ParsePlan(m.text); err != nil {
 		return err
 	}
 	for _, name := range m.State.Load().RegionNames() { // every group must have the plan before any slot is closed
-		if err := m.tell(name, "move.begin", m.number(), m.text); err != nil {
+		if err := m.exec(name, "move.begin", m.number(), m.text); err != nil {
 			return err
 		}
 	}
-	m.forget()
-	defer m.from.Watch(m.note, m.noteSnapshot)()
+	m.resetChanges()
+	defer m.from.Watch(m.onChange, m.onSnapshot)()
 	for {
 		at := m.progress()
 		switch {
@@ -90,37 +90,37 @@ func (m *mover) run() error {
 		case !m.from.IsLeader() || m.superseded():
 			return nil
 		}
-		if at.Cleared >= m.known || at.Closed > m.known {
-			m.look(at.Cleared)
+		if at.Cleared >= m.scanned || at.Closed > m.scanned {
+			m.scan(at.Cleared)
 		}
 		began := time.Now()
 		m.waited = 0
-		if err := m.piece(at); err != nil {
+		if err := m.migrateChunk(at); err != nil {
 			return err
 		}
-		m.noteResult(m.from.Name(), m.move, nil)
+		m.recordResult(m.from.Name(), m.move, nil)
 		took := time.Since(began) - m.waited
-		for left := max(took, giveWay*(took-2*m.idle)); left > 0 && !m.superseded(); left -= migrationPollInterval {
+		for left := max(took, throttleFactor*(took-2*m.idle)); left > 0 && !m.superseded(); left -= migrationPollInterval {
 			m.Tasks.Pause(min(left, migrationPollInterval), false)
 		}
 	}
 }
 
 // superseded reports whether the migration was cancelled or the node is stopping.
-func (m *mover) superseded() bool {
+func (m *migration) superseded() bool {
 	return m.State.Load().LastMigration != m.move || m.Tasks.Ctx.Err() != nil
 }
 
 // number returns the migration's number as a command argument.
-func (m *mover) number() string { return strconv.FormatUint(m.move, 10) }
+func (m *migration) number() string { return strconv.FormatUint(m.move, 10) }
 
 // others returns all data groups except the source.
-func (m *mover) others() []string {
+func (m *migration) others() []string {
 	return slices.DeleteFunc(m.State.Load().RegionNames(), func(name string) bool { return name == m.from.Name() })
 }
 
 // progress returns the source group's progress in this migration.
-func (m *mover) progress() (s fsm.MigrationState) {
+func (m *migration) progress() (s fsm.MigrationState) {
 	m.from.View(func(machine *fsm.Machine) { s = machine.Migration() })
 	if s.Number != m.move {
 		return fsm.MigrationState{}
@@ -129,7 +129,7 @@ func (m *mover) progress() (s fsm.MigrationState) {
 }
 
 // onChange is called for each key that changes in the source group.
-func (m *mover) note(db int, key string) {
+func (m *migration) onChange(db int, key string) {
 	from, to, slot := m.places.Of([]byte(key))
 	if from != m.from.Name() || to == from {
 		return
@@ -144,56 +144,56 @@ func (m *mover) note(db int, key string) {
 
 // onSnapshot is called when this node has lost leadership and installs a snapshot from the new leader. A step
 // in progress continues, because its commands are routed to that leader.
-func (m *mover) noteSnapshot() {
+func (m *migration) onSnapshot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.replaced = true
 }
 
 // missedChanges reports whether keys may have changed without a call to onChange.
-func (m *mover) lacksChanges() bool {
+func (m *migration) missedChanges() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.replaced
 }
 
 // resetChanges discards the changes recorded so far.
-func (m *mover) forget() {
+func (m *migration) resetChanges() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.changed, m.replaced = map[int]map[fsm.KeyName]string{}, false
 }
 
 // snapshot returns a copy-on-write snapshot of the source group.
-func (m *mover) content() (b *fsm.Backup) {
+func (m *migration) snapshot() (b *fsm.Backup) {
 	m.from.View(func(machine *fsm.Machine) { b = machine.Backup() })
 	return b
 }
 
 // scan collects the names of the keys that leave the group, from the given slot on, up to about maxScannedKeys.
-func (m *mover) look(from int) {
-	m.forget() // before taking the snapshot, so that no change is missed by both
-	m.keys, m.known = map[int][]leavingKey{}, fsm.AllSlots
+func (m *migration) scan(from int) {
+	m.resetChanges() // before taking the snapshot, so that no change is missed by both
+	m.keys, m.scanned = map[int][]leavingKey{}, fsm.AllSlots
 	total := 0
-	m.content().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
-		if slot < from || slot >= m.known {
+	m.snapshot().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
+		if slot < from || slot >= m.scanned {
 			return true
 		}
 		m.keys[slot] = append(m.keys[slot], leavingKey{k, to, size + keyBytes})
-		for total++; total > knownKeys && m.known > from+1; {
-			m.known--
-			total -= len(m.keys[m.known])
-			delete(m.keys, m.known)
+		for total++; total > maxScannedKeys && m.scanned > from+1; {
+			m.scanned--
+			total -= len(m.keys[m.scanned])
+			delete(m.keys, m.scanned)
 		}
 		return true
 	})
 }
 
 // migrateChunk migrates the keys of the next slots.
-func (m *mover) piece(at fsm.MigrationState) error {
+func (m *migration) migrateChunk(at fsm.MigrationState) error {
 	resumed := at.Closed > at.Cleared // clients are blocked on the closed slots, so finish those without delay and close no more
 	end, size, to := at.Cleared, int64(0), map[string]int64{}
-	for end < m.known && (end < at.Closed || !resumed && size < pieceBytes) {
+	for end < m.scanned && (end < at.Closed || !resumed && size < chunkBytes) {
 		for _, k := range m.keys[end] {
 			size += k.size
 			to[k.to] += k.size
@@ -201,13 +201,13 @@ func (m *mover) piece(at fsm.MigrationState) error {
 		end++
 	}
 	if !resumed && !m.returning {
-		if err := m.copied(to); err != nil {
+		if err := m.requireOffsite(to); err != nil {
 			return err
 		}
 	}
 	began := time.Now()
 	if !resumed {
-		if err := forEach(m.others(), func(name string) error { return m.room(name, to[name]) }); err != nil {
+		if err := forEach(m.others(), func(name string) error { return m.checkCapacity(name, to[name]) }); err != nil {
 			return err
 		}
 	}
@@ -222,33 +222,33 @@ func (m *mover) piece(at fsm.MigrationState) error {
 	if took := time.Since(began); m.idle == 0 || took < m.idle {
 		m.idle = took
 	}
-	if m.lacksChanges() { // rescanning is safe: keys in closed slots no longer change
-		m.look(at.Cleared)
-		end = min(end, m.known)
+	if m.missedChanges() { // rescanning is safe: keys in closed slots no longer change
+		m.scan(at.Cleared)
+		end = min(end, m.scanned)
 		slot = strconv.Itoa(end)
 	}
-	state, leaving := m.content(), m.leaving(at.Cleared, end)
+	state, leaving := m.snapshot(), m.leaving(at.Cleared, end)
 	if err := forEach(m.others(), func(name string) error {
-		if err := m.tell(name, fsm.RaiseTokens, strconv.FormatInt(token.Int, 10)); err != nil {
+		if err := m.exec(name, fsm.RaiseTokens, strconv.FormatInt(token.Int, 10)); err != nil {
 			return err
 		}
 		if err := m.load(state, name, leaving[name]); err != nil {
 			return err
 		}
-		return m.tell(name, "move.open", m.number(), m.from.Name(), slot)
+		return m.exec(name, "move.open", m.number(), m.from.Name(), slot)
 	}); err != nil {
 		return err
 	}
 	for name := range leaving { // keys may have been added since the last scan
 		to[name] += keyBytes
 	}
-	m.awaitCopies(to)
+	m.awaitOffsite(to)
 	return m.clear(leaving, slot)
 }
 
 // leaving returns the keys that leave the group in the slots [from, end), by destination and in slot order.
 // Those slots are closed, so the keys no longer change.
-func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
+func (m *migration) leaving(from, end int) map[string][]fsm.KeyName {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keys := map[string][]fsm.KeyName{}
@@ -268,7 +268,7 @@ func (m *mover) leaving(from, end int) map[string][]fsm.KeyName {
 }
 
 // load stores keys in their destination group, where they stay invisible until their slots are opened.
-func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
+func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
 		c.Spec = &fsm.DataCommands().Lookup(c.Args).Spec
@@ -277,18 +277,18 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 		}
 	}
 	for _, id := range state.Sessions(keys) { // after the keys, so that even a full group accepts their sessions
-		refusal := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
-		if session.Lost(refusal) { // a sub-session opened after its session closed would hold the keys until its TTL expires
-			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
-			refusal = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
+		errReply := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
+		if session.Lost(errReply) { // a sub-session opened after its session closed would hold the keys until its TTL expires
+			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
+			errReply = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
 			cancel()
 		}
-		if refusal.IsError() {
-			return errors.New(refusal.Str)
+		if errReply.IsError() {
+			return errors.New(errReply.Str)
 		}
 	}
 	for chunk := range state.ReceiptChunks(fsm.BackupBlock/4, keys) {
-		if err := m.tell(to, fsm.MoveReceipts, m.number(), chunk); err != nil {
+		if err := m.exec(to, fsm.MoveReceipts, m.number(), chunk); err != nil {
 			return err
 		}
 	}
@@ -296,7 +296,7 @@ func (m *mover) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 }
 
 // clear deletes migrated keys from the source. Its last entry also records that all slots below slot are done.
-func (m *mover) clear(moved map[string][]fsm.KeyName, slot string) error {
+func (m *migration) clear(moved map[string][]fsm.KeyName, slot string) error {
 	byDB := map[int][]string{}
 	for _, keys := range moved {
 		for _, k := range keys {
@@ -305,7 +305,7 @@ func (m *mover) clear(moved map[string][]fsm.KeyName, slot string) error {
 	}
 	var steps [][]string
 	for db, keys := range byDB {
-		for part := range slices.Chunk(keys, clearAtOnce) {
+		for part := range slices.Chunk(keys, clearBatch) {
 			steps = append(steps, append([]string{"move.clear", m.number(), "0", strconv.Itoa(db)}, part...))
 		}
 	}
@@ -314,7 +314,7 @@ func (m *mover) clear(moved map[string][]fsm.KeyName, slot string) error {
 	}
 	steps[len(steps)-1][2] = slot
 	for _, args := range steps {
-		if err := m.tell(m.from.Name(), args...); err != nil {
+		if err := m.exec(m.from.Name(), args...); err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,8 @@ import (
 
 // Check returns an error if the migration planned in s, which has not started yet, could not complete under
 // current conditions.
-func (m *Moves) Check(ctx context.Context, s *system.State) error {
-	if down := m.askLeaders(ctx, 0).Unreachable; len(down) > 0 {
+func (m *Migrator) Check(ctx context.Context, s *system.State) error {
+	if down := m.queryLeaders(ctx, 0).Unreachable; len(down) > 0 {
 		return fmt.Errorf("a migration needs all groups, but group %s has no reachable leader: see phononctl status", strings.Join(down, ", "))
 	}
 	before, err := newTable(0, s.KeyPlacement())
@@ -44,10 +44,10 @@ func (m *Moves) Check(ctx context.Context, s *system.State) error {
 
 // sizesFrom returns the bytes that would leave a group, by destination. It calls all nodes, and only the
 // group's leader replies.
-func (m *Moves) sizesFrom(ctx context.Context, s *system.State, from string) (map[string]int64, error) {
+func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) (map[string]int64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes, q := s.NodeIDs(), sizesQuery{from, describe(s)}
+	nodes, q := s.NodeIDs(), sizesRequest{from, planOf(s)}
 	answers := make(chan map[string]int64, len(nodes))
 	for _, node := range nodes {
 		go func() {
@@ -66,15 +66,15 @@ func (m *Moves) sizesFrom(ctx context.Context, s *system.State, from string) (ma
 	return nil, fmt.Errorf("timed out waiting for the leader of group %s to measure its keys: try again", from)
 }
 
-type sizesQuery struct {
+type sizesRequest struct {
 	Group  string
-	Places placesText
+	Places migrationPlan
 }
 
 // sizesSample is how many keys per database are measured. The rest is extrapolated.
 const sizesSample = 1 << 20
 
-func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
+func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
 	g := m.Groups()[q.Group]
 	if g == nil || !g.IsLeader() {
 		return nil, group.ErrNotLeader
@@ -89,19 +89,19 @@ func (m *Moves) sizesHere(q sizesQuery) (map[string]int64, error) {
 }
 
 // largeChunk is the size from which a chunk might not fit even on a disk that is not low.
-const largePiece = 4 * pieceBytes
+const largeChunk = 4 * chunkBytes
 
 // checkCapacity returns an error if the destination group would not store size bytes, in which case the keys
 // must not be closed. A group that receives no keys only needs to open the slots. A rollback may use a low disk
 // and exceed max_memory, but must not fill the disk.
-func (m *mover) room(name string, size int64) error {
+func (m *migration) checkCapacity(name string, size int64) error {
 	if size == 0 {
-		return m.tell(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
+		return m.exec(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable
 	}
-	err := m.tell(name, "move.room")
+	err := m.exec(name, "move.room")
 	why, noSpace := errors.AsType[*group.NoSpaceError](err)
 	switch {
-	case err == nil && size < largePiece:
+	case err == nil && size < largeChunk:
 		return nil
 	case err == nil, m.returning && (noSpace && why.Level == storage.SpaceLow || errors.Is(err, group.ErrNoMemory)):
 		return m.fitsOnDisks(name, size)
@@ -115,11 +115,11 @@ const diskFactor = 4
 
 // fitsOnDisks returns an error if a chunk would fill the disk of the group's leader, or of so many voters that
 // no quorum remains.
-func (m *mover) fitsOnDisks(name string, size int64) error {
+func (m *migration) fitsOnDisks(name string, size int64) error {
 	spec := m.State.Load().Group(name)
 	var short []string
 	fits, leaderFits := 0, false
-	if m.askReplicas(m.Tasks.Ctx, spec, func(node string, s group.Status) bool {
+	if m.queryReplicas(m.Tasks.Ctx, spec, func(node string, s group.Status) bool {
 		switch {
 		case s.Group == "" || !slices.Contains(s.Voters, node):
 		case s.Space.Room < diskFactor*uint64(size):

@@ -13,16 +13,16 @@ import (
 
 // requireOffsite waits until the latest entries of the given groups are replicated outside their home regions.
 // Otherwise losing a region could lose keys that were written long ago and have only just migrated there.
-func (m *mover) copied(groups map[string]int64) error {
-	if m.uncopied {
+func (m *migration) requireOffsite(groups map[string]int64) error {
+	if m.skipOffsite {
 		return nil
 	}
 	began := time.Now()
 	defer func() { m.waited += time.Since(began) }()
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, copyTimeout)
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, offsiteTimeout)
 	defer cancel()
 	for name := range groups {
-		if err := m.copiedAway(ctx, name); err != nil {
+		if err := m.waitOffsite(ctx, name); err != nil {
 			return err
 		}
 	}
@@ -31,17 +31,17 @@ func (m *mover) copied(groups map[string]int64) error {
 
 // awaitOffsite is like requireOffsite, and is called before the source deletes migrated keys. It only logs a
 // timeout, because commands on all keys wait for that step.
-func (m *mover) awaitCopies(groups map[string]int64) {
-	if err := m.copied(groups); err != nil {
-		m.uncopied = m.returning
+func (m *migration) awaitOffsite(groups map[string]int64) {
+	if err := m.requireOffsite(groups); err != nil {
+		m.skipOffsite = m.returning
 		m.Log.Warn("some keys were migrated without a replica outside their new region", "group", m.from.Name(), "error", err)
 	}
 }
 
 // offsiteTimeout is how long a chunk waits for the previous one to be replicated to another region.
-const copyTimeout = 5 * time.Second
+const offsiteTimeout = 5 * time.Second
 
-func (m *mover) copiedAway(ctx context.Context, name string) error {
+func (m *migration) waitOffsite(ctx context.Context, name string) error {
 	state := m.State.Load()
 	spec := state.Group(name)
 	if spec == nil {
@@ -56,7 +56,7 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 	want := uint64(0) // the leader's last index when the wait started
 	for len(away) > 0 {
 		logs := map[string]uint64{}
-		if m.askReplicas(ctx, spec, func(node string, s group.Status) bool {
+		if m.queryReplicas(ctx, spec, func(node string, s group.Status) bool {
 			if logs[node] = s.LastLog; want == 0 && s.Serving {
 				want = s.LastLog
 			}
@@ -68,17 +68,17 @@ func (m *mover) copiedAway(ctx context.Context, name string) error {
 			return fmt.Errorf("group %s has no copy of its latest entries outside region %s, so losing that region would lose the migrated keys: "+
 				"restart %s, or run phononctl node remove", name, spec.Home, strings.Join(away, " or "))
 		}
-		m.Tasks.Pause(retryCopies, false)
+		m.Tasks.Pause(offsitePollInterval, false)
 	}
 	return nil
 }
 
 // offsitePollInterval is how often the other replicas' log positions are polled.
-const retryCopies = 20 * time.Millisecond
+const offsitePollInterval = 20 * time.Millisecond
 
 // queryReplicas passes the status of each of a group's replicas to enough, until that returns true, and reports
 // whether it did. The status is zero for a node that does not respond within a second.
-func (m *mover) askReplicas(ctx context.Context, spec *system.Group, enough func(node string, s group.Status) bool) bool {
+func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enough func(node string, s group.Status) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	nodes := spec.Replicas()

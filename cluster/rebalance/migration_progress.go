@@ -17,34 +17,34 @@ import (
 type Progress struct {
 	Slots       int      // finished slots, summed over all groups
 	Least       int      // finished slots of the slowest group
-	Still       bool     // no key is in transit
+	Idle        bool     // no key is in transit
 	Unreachable []string // groups that did not respond; they count as not started
 }
 
 // Progress queries the leaders of all groups for their progress in a migration.
-func (m *Moves) Progress(move uint64) Progress {
+func (m *Migrator) Progress(move uint64) Progress {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, rpc.Timeout)
 	defer cancel()
-	return m.askLeaders(ctx, move)
+	return m.queryLeaders(ctx, move)
 }
 
-func (m *Moves) askLeaders(ctx context.Context, move uint64) Progress {
+func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 	names := m.State.Load().RegionNames()
 	states := make([]resp.Value, len(names))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, name := range names {
-		asking.Go(func() { states[i] = m.Router().RunOne(ctx, 0, name, "move.state") })
+		wg.Go(func() { states[i] = m.Router().RunOne(ctx, 0, name, "move.state") })
 	}
-	asking.Wait()
-	p := Progress{Least: fsm.AllSlots, Still: true}
+	wg.Wait()
+	p := Progress{Least: fsm.AllSlots, Idle: true}
 	for i, v := range states {
 		done := 0
 		switch {
 		case len(v.Elems) != 3:
-			p.Still, p.Unreachable = false, append(p.Unreachable, names[i])
+			p.Idle, p.Unreachable = false, append(p.Unreachable, names[i])
 		case uint64(v.Elems[0].Int) == move:
 			done = int(v.Elems[2].Int)
-			p.Still = p.Still && v.Elems[1].Int == v.Elems[2].Int
+			p.Idle = p.Idle && v.Elems[1].Int == v.Elems[2].Int
 		}
 		p.Slots, p.Least = p.Slots+done, min(p.Least, done)
 	}
@@ -52,24 +52,24 @@ func (m *Moves) askLeaders(ctx context.Context, move uint64) Progress {
 }
 
 // Handlers returns the RPC handlers for migrations by method name.
-func (m *Moves) Answers() map[string]rpc.Handler {
+func (m *Migrator) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the slots that groups have closed, according to the local replicas
-		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.closedHere(), nil }),
+		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.localClosedSlots(), nil }),
 		// why the migration is stalled on this node
-		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.stallsHere(move), nil }),
+		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.localStalls(move), nil }),
 		// how many bytes would leave a group
-		"move-sizes": rpc.JSON(m.sizesHere),
+		"move-sizes": rpc.JSON(m.localSizes),
 	}
 }
 
 // progressPollInterval is how often a node polls the others for migration progress.
-const followEvery = 500 * time.Millisecond
+const progressPollInterval = 500 * time.Millisecond
 
 // followProgress keeps the routing table current during a migration. Otherwise this node would depend on
 // redirects from a key's old group, and migrated keys would be unavailable whenever that group is.
-func (m *Moves) followProgress() {
-	for m.Tasks.Pause(followEvery, false) {
+func (m *Migrator) followProgress() {
+	for m.Tasks.Pause(progressPollInterval, false) {
 		if !m.Table.Load().Migrating() {
 			continue
 		}
@@ -86,7 +86,7 @@ func (m *Moves) followProgress() {
 	}
 }
 
-func (m *Moves) closedHere() (list []fsm.WrongGroup) {
+func (m *Migrator) localClosedSlots() (list []fsm.WrongGroup) {
 	for name, g := range m.Groups() {
 		if name == placement.System {
 			continue
@@ -107,7 +107,7 @@ type stall struct {
 }
 
 // recordResult records the outcome of a migration attempt for a group. A repeated error is logged only once.
-func (m *Moves) noteResult(group string, move uint64, err error) {
+func (m *Migrator) recordResult(group string, move uint64, err error) {
 	if err == nil || m.Tasks.Ctx.Err() != nil || m.State.Load().LastMigration != move {
 		m.stalls.Delete(group)
 		return
@@ -118,7 +118,7 @@ func (m *Moves) noteResult(group string, move uint64, err error) {
 	}
 }
 
-func (m *Moves) stallsHere(move uint64) (reasons []string) {
+func (m *Migrator) localStalls(move uint64) (reasons []string) {
 	for name, g := range m.Groups() {
 		if s, ok := m.stalls.Load(name); ok && s.(stall).move == move && g.IsLeader() {
 			reasons = append(reasons, s.(stall).why)
@@ -128,7 +128,7 @@ func (m *Moves) stallsHere(move uint64) (reasons []string) {
 }
 
 // Stalls queries the given leaders for the reasons why a migration is stalled.
-func (m *Moves) Stalls(move uint64, leaders []string) (reasons []string) {
+func (m *Migrator) Stalls(move uint64, leaders []string) (reasons []string) {
 	for _, some := range rpc.CallAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
 		if !slices.Contains(leaders, node) {
 			return nil, nil

@@ -13,14 +13,14 @@ import (
 // halt stops a cancelled migration in all groups that may own keys, and returns the next step of the rollback.
 // A key counts as migrated if and only if its destination has opened its slot, because only the destination can
 // tell whether clients have changed it there.
-func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
-	table, err := Table(s, nil)
+func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
+	table, err := RoutingTable(s, nil)
 	if err != nil {
 		return nil, err
 	}
 	var mu sync.Mutex
 	moved := map[string]map[string]int{}
-	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), textOf(s)}
+	call := []string{fsm.MoveHalt, strconv.FormatUint(s.Migration.Number, 10), encodePlan(s)}
 	err = forEach(table.Owners(s.RegionNames()), func(to string) error {
 		opened, err := m.send(to, fsm.DataCommands().Call(call...))
 		mu.Lock()
@@ -40,7 +40,7 @@ func (m *Moves) halt(s *system.State) (*system.Rollback, error) {
 // resolveHalted makes the source serve the keys that it had closed and that no destination had opened. It
 // deletes its copies of the keys that were opened elsewhere; otherwise a key deleted there would reappear after
 // the rollback.
-func (m *mover) settleHalted(r *system.Rollback) error {
+func (m *migration) resolveHalted(r *system.Rollback) error {
 	var at fsm.MigrationState
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number < m.move {
@@ -50,19 +50,19 @@ func (m *mover) settleHalted(r *system.Rollback) error {
 				opened[to] = keyBytes
 			}
 		}
-		m.awaitCopies(opened)
+		m.awaitOffsite(opened)
 	}
-	return m.settle()
+	return m.resolve()
 }
 
 // resolve gives the group the final placement, and deletes the keys that it stores but does not own.
-func (m *mover) settle() error {
+func (m *migration) resolve() error {
 	var at fsm.MigrationState
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
 		return nil
 	}
-	if err := m.tell(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
+	if err := m.exec(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
 		return err
 	}
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
@@ -70,11 +70,11 @@ func (m *mover) settle() error {
 		return errors.New("another node leads the group")
 	}
 	for {
-		strangers, slot := m.content().OrphanedKeys(knownKeys), "0"
-		if len(strangers) < knownKeys {
+		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), "0"
+		if len(orphans) < maxScannedKeys {
 			slot = strconv.Itoa(fsm.AllSlots)
 		}
-		if err := m.clear(map[string][]fsm.KeyName{"": strangers}, slot); err != nil || slot != "0" {
+		if err := m.clear(map[string][]fsm.KeyName{"": orphans}, slot); err != nil || slot != "0" {
 			return err
 		}
 	}

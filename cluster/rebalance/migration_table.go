@@ -11,7 +11,7 @@ import (
 )
 
 // RoutingTable builds the routing table for s. now is the current table, or nil.
-func Table(s *system.State, now *route.Table) (*route.Table, error) {
+func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	table, err := placesOf(s, now)
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 		}
 		return table.AfterMigration(s.LastMigration), nil
 	}
-	places, err := describe(s).places(s.Epoch)
+	places, err := planOf(s).places(s.Epoch)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
 }
 
 // migrationPlan describes a migration to the groups. Its JSON form is stored in their logs and snapshots.
-type placesText struct {
+type migrationPlan struct {
 	Before system.KeyPlacement `json:"before"`
 	After  system.KeyPlacement `json:"after"`
 	// Halted and Return are set during a rollback.
@@ -71,8 +71,8 @@ type placesText struct {
 }
 
 // planOf returns the plan of the current migration.
-func describe(s *system.State) placesText {
-	t := placesText{Before: s.KeyPlacement(), After: s.Migration.Destination()}
+func planOf(s *system.State) migrationPlan {
+	t := migrationPlan{Before: s.KeyPlacement(), After: s.Migration.Destination()}
 	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
 		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
 		maps.Copy(t.Halted, r.Moved) // r.Moved is nil if no key had moved, but Halted must not be
@@ -80,7 +80,7 @@ func describe(s *system.State) placesText {
 	return t
 }
 
-func (t placesText) places(epoch uint64) (p route.Places, err error) {
+func (t migrationPlan) places(epoch uint64) (p route.Places, err error) {
 	p.Halted, p.Return = t.Halted, t.Return
 	if p.Before, err = newTable(epoch, t.Before); err == nil {
 		p.After, err = newTable(epoch, t.After)
@@ -88,8 +88,8 @@ func (t placesText) places(epoch uint64) (p route.Places, err error) {
 	return p, err
 }
 
-func textOf(s *system.State) string {
-	text, err := json.Marshal(describe(s))
+func encodePlan(s *system.State) string {
+	text, err := json.Marshal(planOf(s))
 	if err != nil {
 		panic(err) // this type can always be encoded
 	}
@@ -97,8 +97,8 @@ func textOf(s *system.State) string {
 }
 
 // ParsePlan decodes a migration plan for the state machine.
-func ParsePlaces(text string) (fsm.MigrationPlan, error) {
-	var t placesText
+func ParsePlan(text string) (fsm.MigrationPlan, error) {
+	var t migrationPlan
 	if err := json.Unmarshal([]byte(text), &t); err != nil {
 		return nil, err
 	}

@@ -25,16 +25,16 @@ import (
 
 // Migrator moves keys out of the groups that this node leads, slot by slot, after an operator has changed their
 // placement. Every step is idempotent, so a new leader resumes from the progress recorded in the group's state.
-type Moves struct {
-	Log    *slog.Logger
-	Tasks  *tasks.Tasks
-	State  *metadata.State
-	Table  *atomic.Pointer[route.Table]
-	Peers  *rpc.Peers
-	Survey *health.Survey
-	Router func() *route.Router
-	Groups func() map[string]*group.Group // returns the local replicas by group name
-	Ended  func()                         // called when a migration has finished
+type Migrator struct {
+	Log      *slog.Logger
+	Tasks    *tasks.Tasks
+	State    *metadata.State
+	Table    *atomic.Pointer[route.Table]
+	Peers    *rpc.Peers
+	Survey   *health.Survey
+	Router   func() *route.Router
+	Groups   func() map[string]*group.Group // returns the local replicas by group name
+	OnFinish func()                         // called when a migration has finished
 
 	stalls sync.Map // group name to [stall], for groups whose last attempt on this node failed
 }
@@ -43,13 +43,13 @@ type Moves struct {
 const migrationPollInterval = time.Second
 
 // Run migrates keys until the node stops.
-func (m *Moves) Run() {
+func (m *Migrator) Run() {
 	m.Tasks.Go(m.followProgress)
 	known := uint64(0)
 	for m.Tasks.Pause(migrationPollInterval, m.State.Load().Migration != nil) {
 		s := m.State.Load()
 		if s.Migration == nil {
-			m.settle(s)
+			m.resolveRecovered(s)
 			continue
 		}
 		if known != s.Migration.Number {
@@ -60,24 +60,24 @@ func (m *Moves) Run() {
 		groups := m.Groups()
 		for name, g := range groups {
 			if name != placement.System && g.IsLeader() {
-				moving.Go(func() { m.noteResult(name, s.Migration.Number, m.work(s, g)) })
+				moving.Go(func() { m.recordResult(name, s.Migration.Number, m.work(s, g)) })
 			}
 		}
 		moving.Wait()
 		if g := groups[placement.System]; g != nil && g.IsLeader() {
-			m.noteResult(placement.System, s.Migration.Number, m.advance(s))
+			m.recordResult(placement.System, s.Migration.Number, m.advance(s))
 		}
 	}
 }
 
 // work performs g's part of the current migration. This node must lead g.
-func (m *Moves) work(s *system.State, g *group.Group) error {
-	one := mover{Moves: m, from: g, move: s.Migration.Number, text: textOf(s)}
+func (m *Migrator) work(s *system.State, g *group.Group) error {
+	one := migration{Migrator: m, from: g, move: s.Migration.Number, text: encodePlan(s)}
 	switch s.Migration.RollbackStep() {
 	case system.RollbackHalt:
 		return nil
 	case system.RollbackSettle:
-		return one.settleHalted(s.Migration.Rollback)
+		return one.resolveHalted(s.Migration.Rollback)
 	case system.RollbackReturn:
 		one.returning = true
 	}
@@ -86,7 +86,7 @@ func (m *Moves) work(s *system.State, g *group.Group) error {
 
 // advance finishes the current migration, or starts the next step of a rollback, once all groups are ready. It
 // runs on the system group's leader.
-func (m *Moves) advance(s *system.State) (err error) {
+func (m *Migrator) advance(s *system.State) (err error) {
 	var next *system.Rollback
 	if s.Migration.RollbackStep() == system.RollbackHalt {
 		if next, err = m.halt(s); err != nil {
@@ -113,18 +113,18 @@ func (m *Moves) advance(s *system.State) (err error) {
 		return err
 	}
 	m.Log.Info("migration finished", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)
-	m.Ended()
+	m.OnFinish()
 	return nil
 }
 
 // exec runs a command in a group, and treats an error reply as an error.
-func (m *Moves) tell(name string, args ...string) error {
+func (m *Migrator) exec(name string, args ...string) error {
 	_, err := m.send(name, fsm.DataCommands().Call(args...))
 	return err
 }
 
-func (m *Moves) send(name string, c command.Call) (resp.Value, error) {
-	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, moveTimeout)
+func (m *Migrator) send(name string, c command.Call) (resp.Value, error) {
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
 	defer cancel()
 	replies, err := m.Router().Run(ctx, name, []command.Call{c})
 	switch {
@@ -149,19 +149,19 @@ func forEach(names []string, f func(name string) error) error {
 
 // resolveRecovered completes the last migration in locally led groups that were recovered from a state before
 // it finished.
-func (m *Moves) settle(s *system.State) {
+func (m *Migrator) resolveRecovered(s *system.State) {
 	if s.LastMigration == 0 {
 		return
 	}
 	settled := *s
 	settled.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
-	text := textOf(&settled)
+	text := encodePlan(&settled)
 	for name, g := range m.Groups() {
 		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
 			continue
 		}
-		one := mover{Moves: m, from: g, move: s.LastMigration, text: text}
-		if err := one.settle(); err != nil && m.Tasks.Ctx.Err() == nil {
+		one := migration{Migrator: m, from: g, move: s.LastMigration, text: text}
+		if err := one.resolve(); err != nil && m.Tasks.Ctx.Err() == nil {
 			m.Log.Warn("failed to update key ownership in a recovered group", "group", name, "error", err)
 		}
 	}
