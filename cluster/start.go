@@ -67,7 +67,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.openPeers()
 	n.metrics = metrics.New(n.metricsSource())
 	n.sampler = metrics.NewSampler(metrics.SampleSource{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Silent: n.unreachableNodes,
+		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Unreachable: n.unreachableNodes,
 	}, n.cfg.Uptime)
 	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
 	n.wireServices()

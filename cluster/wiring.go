@@ -135,7 +135,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Node: n.self.ID, Region: n.self.Region, Version: n.cfg.Version,
 		Serves:    func() error { return n.probes.Serving(n.ctx, "") },
 		Ready:     func() error { return n.ReadyNow(n.ctx, "") },
-		Closed:    n.restoreGate.Err,
+		Gated:     n.restoreGate.Err,
 		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Restoring(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.localGroups,
@@ -151,7 +151,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Certificates: func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
 		Backup:       func() time.Time { return backup.LastBackup(n.state.Load()) },
 		Clocks:       n.clock.Clocks.Comparison,
-		NearReads:    n.localReads.Answered, ReadsEverywhere: n.localReads.AnsweredLatest,
+		LocalReads:   n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
 }

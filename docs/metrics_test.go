@@ -23,7 +23,7 @@ and of Go, ` + "`process_*` and `go_*`" + `.
 | metric | kind | labels | |
 |---|---|---|---|
 `)
-	for _, r := range metrics.Rows() {
+	for _, r := range metrics.Definitions() {
 		labels := strings.Join(r.Labels, ", ")
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Name, r.Kind, labels, r.Help)
 	}

@@ -54,7 +54,7 @@ func TestMonitoringUsesMetricsThatExist(t *testing.T) {
 	for name, expr := range expressions {
 		for _, used := range regexp.MustCompile(`phonond_\w+`).FindAllString(expr, -1) {
 			used = strings.TrimSuffix(used, "_bucket")
-			if !slices.ContainsFunc(metrics.Rows(), func(r *metrics.Row) bool { return r.Name == used }) {
+			if !slices.ContainsFunc(metrics.Definitions(), func(r *metrics.Definition) bool { return r.Name == used }) {
 				t.Errorf("%s: there is no metric %s", name, used)
 			}
 		}

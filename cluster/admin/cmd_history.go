@@ -38,7 +38,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		for _, e := range h.Events {
 			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
 		}
-		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(metrics.Every/time.Second),
+		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(metrics.SampleInterval/time.Second),
 			"series", resp.List(series...), "events", resp.List(events...)))
 	}
 	return resp.List(list...)

@@ -151,7 +151,7 @@ func infoCPU(*InfoCommands) []redisproto.Field {
 
 func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	loading := 0
-	if c.Router() == nil || c.Closed() != nil {
+	if c.Router() == nil || c.Gated() != nil {
 		loading = 1
 	}
 	// An acknowledged write is on disk on a quorum. Redis has no field for that, so report a current save and a

@@ -63,24 +63,24 @@ func (a *Audit) write(e Event, attrs ...any) {
 	line.Add(attrs...)
 	_ = a.Log.Handler().Handle(context.Background(), line) // there is nowhere else to report a logging error
 	e.At = line.Time.UnixMilli()
-	a.History.tellAudit(e)
+	a.History.addAudit(e)
 }
 
 // Run flushes the denial counts once per [SampleInterval], until ctx is done.
 func (a *Audit) Run(ctx context.Context) {
-	period := time.NewTicker(Every)
+	period := time.NewTicker(SampleInterval)
 	defer period.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-period.C:
 		case <-ctx.Done():
 		}
-		a.endPeriod()
+		a.flushDenials()
 	}
 }
 
 // flushDenials records how many denied commands were suppressed, and resets the counts.
-func (a *Audit) endPeriod() {
+func (a *Audit) flushDenials() {
 	a.mu.Lock()
 	denials := a.denials
 	a.denials = nil
@@ -96,7 +96,7 @@ func (a *Audit) endPeriod() {
 // addAudit adds an audit entry to the history. When the history is full, it evicts the oldest entry of the most
 // frequent command of the most active user, counting a user's denied commands separately. So a flood evicts
 // only its own entries.
-func (r *Recorder) tellAudit(e Event) {
+func (r *Recorder) addAudit(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	expired := e.At - time.Hour.Milliseconds()

@@ -10,7 +10,7 @@ import (
 )
 
 // The test also checks that audit entries are logged regardless of the log level.
-func TestAuditFloodDisplacesOnlyItself(t *testing.T) {
+func TestAuditFloodEvictsOnlyItsOwnEntries(t *testing.T) {
 	var log strings.Builder
 	a := Audit{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(Recorder)}
 	record := func(times int, user, name, outcome string) {
@@ -18,13 +18,13 @@ func TestAuditFloodDisplacesOnlyItself(t *testing.T) {
 			a.Record(redisproto.AuditEntry{User: user, Name: name, Command: name, Outcome: outcome})
 		}
 	}
-	a.History.Tell(Event{At: time.Now().UnixMilli(), What: "started"})
+	a.History.AddEvent(Event{At: time.Now().UnixMilli(), What: "started"})
 	record(1, "root", "flushall", redisproto.AuditOK)
 	record(1, "tests", "swapdb", redisproto.AuditOK)
 	record(2*maxEvents, "tests", "flushdb", redisproto.AuditOK)
 	record(1000, "guest", "flushall", redisproto.AuditDenied)
 	record(1, "app", "flushall", redisproto.AuditDenied)
-	a.endPeriod()
+	a.flushDenials()
 	record(1, "guest", "swapdb", redisproto.AuditDenied)
 
 	events, kept := a.History.Since(0).Events, map[string]int{}

@@ -17,7 +17,7 @@ type collector struct{ Source }
 
 // Describe implements [prometheus.Collector]. It omits the histograms that are registered separately.
 func (c collector) Describe(to chan<- *prometheus.Desc) {
-	for _, r := range rows {
+	for _, r := range definitions {
 		if r != logWrite && r != apply && r != commit {
 			to <- r.desc
 		}
@@ -28,10 +28,10 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	out := sink(to)
 	out.set(info, 1, c.Node, c.Region, c.Version)
-	out.set(ready, truth(c.Ready() == nil))
-	out.set(serve, truth(c.Serves() == nil))
-	closed := c.Closed()
-	out.set(restoring, truth(c.Restoring()))
+	out.set(ready, boolValue(c.Ready() == nil))
+	out.set(serve, boolValue(c.Serves() == nil))
+	closed := c.Gated()
+	out.set(restoring, boolValue(c.Restoring()))
 	if server := c.Server(); server != nil {
 		out.server(server)
 	}
@@ -44,10 +44,10 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for _, m := range c.Mirrors() {
 		out.set(mirrorLag, float64(m.LagMs)/1000, m.Group)
 		out.set(mirrorWaiting, float64(m.Waiting), m.Group)
-		out.set(mirrorOK, truth(m.State == mirror.OK), m.Group)
+		out.set(mirrorOK, boolValue(m.State == mirror.OK), m.Group)
 	}
 	space, watched := c.Disk()
-	out.set(diskSlow, truth(space.Slow))
+	out.set(diskSlow, boolValue(space.Slow))
 	if watched {
 		out.set(diskFree, float64(space.Free))
 		out.set(diskLevel, float64(space.Level))
@@ -55,22 +55,22 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	used, limit := c.Memory()
 	out.set(memoryUsed, float64(used))
 	out.set(memoryLimit, float64(limit))
-	out.set(memoryFull, truth(c.MemoryFull()))
+	out.set(memoryFull, boolValue(c.MemoryFull()))
 	for use, end := range c.Certificates() {
 		out.set(certificates, unix(end), use)
 	}
 	out.set(backupTime, unix(c.Backup()))
 	out.clocks(c.Node, c.Clocks())
-	near, ages := c.NearReads()
-	out.set(nearReads, float64(near))
-	out.set(nearAges, ages.Seconds())
-	out.set(readsEverywhere, float64(c.ReadsEverywhere()))
+	near, ages := c.LocalReads()
+	out.set(localReads, float64(near))
+	out.set(localReadStaleness, ages.Seconds())
+	out.set(readsEverywhere, float64(c.EverywhereReads()))
 	out.set(fencing, float64(c.FencingRejects()))
 	out.set(messagesLost, float64(c.MessagesLost()))
 	out.set(eventsDropped, float64(c.EventsDropped()))
 }
 
-func truth(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -88,7 +88,7 @@ func unix(t time.Time) float64 {
 // sink receives the metrics of one scrape.
 type sink chan<- prometheus.Metric
 
-func (s sink) set(r *Row, value float64, labels ...string) {
+func (s sink) set(r *Definition, value float64, labels ...string) {
 	kind := prometheus.GaugeValue
 	if r.Kind == "counter" {
 		kind = prometheus.CounterValue
@@ -97,7 +97,7 @@ func (s sink) set(r *Row, value float64, labels ...string) {
 }
 
 // histogram sends a histogram. counts has one more element than bounds, for the values above the last bound.
-func (s sink) spread(r *Row, sum time.Duration, bounds []time.Duration, counts []int64, labels ...string) {
+func (s sink) histogram(r *Definition, sum time.Duration, bounds []time.Duration, counts []int64, labels ...string) {
 	total, below := uint64(0), make(map[float64]uint64, len(bounds))
 	for i, n := range counts {
 		total += uint64(n)
@@ -114,7 +114,7 @@ func (s sink) server(server *redisproto.Server) {
 		s.set(commands, float64(c.Calls-c.Failed), c.Name, "ok")
 		s.set(commands, float64(c.Failed), c.Name, "failed")
 		s.set(commands, float64(c.Rejected), c.Name, "rejected")
-		s.spread(commandDuration, c.Took, bounds, c.Counts, c.Name)
+		s.histogram(commandDuration, c.Took, bounds, c.Counts, c.Name)
 	}
 	for kind, n := range server.ErrorCounts() {
 		s.set(errorReplies, float64(n), kind)
@@ -142,8 +142,8 @@ func (s sink) server(server *redisproto.Server) {
 
 func (s sink) group(name string, g *group.Group, closed error) {
 	v := g.Status()
-	s.set(leads, truth(v.Serving), name)
-	s.set(hasLeader, truth(v.Leader != ""), name)
+	s.set(leads, boolValue(v.Serving), name)
+	s.set(hasLeader, boolValue(v.Leader != ""), name)
 	s.set(elected, float64(v.Elected), name)
 	s.set(diskWait, v.DiskWait.Seconds(), name)
 	s.set(term, float64(v.Term), name)
@@ -169,9 +169,9 @@ func (s sink) group(name string, g *group.Group, closed error) {
 	s.set(snapshotBytes, float64(v.SnapshotBytes), name)
 	s.set(snapshotTook, v.SnapshotTook.Seconds(), name)
 	if v.Serving {
-		judged := health.EvaluateAtLeader(&v)
-		judged.RejectAll(closed)
-		s.health(judged)
+		evaluated := health.EvaluateAtLeader(&v)
+		evaluated.RejectAll(closed)
+		s.health(evaluated)
 		s.set(lockWaiters, float64(v.Waiting), name)
 		s.set(sessions, float64(g.Sessions()), name)
 	}
@@ -183,7 +183,7 @@ func (s sink) group(name string, g *group.Group, closed error) {
 }
 
 func (s sink) health(g health.Group) {
-	s.set(writable, truth(g.Writable), g.Name)
+	s.set(writable, boolValue(g.Writable), g.Name)
 	if g.Voters > 2 {
 		s.set(spare, float64(g.Spare), g.Name)
 	}
@@ -209,6 +209,6 @@ func (s sink) locks(t *group.LockStats) {
 	s.set(lockEnds, float64(t.Expired), "expired")
 	s.set(lockEnds, float64(t.Forced), "forced")
 	s.set(sessionsEnded, float64(t.Ended))
-	s.spread(lockWait, t.Wait.Sum, group.HistogramBounds(), t.Wait.Counts[:])
-	s.spread(lockHold, t.Hold.Sum, group.HistogramBounds(), t.Hold.Counts[:])
+	s.histogram(lockWait, t.Wait.Sum, group.HistogramBounds(), t.Wait.Counts[:])
+	s.histogram(lockHold, t.Hold.Sum, group.HistogramBounds(), t.Hold.Counts[:])
 }

@@ -5,7 +5,7 @@ import (
 )
 
 // Definition describes one metric.
-type Row struct {
+type Definition struct {
 	Name   string
 	Kind   string // counter, gauge or histogram
 	Help   string
@@ -15,20 +15,26 @@ type Row struct {
 }
 
 // definitions lists all metrics in the order of the metrics reference.
-var rows []*Row
+var definitions []*Definition
 
 // Definitions returns all metrics except the standard process and Go runtime metrics.
-func Rows() []*Row { return rows }
+func Definitions() []*Definition { return definitions }
 
-func row(kind, name, help string, labels []string) *Row {
-	r := &Row{"phonond_" + name, kind, help, labels, prometheus.NewDesc("phonond_"+name, help, labels, nil)}
-	rows = append(rows, r)
+func define(kind, name, help string, labels []string) *Definition {
+	r := &Definition{"phonond_" + name, kind, help, labels, prometheus.NewDesc("phonond_"+name, help, labels, nil)}
+	definitions = append(definitions, r)
 	return r
 }
 
-func gauge(name, help string, labels ...string) *Row     { return row("gauge", name, help, labels) }
-func counter(name, help string, labels ...string) *Row   { return row("counter", name, help, labels) }
-func histogram(name, help string, labels ...string) *Row { return row("histogram", name, help, labels) }
+func gauge(name, help string, labels ...string) *Definition {
+	return define("gauge", name, help, labels)
+}
+func counter(name, help string, labels ...string) *Definition {
+	return define("counter", name, help, labels)
+}
+func histogram(name, help string, labels ...string) *Definition {
+	return define("histogram", name, help, labels)
+}
 
 // The buckets for the stages of a write start at 0.1 ms and double each time.
 const (
@@ -36,7 +42,7 @@ const (
 	stepBuckets  = 17
 )
 
-func (r *Row) vec() *prometheus.HistogramVec {
+func (r *Definition) vec() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: r.Name, Help: r.Help, Buckets: prometheus.ExponentialBuckets(shortestStep, 2, stepBuckets),
 	}, r.Labels)
@@ -49,13 +55,13 @@ var (
 
 	restoring = gauge("restoring", "1 while a backup is being restored, or a restore was interrupted: clients may get the error LOADING.")
 
-	commands        = counter("commands_total", "Commands received from clients. The outcome is ok, failed (an error reply) or rejected (not executed).", "command", "outcome")
-	commandDuration = histogram("command_duration_seconds", "Command latency, excluding the time that a blocking command spent waiting.", "command")
-	errorReplies    = counter("error_replies_total", "Error replies, by error prefix.", "error")
-	keyReads        = counter("key_reads_total", "Key and field lookups by read commands. The result is hit or miss.", "result")
-	nearReads       = counter("near_reads_total", "Bounded-staleness reads served in the client's region, after READONLY or on resp.replica_listen.")
-	readsEverywhere = counter("everywhere_reads_total", "Linearizable reads of everywhere keys served in the client's region.")
-	nearAges        = counter("near_read_age_seconds_total", "Total staleness of the reads counted by phonond_near_reads_total.")
+	commands           = counter("commands_total", "Commands received from clients. The outcome is ok, failed (an error reply) or rejected (not executed).", "command", "outcome")
+	commandDuration    = histogram("command_duration_seconds", "Command latency, excluding the time that a blocking command spent waiting.", "command")
+	errorReplies       = counter("error_replies_total", "Error replies, by error prefix.", "error")
+	keyReads           = counter("key_reads_total", "Key and field lookups by read commands. The result is hit or miss.", "result")
+	localReads         = counter("near_reads_total", "Bounded-staleness reads served in the client's region, after READONLY or on resp.replica_listen.")
+	readsEverywhere    = counter("everywhere_reads_total", "Linearizable reads of everywhere keys served in the client's region.")
+	localReadStaleness = counter("near_read_age_seconds_total", "Total staleness of the reads counted by phonond_near_reads_total.")
 
 	clients        = gauge("clients", "Connected clients.")
 	clientsMax     = gauge("clients_max", "Maximum number of connected clients.")

@@ -10,8 +10,8 @@ import (
 
 const (
 	// SampleInterval is the time between two values of a series.
-	Every = 10 * time.Second
-	kept  = int(time.Hour / Every)
+	SampleInterval = 10 * time.Second
+	kept           = int(time.Hour / SampleInterval)
 	// maxEvents is how many events are retained, and separately how many audit entries.
 	maxEvents = 500
 )
@@ -65,10 +65,10 @@ type Recorder struct {
 }
 
 // Record stores one sample. Series absent from values get [Missing].
-func (r *Recorder) Note(now time.Time, values map[Name]int64) {
+func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	slot := int64(r.Uptime() / Every)
+	slot := int64(r.Uptime() / SampleInterval)
 	if r.series == nil {
 		r.series, r.slot = map[Name]*[kept]int64{}, slot-1
 	}
@@ -95,7 +95,7 @@ func (r *Recorder) Note(now time.Time, values map[Name]int64) {
 }
 
 // AddEvent appends an event, evicting the oldest if necessary.
-func (r *Recorder) Tell(e Event) {
+func (r *Recorder) AddEvent(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.events) == maxEvents {
@@ -109,11 +109,11 @@ func (r *Recorder) Since(after int64) (h History) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.at.Unix()
-	n := int(min(max((last-after)/int64(Every/time.Second), 0), int64(kept)))
+	n := int(min(max((last-after)/int64(SampleInterval/time.Second), 0), int64(kept)))
 	if r.series == nil {
 		n = 0
 	}
-	h.From = last - int64(n-1)*int64(Every/time.Second)
+	h.From = last - int64(n-1)*int64(SampleInterval/time.Second)
 	for name, s := range r.series {
 		values := make([]int64, n)
 		for i := range values {

@@ -8,21 +8,23 @@ import (
 
 // Percentiles is a [group.Observer] that reports percentiles of the durations observed since the last
 // [Percentiles.Take]. It overestimates by at most an eighth.
-type Spread struct{ counts [spreadBuckets]atomic.Int64 }
+type Percentiles struct {
+	counts [percentileBuckets]atomic.Int64
+}
 
 // There are eight buckets per power of two of microseconds. The last holds everything above half an hour.
-const spreadBuckets = 32 * 8
+const percentileBuckets = 32 * 8
 
 func bucketOf(us uint64) int {
 	if us < 8 {
 		return int(us)
 	}
 	power := bits.Len64(us) - 4 // so that us>>power is in [8, 15]
-	return min((power+1)*8+int(us>>power)-8, spreadBuckets-1)
+	return min((power+1)*8+int(us>>power)-8, percentileBuckets-1)
 }
 
 // upperBound returns the longest duration in a bucket, in µs.
-func topOf(bucket int) int64 {
+func upperBound(bucket int) int64 {
 	if bucket < 8 {
 		return int64(bucket)
 	}
@@ -31,18 +33,18 @@ func topOf(bucket int) int64 {
 }
 
 // Observe adds a duration.
-func (s *Spread) Observe(seconds float64) {
+func (s *Percentiles) Observe(seconds float64) {
 	s.counts[bucketOf(uint64(max(seconds, 0)*float64(time.Second/time.Microsecond)))].Add(1)
 }
 
 // Take returns the number of durations and their p50 and p99 in µs, and resets the counts.
-func (s *Spread) Take() (count, middle, slow int64) {
-	var counts [spreadBuckets]int64
+func (s *Percentiles) Take() (count, p50, p99 int64) {
+	var counts [percentileBuckets]int64
 	for i := range counts {
 		counts[i] = s.counts[i].Swap(0)
 		count += counts[i]
 	}
-	return count, percentile(counts[:], topOf, 50), percentile(counts[:], topOf, 99)
+	return count, percentile(counts[:], upperBound, 50), percentile(counts[:], upperBound, 99)
 }
 
 // percentile returns the upper bound of the bucket that contains the given percentile, or [Missing] if all

@@ -17,7 +17,7 @@ type SampleSource struct {
 	Memory func() int64
 	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
 	// recording them.
-	Silent func() (nodes []string, mine bool)
+	Unreachable func() (nodes []string, ok bool)
 }
 
 // Sampler periodically samples a node into a [Recorder].
@@ -26,8 +26,8 @@ type Sampler struct {
 	Recorder
 
 	mu      sync.Mutex
-	commits map[string]*Spread // by group
-	syncs   map[string]*Spread
+	commits map[string]*Percentiles // by group
+	syncs   map[string]*Percentiles
 
 	calls   []int64 // the command latency histogram at the previous sample
 	waits   map[string]group.Histogram
@@ -37,15 +37,15 @@ type Sampler struct {
 
 // NewSampler returns a sampler. Call [Sampler.Run] to start it.
 func NewSampler(s SampleSource, uptime func() time.Duration) *Sampler {
-	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Spread{}, syncs: map[string]*Spread{}}
+	return &Sampler{SampleSource: s, Recorder: Recorder{Uptime: uptime}, commits: map[string]*Percentiles{}, syncs: map[string]*Percentiles{}}
 }
 
 // Timers returns the observers of a group's commit latency and log sync latency.
-func (s *Sampler) Timers(name string) (commits, syncs *Spread) {
+func (s *Sampler) Timers(name string) (commits, syncs *Percentiles) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.commits[name] == nil {
-		s.commits[name], s.syncs[name] = new(Spread), new(Spread)
+		s.commits[name], s.syncs[name] = new(Percentiles), new(Percentiles)
 	}
 	return s.commits[name], s.syncs[name]
 }
@@ -53,19 +53,19 @@ func (s *Sampler) Timers(name string) (commits, syncs *Spread) {
 // Run samples until ctx is done.
 func (s *Sampler) Run(ctx context.Context) {
 	s.waits, s.entries, s.elected = map[string]group.Histogram{}, map[string]int64{}, map[string]int64{}
-	s.Tell(Event{At: time.Now().UnixMilli(), What: "the node has started"})
+	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
 	s.values() // sets the baseline for the first deltas
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
-	for last := s.Uptime() / Every; ; {
+	for last := s.Uptime() / SampleInterval; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-second.C:
 			s.elections(now)
-			if slot := s.Uptime() / Every; slot != last {
+			if slot := s.Uptime() / SampleInterval; slot != last {
 				last = slot
-				s.Note(now, s.values())
+				s.Record(now, s.values())
 			}
 		}
 	}
@@ -76,7 +76,7 @@ func (s *Sampler) elections(now time.Time) {
 	for name, g := range s.Groups() {
 		elected, term := g.Elections()
 		if elected > s.elected[name] {
-			s.Tell(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node leads group %s in term %d", name, term)})
+			s.AddEvent(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node leads group %s in term %d", name, term)})
 		}
 		s.elected[name] = elected
 	}
@@ -84,7 +84,7 @@ func (s *Sampler) elections(now time.Time) {
 
 // values returns a sample that covers the time since the last call.
 func (s *Sampler) values() map[Name]int64 {
-	seconds := int64(Every / time.Second)
+	seconds := int64(SampleInterval / time.Second)
 	v := map[Name]int64{{What: "memory"}: s.Memory()}
 	if server := s.Server(); server != nil {
 		calls := server.LatencyHistogram()

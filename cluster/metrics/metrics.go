@@ -27,7 +27,7 @@ type Source struct {
 
 	Serves       func() error // Serves and Ready run the probes
 	Ready        func() error
-	Closed       func() error              // why all groups reject client commands, or nil
+	Gated        func() error              // why all groups reject client commands, or nil
 	Server       func() *redisproto.Server // returns nil until the client port is open
 	Groups       func() map[string]*group.Group
 	Restoring    func() bool
@@ -40,8 +40,8 @@ type Source struct {
 	Clocks       func() *clock.Comparison
 
 	// Counters since the process started.
-	FencingRejects, MessagesLost, EventsDropped, ReadsEverywhere func() int64
-	NearReads                                                    func() (calls int64, ages time.Duration)
+	FencingRejects, MessagesLost, EventsDropped, EverywhereReads func() int64
+	LocalReads                                                   func() (calls int64, ages time.Duration)
 }
 
 // Metrics is the Prometheus registry of one node.

@@ -25,7 +25,7 @@ func source() Source {
 		Node: "a-1", Region: "a", Version: "v",
 		Serves:    func() error { return nil },
 		Ready:     func() error { return nil },
-		Closed:    func() error { return errors.New("a backup is being restored") },
+		Gated:     func() error { return errors.New("a backup is being restored") },
 		Restoring: func() bool { return true },
 		Server:    func() *redisproto.Server { return nil },
 		Groups:    func() map[string]*group.Group { return nil },
@@ -47,13 +47,13 @@ func source() Source {
 				Groups: []clock.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
 			}
 		},
-		NearReads: func() (int64, time.Duration) { return 1, time.Second }, ReadsEverywhere: func() int64 { return 1 },
+		LocalReads: func() (int64, time.Duration) { return 1, time.Second }, EverywhereReads: func() int64 { return 1 },
 		FencingRejects: none, MessagesLost: none, EventsDropped: none,
 	}
 }
 
 // Prometheus's linter finds no problem with the names and units.
-func TestNamesFollowTheRules(t *testing.T) {
+func TestMetricNamesPassPrometheusLint(t *testing.T) {
 	m := New(source())
 	m.Timers("a").Apply.Observe(0.001)
 	problems, err := testutil.GatherAndLint(m.registry)
@@ -67,7 +67,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 	}
 }
 
-func TestScrape(t *testing.T) {
+func TestScrapeReportsSourceValues(t *testing.T) {
 	w := httptest.NewRecorder()
 	New(source()).Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{
@@ -84,11 +84,11 @@ func TestScrape(t *testing.T) {
 }
 
 // Each Prometheus bucket includes the counts of all lower buckets.
-func TestHistograms(t *testing.T) {
+func TestHistogramBucketsAreCumulative(t *testing.T) {
 	var h group.Histogram
 	h.Counts[0], h.Counts[2], h.Counts[len(h.Counts)-1], h.Sum = 2, 3, 1, 90*time.Minute
 	to := make(chan prometheus.Metric, 1)
-	sink(to).spread(lockWait, h.Sum, group.HistogramBounds(), h.Counts[:])
+	sink(to).histogram(lockWait, h.Sum, group.HistogramBounds(), h.Counts[:])
 	var got dto.Metric
 	if err := (<-to).Write(&got); err != nil {
 		t.Fatal(err)
