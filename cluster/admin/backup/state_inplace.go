@@ -19,7 +19,7 @@ const (
 	doubtfulSetting = "restore-doubtful"
 )
 
-// restoreLease is how long an uncommitted in-place restore survives without a renewal by its client.
+// Lease is how long an uncommitted in-place restore survives without a renewal by its client.
 const Lease = 30 * time.Second
 
 // These limits keep the encoded restore within the 4096 bytes allowed for a setting.
