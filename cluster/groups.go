@@ -35,7 +35,7 @@ func (n *Node) setMachine(conf *fsm.Config, name string, seed [2]uint64) {
 	conf.Group, conf.Seed, conf.Table = name, seed, systemCommands
 	conf.EncodingLimits, conf.OpenBackup, conf.ParsePlan, conf.Tag = n.settings.Packing, n.backup.OpenReader, rebalance.ParsePlan, route.Tag
 	conf.OnPanic = func(command string, p any) {
-		n.log.Error("command panicked and was rolled back; this is a bug", "group", name, "command", command, "panic", p)
+		n.log.Error("a command panicked, which is a defect; it changed nothing", "group", name, "command", command, "panic", p)
 	}
 	if name != placement.System { // the system group holds no client keys
 		conf.Table, conf.Events = dataCommands, n.settings.WantedEvents

@@ -275,7 +275,7 @@ func (r *backupHarness) twoRestores() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
 	code, stderr := r.during("LOAD", func(func()) { r.ctl(exitOK, "", args...) }, args...)
-	r.check(exitFailed, "another one has begun since", code, stderr, args)
+	r.check(exitFailed, "superseded by another restore", code, stderr, args)
 	if strings.Contains(stderr, "Run the same command again") {
 		r.Errorf("the first restore advises to run it again, which would delete the keys of the second restore:\n%s", stderr)
 	}

@@ -67,7 +67,7 @@ var operations = []operation{
 		background: true, prepare: prepareKeys, run: command("place app:e west"),
 		outcome: func(_ *matrixHarness, status client.Status) outcome {
 			switch {
-			case warns(status, "move of keys|keys .*are being moved"):
+			case warns(status, "key migration|keys .*are being moved"):
 				return inProgress
 			case strings.Contains(status.PlacementRules, "app:e=west"):
 				return forward
@@ -77,7 +77,7 @@ var operations = []operation{
 	},
 	{
 		name: "import", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
-		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is room, "phononctl import`,
+		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is enough capacity, "phononctl import`,
 		prepare: prepareImport,
 		run: func(ctx context.Context, s *matrixHarness) {
 			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state", filepath.Join(s.dir, "import.json"))

@@ -218,7 +218,7 @@ func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	switch {
 	case strings.Contains(clause, "only if it will never come back"): // node remove NODE
 		return s.faultOn(command[2]) == nodeDies
-	case strings.Contains(clause, "only if they are lost"): // recover GROUP
+	case strings.Contains(clause, "only if permanently lost"): // recover GROUP
 		return s.op.losesNodes
 	}
 	return !strings.HasPrefix(clause, " when ")

@@ -49,7 +49,7 @@ Node use1-a leaves. It can be switched off when "phononctl members" does not lis
 		{"pause -o json", exitOK, "{\n  \"paused\": true\n}\n"},
 		{"pause --dry-run", exitUsage, "node pause has no --dry-run, and nothing was done"},
 		{"resume", exitOK, "Replicas move again; \"phononctl status\" shows what they wait for.\n"},
-		{"leave use1-b", exitFailed, "--force does it all the same"},
+		{"leave use1-b", exitFailed, "Use --force to proceed anyway"},
 		{"leave use1-x", exitFailed, `there is no node "use1-x", only use1-a, use1-b`},
 		{"leave use1-c", exitFailed, "Nothing was done: try again."},
 		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel lets the node stay"},

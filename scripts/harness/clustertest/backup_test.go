@@ -156,7 +156,7 @@ func TestInterruptedRestore(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, args := range [][]string{{"GET", "key-1"}, {"SET", "a", "b"}, {"BLPOP", "list", "1"}, {"LOCK.ACQUIRE", "l", "me", "1000"}} {
-				if v := fresh.Do(args...); !strings.HasPrefix(v.Str, "LOADING phonond restores a backup") {
+				if v := fresh.Do(args...); !strings.HasPrefix(v.Str, "LOADING phonond is restoring a backup") {
 					t.Errorf("%v: %+v", args, v)
 				}
 			}
@@ -173,7 +173,7 @@ func TestInterruptedRestore(t *testing.T) {
 		}
 		half()
 		to.Crash("solo-2") // the id of the restore is in the state of the cluster
-		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they reject commands meanwhile: solo-2") {
+		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they shut out clients during the restore: solo-2") {
 			t.Errorf("with a node down: %v", err)
 		}
 		to.Start("solo-2")
@@ -226,7 +226,7 @@ func TestCancelWhileLoading(t *testing.T) {
 		for part := 2; part < 10; part++ { // the later the cancel, the more likely is it that the restore wins
 			cancelled := make(chan string, 1)
 			in := &hooked{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
-				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "only a part of its keys") {
+				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
 					t.Errorf("a backup during the restore: %v", err)
 				}
 				go func() { cancelled <- fresh.Do("PHONON.RESTORE", "CANCEL").Str }()

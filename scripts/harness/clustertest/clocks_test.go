@@ -113,7 +113,7 @@ func TestTimeAfterADayOff(t *testing.T) {
 					}
 					c.Start("east-3")
 					c.WaitReady("east-3")
-					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Logs(), "set the time of day ahead") })
+					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
 				}
 				time.Sleep(10 * time.Millisecond) // the time moves with the clock of the new leader
 				c.checkTime("after a day off")

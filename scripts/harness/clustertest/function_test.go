@@ -89,7 +89,7 @@ func TestFunctionsNeedAllNodes(t *testing.T) {
 		defer client.Close()
 		c.Net.Isolate("solo-3")
 		for _, step := range []struct{ name, arg, want string }{
-			{"LOAD", library("f", "return 7"), "ERR the nodes are still finding out whether all of them run a release that can do this"},
+			{"LOAD", library("f", "return 7"), "ERR not all nodes have confirmed that their release supports this"},
 			{"FLUSH", "SYNC", "OK"},
 			{"RESTORE", string(fsm.DumpLibraries(nil)), "OK"},
 		} {

@@ -83,7 +83,7 @@ func TestOneJudgement(t *testing.T) {
 		for _, name := range []string{"east-1", "east-2"} {
 			c.says(name, "no group can be written", func(s client.Status) bool {
 				return !s.Healthy && len(s.Health) == 2 && s.Health[0].Readable && !s.Health[0].Writable && s.Health[1].Readable && !s.Health[1].Writable &&
-					strings.Contains(s.Health[1].Why, "east-2 has a disk that is full, east-3 does not answer")
+					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 does not answer")
 			})
 			if err := c.Node(name).ReadyNow(t.Context(), "east"); err == nil || !strings.Contains(err.Error(), "group east cannot be written") {
 				t.Errorf("the probe of %s for the group: %v", name, err)
@@ -122,7 +122,7 @@ func TestCutNetworkIsNoDeadNode(t *testing.T) {
 		time.Sleep(time.Minute) // in which a dead node would be found out
 		c.says(others[0], "the network is cut", func(s client.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
-			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "start it again") && needed(s, leader) != ""
+			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && needed(s, leader) != ""
 		})
 		c.Net.HealAll()
 	}, Region{"east", 3})
@@ -226,7 +226,7 @@ func TestRecoveredWithoutNodes(t *testing.T) {
 			c.says("east-1", "the other nodes are to be started", func(s client.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
 				return strings.Contains(all, "node east-2 does not answer") && strings.Contains(all, "node east-3 does not answer") &&
-					strings.Count(all, "start it again") == 2 && !strings.Contains(all, "add nodes")
+					strings.Count(all, "restart it") == 2 && !strings.Contains(all, "add nodes")
 			})
 			for _, name := range others {
 				if wiped {

@@ -175,7 +175,7 @@ func TestMoveWithUnreachableSource(t *testing.T) {
 		if v := r.list(); fmt.Sprint(v.Field("unreachable")) != fmt.Sprint(resp.Strs("east")) {
 			t.Errorf("the list is %+v", v)
 		}
-		if w := r.warned("the move of keys waits"); !strings.Contains(w, "group east has no leader") || strings.Contains(w, `"phononctl`) {
+		if w := r.warned("the key migration is waiting"); !strings.Contains(w, "group east has no leader") || strings.Contains(w, `"phononctl`) {
 			t.Error(w)
 		}
 		r.Net.HealAll()
@@ -196,11 +196,11 @@ func TestCancelMoveWithLostTarget(t *testing.T) {
 			if r.list().Field("move").Int != number {
 				t.Error("the dry run has cancelled the move")
 			}
-			if v := r.must(strings.Fields(args)...); !strings.Contains(fmt.Sprint(v), "only when all groups can be written, or were recovered: group west has no leader") {
+			if v := r.must(strings.Fields(args)...); !strings.Contains(fmt.Sprint(v), "only once all groups are writable or recovered: group west has no leader") {
 				t.Errorf("%s: %+v", args, v)
 			}
 		}
-		r.warned("the rollback of the cancelled move of keys waits")
+		r.warned("the rollback of the cancelled key migration is waiting")
 		r.recover(r.admin, "west")
 		r.rolledBack()
 	})

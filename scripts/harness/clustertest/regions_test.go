@@ -65,7 +65,7 @@ func TestRegionsChange(t *testing.T) {
 			c.Wait(what, func() bool { count(); return ok() })
 		}
 
-		if lines := c.region(client, "ADD", "north", "DRYRUN"); len(lines) != 1 || !strings.HasPrefix(lines[0], "group north begins on the nodes ") {
+		if lines := c.region(client, "ADD", "north", "DRYRUN"); len(lines) != 1 || !strings.HasPrefix(lines[0], "group north starts on the nodes ") {
 			t.Errorf("%q", lines)
 		}
 		c.region(client, "ADD", "north")
@@ -178,7 +178,7 @@ func TestAWitnessDoesNotKeepTheLead(t *testing.T) {
 		c.Start("far-1")
 		c.Wait("the node of the witness region has joined", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
 		c.settled(client)
-		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region, which leads no group") {
+		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("%+v", v)
 		}
 		for elected := false; !elected; { // which of the two regions wins the election is a matter of chance

@@ -218,7 +218,7 @@ func TestTransferSaysWhatHappened(t *testing.T) {
 		c.Net.Isolate(away)
 		client := c.Client(old)
 		defer client.Close()
-		if said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str; !strings.Contains(said, "not handed over: node "+away+" does not answer") || c.Leader("solo") != old {
+		if said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str; !strings.Contains(said, "not transferred: node "+away+" does not answer") || c.Leader("solo") != old {
 			t.Errorf("to a node that is cut off: %q, and %s leads", said, c.Leader("solo"))
 		}
 		c.Net.HealAll()
@@ -246,7 +246,7 @@ func TestNoGroupShouldDependOnASlowDisk(t *testing.T) {
 		for _, node := range all {
 			c.says(node, "only the slow node may be restarted", func(s client.Status) bool {
 				return s.Healthy && s.Needs(bad) == nil && len(s.Needs(leader)) > 0 && spare(s) == 0 &&
-					strings.Contains(strings.Join(s.Needs(good), "\n"), "group solo would hardly take writes: "+bad+" has a very slow disk") &&
+					strings.Contains(strings.Join(s.Needs(good), "\n"), "group solo would stall on writes: "+bad+" has a very slow disk") &&
 					strings.Contains(strings.Join(s.Warnings, "\n"), "node "+bad+": its disk is slow")
 			})
 		}

@@ -64,7 +64,7 @@ func TestHeldUpgrade(t *testing.T) {
 					t.Errorf("%s: %+v", args, v)
 				}
 			}
-			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to go back to release b77a793") {
+			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release b77a793") {
 				t.Errorf("%+v", v)
 			}
 			c.CheckDigests()

@@ -104,7 +104,7 @@ func TestNodeRefusesChangedIDOrRegion(t *testing.T) {
 		expect []string
 	}{
 		{"another id", func() { must(t, node.Configure("somebody", node.Region, "")) },
-			[]string{node.DataDir + "/node.json", "us-west-1-2", "somebody", "give each node its own again"}},
+			[]string{node.DataDir + "/node.json", "us-west-1-2", "somebody", "swap them back"}},
 		{"another region", func() { must(t, node.Configure(node.ID, "us-east-1", moved)) },
 			[]string{node.DataDir + "/node.json", "us-west-1", "us-east-1", "cannot move between regions"}},
 	} {
@@ -144,7 +144,7 @@ func TestNodeRejoinsWithEmptyDataDirectory(t *testing.T) {
 	awaitConvergence(t, c)
 	must(t, node.Kill())
 	restore()
-	if output := startFails(t, node); !strings.Contains(output, "got a newer data directory") {
+	if output := startFails(t, node); !strings.Contains(output, "rejoined with another data directory") {
 		t.Errorf("unexpected error for the replaced directory:\n%s", output)
 	}
 	checkWritable(t, c.Others(node))

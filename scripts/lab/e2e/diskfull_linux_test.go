@@ -223,7 +223,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		must(t, n.Start())
 	}
 	for _, n := range c.Nodes() {
-		eventually(t, n, "LOADING phonond waits for room on the disk", "GET", "key-0")
+		eventually(t, n, "LOADING phonond is waiting for free space", "GET", "key-0")
 	}
 	freed := time.Now()
 	for _, n := range c.Nodes() {
@@ -298,7 +298,7 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 		}
 		return err
 	})
-	promptly("the full node to be unready", func() error { return probeFails(full, "/readyz", "has a disk that is") })
+	promptly("the full node to be unready", func() error { return probeFails(full, "/readyz", " disk") })
 	must(t, probe(stops, "/readyz"))
 
 	must(t, stops.Kill())
