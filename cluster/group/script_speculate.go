@@ -78,7 +78,7 @@ const (
 )
 
 var (
-	errEffectsTooLarge = errors.New("the changes of this script are larger than 64 MiB, and nothing was changed: change less at once")
+	errEffectsTooLarge = errors.New("script wrote more than 64 MiB and was rolled back; split it into smaller scripts")
 	errLongReply       = resp.Err("ERR the reply of this script is longer than 16 MiB, and nothing was changed")
 	errLongReplies     = resp.Err("ERR the replies of this transaction are longer than 16 MiB")
 )

@@ -1,7 +1,5 @@
 package placement
 
-// This part has the names of replicas. The name of a replica is its id and its address in Raft.
-
 import (
 	"strconv"
 	"strings"
@@ -33,7 +31,7 @@ func ReplicaNode(name string) string {
 	return node
 }
 
-// ReplicaDir returns the name of a replica's directory: that of its group, and the number if it has one.
+// ReplicaDir returns the name of a replica's directory: the group's name, plus the replica's number if it has one.
 func ReplicaDir(group, name string) string {
 	return group + strings.TrimPrefix(name, ReplicaNode(name))
 }

@@ -1,10 +1,5 @@
 package storage
 
-// This part measures whether the disk of a group's leader holds the group up, and says which voters would lead it
-// faster. A leader writes an entry to its disk while its followers do the same. If enough of them have the entry, and the
-// leader has not, clients wait for the leader's disk alone. On all nodes, the package also says whether the disk is too slow for
-// any group to depend on it.
-
 import (
 	"sync"
 	"time"

@@ -20,7 +20,7 @@ func TestFasterVotersRequiresFastQuorum(t *testing.T) {
 		{"one slow disk", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 200 * ms}, []string{"b", "c"}},
 		{"nobody is clearly faster", 600 * ms, map[string]time.Duration{"b": 400 * ms, "c": 500 * ms}, nil},
 		{"a new leader would wait for a slow disk, too", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 500 * ms}, nil},
-		{"or for a node that is down, or of an older release", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 0}, nil},
+		{"a voter's latency is unknown", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 0}, nil},
 		{"three of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 5 * ms, "e": 500 * ms}, []string{"b", "c", "d"}},
 		{"two of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 500 * ms, "e": 500 * ms}, nil},
 		{"no disk is slow", 20 * ms, map[string]time.Duration{"b": 1 * ms, "c": 1 * ms}, nil},

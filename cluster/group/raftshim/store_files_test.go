@@ -241,16 +241,16 @@ func TestCorruptStorageFailsToOpen(t *testing.T) {
 		kind, name, file string
 		damage           func(b []byte) []byte // nil deletes the file
 	}{
-		{"bolt", "cut off", "raft.db", func(b []byte) []byte { return b[:len(b)/2] }},
+		{"bolt", "truncated", "raft.db", func(b []byte) []byte { return b[:len(b)/2] }},
 		{"bolt", "zeros", "raft.db", func(b []byte) []byte { return make([]byte, len(b)) }},
-		{"wal", "list cut off", "wal/wal-meta.db", func(b []byte) []byte { return b[:len(b)/2] }},
+		{"wal", "list truncated", "wal/wal-meta.db", func(b []byte) []byte { return b[:len(b)/2] }},
 		{"wal", "list of zeros", "wal/wal-meta.db", func(b []byte) []byte { return make([]byte, len(b)) }},
 		{"wal", "empty list", "wal/wal-meta.db", func(b []byte) []byte { return nil }},
 		{"wal", "list gone", "wal/wal-meta.db", nil},
-		{"wal", "first segment cut off", "wal/*-0000000000000000.wal", func(b []byte) []byte { return b[:len(b)/2] }},
+		{"wal", "first segment truncated", "wal/*-0000000000000000.wal", func(b []byte) []byte { return b[:len(b)/2] }},
 		{"wal", "first segment gone", "wal/*-0000000000000000.wal", nil},
 		{"wal", "first segment of zeros", "wal/*-0000000000000000.wal", func(b []byte) []byte { return make([]byte, len(b)) }},
-		{"wal", "last segment cut off", "wal/*-0000000000000001.wal", func(b []byte) []byte { return b[:len(b)-1] }},
+		{"wal", "last segment truncated", "wal/*-0000000000000001.wal", func(b []byte) []byte { return b[:len(b)-1] }},
 		{"wal", "last segment emptied", "wal/*-0000000000000001.wal", func(b []byte) []byte { return []byte{} }},
 		{"wal", "last segment gone", "wal/*-0000000000000001.wal", nil},
 		{"wal", "flipped byte in a batch", "wal/*-0000000000000001.wal", func(b []byte) []byte { b[100] ^= 1; return b }},

@@ -105,7 +105,7 @@ func TestTimeAfterADayOff(t *testing.T) {
 				}
 				c.WaitReady("east-1", "east-2")
 				if tt.late && tt.wrong != "" {
-					c.Wait("the clocks are compared", func() bool { return c.warns("east-1", "it is not known which are right") })
+					c.Wait("the clocks are compared", func() bool { return c.warns("east-1", "there is no majority") })
 					client := c.Client("east-2")
 					defer client.Close()
 					if at, _ := strconv.ParseInt(client.Do("TIME").Elems[0].Str, 10, 64); time.Since(time.Unix(at, 0)) < 23*time.Hour {
@@ -178,7 +178,7 @@ func TestWrongTimeIsSetRight(t *testing.T) {
 		if id := client.Do("XADD", "s", "*", "f", "v").Str; id[:13] != last[:13] {
 			t.Errorf("the id %s follows %s", id, last)
 		}
-		c.Wait("the warning goes away", func() bool { return !c.warns("west-2", "time of day") })
+		c.Wait("the warning goes away", func() bool { return !c.warns("west-2", "its wall time") })
 		c.CheckDigests()
 	}, twoByTwo...)
 }
