@@ -21,33 +21,33 @@ func FuzzDecodeChecked(f *testing.F) {
 		f.Add(b, uint16(10*i), uint32(1)<<i)
 	}
 	f.Fuzz(func(t *testing.T, b []byte, at uint16, damage uint32) {
-		sealed := appendChecksum(bytes.Clone(b))
-		checkOpened(t, b)
-		checkOpened(t, sealed)
-		checkOpened(t, sealed[:int(at)%len(sealed)])
+		checksummed := appendChecksum(bytes.Clone(b))
+		checkDecode(t, b)
+		checkDecode(t, checksummed)
+		checkDecode(t, checksummed[:int(at)%len(checksummed)])
 		if damage == 0 {
 			return
 		}
-		one := bytes.Clone(sealed)
+		one := bytes.Clone(checksummed)
 		one[int(at)%len(one)] ^= byte(damage | 1)
 		if _, err := decodeChecked(one); !errors.Is(err, errChecksum) {
-			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", sealed, one, err)
+			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", checksummed, one, err)
 		}
 		if len(b) < 4 {
 			return
 		}
-		four := bytes.Clone(sealed)
+		four := bytes.Clone(checksummed)
 		for i := range 4 {
 			four[int(at)%(len(b)-3)+i] ^= byte(damage >> (8 * i))
 		}
 		if _, err := decodeChecked(four); !errors.Is(err, errChecksum) {
-			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", sealed, four, err)
+			t.Fatalf("%x corrupted to %x: got error %v, want errChecksum", checksummed, four, err)
 		}
 	})
 }
 
-// checkOpened decodes bytes and checks the result.
-func checkOpened(t *testing.T, data []byte) {
+// checkDecode decodes bytes and checks the result.
+func checkDecode(t *testing.T, data []byte) {
 	t.Helper()
 	e, err := decodeChecked(data)
 	if err != nil {

@@ -124,8 +124,8 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 		time.Sleep(3 * time.Second) // lets the leader measure the round trips
 		before := n.Status().Requests
 		n.must("SET", "large", strings.Repeat(large, 12))
-		if pieces := n.Status().Requests - before; pieces > 65 {
-			t.Errorf("60 MiB were written in %d chunks, want at most 65", pieces)
+		if chunks := n.Status().Requests - before; chunks > 65 {
+			t.Errorf("60 MiB were written in %d chunks, want at most 65", chunks)
 		}
 	}, "a", "b", "c")
 	for trip, want := range map[time.Duration]int64{0: chunkBytes, time.Millisecond: chunkBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {

@@ -80,7 +80,7 @@ func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 // unchanged.
 func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
-		for _, sound := range []bool{true, false} {
+		for _, intact := range []bool{true, false} {
 			dir := t.TempDir()
 			runGroup(t, func(r *harness) {
 				r.config = onFiles(t, kind, dir)
@@ -91,7 +91,7 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 				for i := range uint64(4) {
 					must(t, n.cfg.Storage.Logs.StoreLog(&raft.Log{Index: i + 2, Term: 1, Type: raft.LogNoop}))
 				}
-				if !sound {
+				if !intact {
 					state.WriteString("and more")
 				}
 				members := raft.Configuration{Servers: r.servers}
@@ -103,10 +103,10 @@ func TestStartupCompletesInterruptedSnapshotInstall(t *testing.T) {
 				r.crash("v")
 
 				n, err = r.tryOpen("v")
-				if (err == nil) != sound {
-					t.Fatalf("snapshot intact = %v, but Open returned %v", sound, err)
+				if (err == nil) != intact {
+					t.Fatalf("snapshot intact = %v, but Open returned %v", intact, err)
 				}
-				if !sound {
+				if !intact {
 					s := openFiles(t, kind, dir)
 					first, _ := s.Logs.FirstIndex()
 					last, _ := s.Logs.LastIndex()

@@ -181,12 +181,12 @@ func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 			return outcomes
 		}
 		take()
-		played := map[string]bool{}
+		covered := map[string]bool{}
 		table := fsm.DataCommands()
 		run := func(each func(words []string)) (all []string) {
 			for line := range strings.Lines(strings.TrimSpace(writes)) {
 				words := strings.Fields(line)
-				played[table.Lookup(call(words...).Args).Name] = true
+				covered[table.Lookup(call(words...).Args).Name] = true
 				if i := slices.Index(words, "DUMP"); i > 0 {
 					words[i] = dumped
 				}
@@ -208,7 +208,7 @@ func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 			}
 		}
 		for _, spec := range table.Specs() {
-			if spec.Has(command.Write) && !spec.Has(command.NoScript) && !spec.Has(command.Internal) && !played[spec.Name] {
+			if spec.Has(command.Write) && !spec.Has(command.NoScript) && !spec.Has(command.Internal) && !covered[spec.Name] {
 				t.Errorf("write command %s is missing from writes", spec.Name)
 			}
 		}

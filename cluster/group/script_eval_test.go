@@ -197,10 +197,10 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 		n := r.leader()
 		n.must("SET", "held", "1", "PX", "1000")
 		held := n.nextDeadline.Load()
-		patient := make(chan result, 1)
+		scriptDone := make(chan result, 1)
 		n.submitScript(&evaluation{
 			Request: n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k")), tries: maxConflicts,
-			Done: func(replies []resp.Value, err error) { patient <- result{replies, err} },
+			Done: func(replies []resp.Value, err error) { scriptDone <- result{replies, err} },
 		})
 		time.Sleep(25 * time.Millisecond)
 		now := n.lead.Load().now()
@@ -212,7 +212,7 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 		if out := <-left; out.err != nil || out.replies[0].Int > held-now {
 			t.Errorf("PTTL = %+v, want at most %d", out, held-now)
 		}
-		if out := <-patient; out.err != nil {
+		if out := <-scriptDone; out.err != nil {
 			t.Error(out.err)
 		}
 	})
@@ -509,11 +509,11 @@ func TestScriptRejectsVersionGatedCommandUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
-			cfg.Scripts, cfg.CheckFeatureLevel = lineScripts{}, func(int) (refusal resp.Value) {
+			cfg.Scripts, cfg.CheckFeatureLevel = lineScripts{}, func(int) (rejection resp.Value) {
 				if !all.Load() {
-					refusal = resp.ErrVersionGated
+					rejection = resp.ErrVersionGated
 				}
-				return refusal
+				return rejection
 			}
 		}
 		n := r.open("v")

@@ -371,8 +371,8 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 		return resp.Err("ERR " + errEffectsTooLarge.Error())
 	}
 	if level := cmd.Level(args); level > 0 {
-		if refusal := s.g.cfg.CheckFeatureLevel(level); refusal.IsError() {
-			return refusal
+		if rejection := s.g.cfg.CheckFeatureLevel(level); rejection.IsError() {
+			return rejection
 		}
 	}
 	c := command.Call{Spec: &cmd.Spec, DB: s.db, Args: args}
@@ -413,14 +413,14 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	if s.g.cfg.WrongGroup != nil {
 		what = s.g.cfg.WrongGroup(&c)
 	}
-	lacks := s.fork.Misrouted([]command.Call{c}) != nil
+	misrouted := s.fork.Misrouted([]command.Call{c}) != nil
 	// After a migration, the state machine is more authoritative about named keys than this node's routing
 	// table.
 	sure := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {
-	case what != "" && (lacks || !sure):
+	case what != "" && (misrouted || !sure):
 		return resp.Err(errScriptForeign + what)
-	case lacks:
+	case misrouted:
 		s.stop(errScriptMoving) // TRYAGAIN guarantees that nothing was applied
 		return resp.Err(errScriptMoving.Error())
 	case s.fork.Fenced(c):

@@ -30,7 +30,7 @@ func (g *Group) snapshots() {
 	defer t.Stop()
 	plan := newSchedule(g.cfg.Limits, offsetOf(g.cfg.Replica, g.cfg.Servers))
 	var failed time.Time
-	low, atOnce := false, false
+	low, urgent := false, false
 	for {
 		select {
 		case <-t.C:
@@ -39,16 +39,16 @@ func (g *Group) snapshots() {
 		}
 		wasLow := low
 		low = g.cfg.Space().Level != storage.SpaceOK
-		atOnce = low && (atOnce || !wasLow) // compact the log as soon as the disk becomes low on space
+		urgent = low && (urgent || !wasLow) // compact the log as soon as the disk becomes low on space
 		g.adjustRetention(low)
 		entries, bytes := g.stats.entries.Load(), g.stats.bytes.Load()
-		if !atOnce && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
+		if !urgent && !plan.due(entries, bytes, low) || time.Since(failed) < snapshotRetry {
 			continue
 		}
 		switch err := g.Snapshot(); {
 		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
 			plan.taken(entries, bytes)
-			atOnce = false
+			urgent = false
 		case g.stopped.Err() == nil:
 			g.log.Warn("snapshot failed; will retry", "error", err)
 			failed = time.Now()

@@ -18,10 +18,10 @@ var ErrCancelled = errors.New("wait cancelled")
 // Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
 // the same leader or the next one.
 type Wait struct {
-	Origin, Seq uint64   // the request ID
-	Done        []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
-	Call        *fsm.BlockingCall
-	Since       time.Time // when the client started waiting
+	ProposerID, Seq uint64   // the request ID
+	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
+	Call            *fsm.BlockingCall
+	Since           time.Time // when the client started waiting
 	// Ended is true if the client has stopped waiting. The call then gets its earlier reply, if any, or one
 	// that is available immediately, or else ErrCancelled.
 	Ended bool
@@ -44,13 +44,13 @@ func (g *Group) submitWait(wait *Wait) {
 	w := newWaiter(wait)
 	full := g.admit(&proposal{Request: w.request})
 	g.mu.RLock()
-	replies, replied := g.machine.CachedReplies(wait.Origin, wait.Seq)
+	replies, replied := g.machine.CachedReplies(wait.ProposerID, wait.Seq)
 	errReply := g.machine.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
 	ready := g.ready(w)
 	// Check the proposer up front. Otherwise the entry that could serve the call would reject it and serve a
 	// younger waiter instead.
-	unknown := !wait.Ended && !g.machine.HasProposer(wait.Origin)
+	unknown := !wait.Ended && !g.machine.HasProposer(wait.ProposerID)
 	// Add the waiter while g.mu still blocks Apply. Otherwise an entry could make its key ready unnoticed.
 	var next followUp
 	switch {

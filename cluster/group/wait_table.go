@@ -52,8 +52,8 @@ const (
 
 func newWaiter(w *Wait) *waiter {
 	c := w.Call
-	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.Origin, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
-	added := &waiter{id: waitID{w.Origin, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
+	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
+	added := &waiter{id: waitID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
 	if !c.Queued {
 		all, _ := c.Spec.Keys(nil, c.Args)
 		added.targets = distinct(c.DB, all, added.keys)
@@ -184,7 +184,7 @@ func (t *waiterTable) find(wait *Wait) *waiter {
 
 // waiterOf is find with t.mu held.
 func (t *waiterTable) waiterOf(wait *Wait) *waiter {
-	w := t.byID[waitID{wait.Origin, wait.Seq}]
+	w := t.byID[waitID{wait.ProposerID, wait.Seq}]
 	if w == nil || w.wait != wait || w.state == stateAnswered {
 		return nil
 	}

@@ -22,7 +22,7 @@ func TestSwapDBMarksAwaitedKeysOfBothDatabases(t *testing.T) {
 	for db, key := range []string{"a", "b", "c"} {
 		c := call("BLPOP", key, "0")
 		c.DB = db
-		w.add(newWaiter(&Wait{Origin: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}), false, false)
+		w.add(newWaiter(&Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}), false, false)
 	}
 	w.changed(2, "c")
 	w.swapped(0, 2)
@@ -57,7 +57,7 @@ func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 
 func newWait(seq uint64, args ...string) *blockedCall {
 	w := &blockedCall{got: make(chan result, 2)}
-	w.Wait = &Wait{Origin: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), Reply: func(reply resp.Value, err error) {
+	w.Wait = &Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), Reply: func(reply resp.Value, err error) {
 		w.got <- result{[]resp.Value{reply}, err}
 	}}
 	return w

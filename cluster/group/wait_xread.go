@@ -7,7 +7,7 @@ package group
 // waitToRead serves an XREAD call, immediately or once it is ready.
 func (g *Group) waitToRead(wait *Wait) {
 	if wait.Ended {
-		g.followUp(g.waiters.dropReader(waitID{wait.Origin, wait.Seq}))
+		g.followUp(g.waiters.dropReader(waitID{wait.ProposerID, wait.Seq}))
 		g.readIndex(false, func(err error) { g.readOnce(wait, err) })
 		return
 	}

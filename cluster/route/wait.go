@@ -69,7 +69,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	done := slices.Clone(b.done[:n])
 	b.done = append(b.done[n:], done...) // rotate, so that the next request acknowledges other calls
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
-	w := &wait{group.Wait{Origin: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
+	w := &wait{group.Wait{ProposerID: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
