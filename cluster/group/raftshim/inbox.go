@@ -39,9 +39,9 @@ type inbox struct {
 type commitNotice struct{ term, index uint64 }
 
 // newInbox returns an inbox that delivers nothing until run is called.
-func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, promise *leaseGrants) *inbox {
+func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, grants *leaseGrants) *inbox {
 	return &inbox{
-		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: promise,
+		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: grants,
 		response: make(chan raft.RPCResponse, 1), campaigns: make(chan struct{}, 1), notices: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
@@ -180,15 +180,15 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 	case <-b.stop:
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
-	var meanwhile <-chan raft.RPC
+	var incoming <-chan raft.RPC
 	if writesToDisk(message) {
-		meanwhile = b.in
+		incoming = b.in
 	}
 	for {
 		select {
 		case response := <-b.response:
 			return response
-		case rpc := <-meanwhile:
+		case rpc := <-incoming:
 			if !b.handleHeartbeat(rpc) {
 				b.waiting = append(b.waiting, rpc)
 			}
