@@ -25,7 +25,8 @@ func missingIntents(err error) fsm.Buckets {
 	return nil
 }
 
-// intent is the write intent that a request has opened so far.
+// intent is the write intent that a request has opened so far: a notice to the leaseholders that the everywhere
+// keys in some buckets are about to change, so that they stop serving them locally.
 type intent struct {
 	buckets fsm.Buckets
 	widened int
@@ -92,7 +93,7 @@ func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
 	}
 }
 
-// submitAfter queues a proposal once its intent also covers more.
+// submitAfter adds the buckets in more to a proposal's write intent, and queues the proposal once that is ready.
 func (g *Group) submitAfter(lead *leadership, c *proposal, more fsm.Buckets) {
 	if c.intent == nil {
 		c.intent = new(intent)

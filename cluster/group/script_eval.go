@@ -302,7 +302,7 @@ func (g *Group) effects(t *evaluated) *proposal {
 	}}
 }
 
-// evaluateAfter evaluates a request again once its write intent also covers more. The earlier effects are
+// evaluateAfter evaluates a request again after adding more to its write intent. The earlier effects are
 // discarded, because the keys that they read may change in the meantime.
 func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	e := t.evaluation

@@ -421,10 +421,10 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	case what != "" && (misrouted || !sure):
 		return resp.Err(errScriptForeign + what)
 	case misrouted:
-		s.stop(errScriptMoving) // TRYAGAIN guarantees that nothing was applied
+		s.stop(errScriptMoving) // roll back, because TRYAGAIN guarantees that nothing was applied
 		return resp.Err(errScriptMoving.Error())
 	case s.fork.Fenced(c):
-		s.stop(errScriptFenced) // LOADING also guarantees that nothing was applied
+		s.stop(errScriptFenced) // roll back, because LOADING guarantees that nothing was applied
 		return fsm.ErrRestoring
 	}
 	return errReply

@@ -35,7 +35,7 @@ type trackedSession struct {
 	id            string
 	ttl           time.Duration
 	lastKeepAlive time.Time     // when the last keep-alive arrived
-	slack         time.Duration // the expirer's slack at lastKeepAlive
+	slack         time.Duration // sessionExpirer.slack at the time of the last keep-alive
 	at            time.Time     // when the session is checked next
 	heapIndex     int           // index in sessionExpirer.due; -1 while the session is being expired
 	ending        bool

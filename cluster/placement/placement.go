@@ -36,7 +36,7 @@ var (
 	ErrImpossible = errors.New("placement: the survival goal cannot be met")
 )
 
-// Goal is the survival goal: the failure that no group may lose its quorum to.
+// Goal is the survival goal: the kind of failure that every group must survive.
 type Goal string
 
 const (
