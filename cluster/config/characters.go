@@ -7,16 +7,16 @@ import (
 	"unicode"
 )
 
-// maxConfusables is how many odd characters of a file are reported.
+// maxConfusables limits the number of confusable characters reported per file.
 const maxConfusables = 5
 
-// lookalikes has characters that web pages and word processors put in the place of others.
+// lookalikes maps characters that web pages and word processors substitute to their ASCII originals.
 var lookalikes = map[rune]string{
 	'“': `"`, '”': `"`, '„': `"`, '‘': "'", '’': "'", '–': "-", '—': "-", '−': "-", '‐': "-", '‑': "-", '。': ".", '、': ",",
 }
 
-// findConfusables finds characters in a file that look like others. Such a character may be part of a value, so the caller reports
-// them only if the file has a mistake.
+// findConfusables finds characters that look like others. They may be valid inside a value, so the caller
+// reports them only if the file has another error.
 func findConfusables(data []byte) (found Problems) {
 	number := 0
 	for line := range bytes.Lines(data) {
@@ -26,10 +26,10 @@ func findConfusables(data []byte) (found Problems) {
 		case strings.HasPrefix(start, "#"), start == "":
 			continue
 		case strings.HasPrefix(start, "```"):
-			found = append(found, Problem{line: number, Text: "the line is a code fence of Markdown: remove it"})
+			found = append(found, Problem{line: number, Text: "the line is a Markdown code fence: remove it"})
 			continue
 		case secretLine(start):
-			text = text[:strings.Index(text, start)] // its indentation is no secret
+			text = text[:strings.Index(text, start)] // only its indentation may be reported
 		}
 		column, indented := 0, true
 		for _, r := range text {
@@ -43,13 +43,13 @@ func findConfusables(data []byte) (found Problems) {
 	return found
 }
 
-// secretLine reports whether a line may have a password or a key, of which no character must be shown. A line without a colon may be
-// one in a list of keys.
+// secretLine reports whether a line may contain a password or key, of which no character may be shown. A line
+// without a colon may be an item in a list of keys.
 func secretLine(text string) bool {
 	return strings.Contains(text, "password") || strings.Contains(text, "keys") || !strings.ContainsAny(text, ":：")
 }
 
-// describeConfusable says what is wrong with a character, "" for nothing.
+// describeConfusable explains what is wrong with r, or returns "" if r is fine.
 func describeConfusable(r rune, indented bool) string {
 	like, known := lookalikes[r]
 	switch {
@@ -58,7 +58,7 @@ func describeConfusable(r rune, indented bool) string {
 	case r == '\u00a0':
 		return "a no-break space: type a space"
 	case r != ' ' && unicode.Is(unicode.Zs, r):
-		return fmt.Sprintf("another space than the usual one (%U): type a space", r)
+		return fmt.Sprintf("a non-ASCII space (%U): type a normal space", r)
 	case unicode.Is(unicode.Cf, r):
 		return fmt.Sprintf("invisible (%U): remove it", r)
 	case r >= '！' && r <= '～':
@@ -69,10 +69,10 @@ func describeConfusable(r rune, indented bool) string {
 	return ""
 }
 
-// hintTrailingPeriod adds to the error of a value that the value ends with a full stop, as the end of a sentence.
+// hintTrailingPeriod adds a hint to err if the value ends with a period, as when it was copied from a sentence.
 func hintTrailingPeriod(value string, err error) error {
 	if err == nil || !strings.HasSuffix(value, ".") {
 		return err
 	}
-	return fmt.Errorf("%w. Remove the full stop at its end", err)
+	return fmt.Errorf("%w. Remove the trailing period", err)
 }

@@ -12,16 +12,16 @@ import (
 
 const commandUsage = `Usage: phonond config check --config FILE
 
-Reads a node's configuration as "phonond server" would, from the file, PHONOND_
-variables and flags, and says what is wrong with it. It starts nothing.
+Loads a node's configuration as "phonond server" would, from the file, PHONOND_
+variables and flags, and reports all errors. It starts nothing.
 `
 
-// DataCheck compares a configuration with its data directory. It returns a warning for each setting that has no effect on
-// the existing cluster, and an error if the node would not start.
+// DataCheck compares a configuration with its data directory. It returns a warning for each setting that the
+// existing cluster ignores, and an error if the node would not start.
 type DataCheck func(*Config) (ignored []string, err error)
 
-// Command runs "phonond config" with the given arguments. It returns the exit code: 0 for a valid
-// configuration, 1 for an invalid one, 2 for wrong usage.
+// Command runs "phonond config" and returns the exit code: 0 for a valid configuration, 1 for an invalid one, 2
+// for a usage error.
 func Command(args, environ []string, stdout, stderr io.Writer, existing DataCheck) int {
 	if len(args) == 0 || args[0] != "check" {
 		fmt.Fprint(stderr, commandUsage)
@@ -30,7 +30,7 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 	warnings, err := Check(args[1:], environ, existing)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(stdout, commandUsage, "\nFlags:\n")
-		Usage(stdout) // there is nowhere to report an error of stdout
+		Usage(stdout) // a write error on stdout cannot be reported anywhere
 		return 0
 	}
 	if err != nil {
@@ -44,10 +44,10 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 	return 0
 }
 
-// Check does what [Load] does, and also checks the certificates, and the data directory unless existing is nil.
+// Check is like [Load], but also validates the certificates and, unless existing is nil, the data directory.
 func Check(args, environ []string, existing DataCheck) (warnings []string, err error) {
 	c, err := Load(args, environ)
-	if c != nil && c.Validate() == nil { // else a certificate may seem to be for another node
+	if c != nil && c.Validate() == nil { // with invalid settings, a valid certificate could appear to belong to another node
 		found := Problems(nil)
 		errors.As(err, &found)
 		err = append(found, c.checkFiles()...).errOrNil()
@@ -70,7 +70,7 @@ func (c *Config) checkFiles() (problems Problems) {
 	if conf, err := c.RESPTLS(); err != nil {
 		problems = append(problems, Problem{Text: err.Error()})
 	} else if conf != nil && time.Now().After(conf.Certificates[0].Leaf.NotAfter) {
-		// A node starts all the same: some clients do not check it.
+		// This does not stop a node from starting, because some clients do not check expiry.
 		problems = append(problems, Problem{Key: "resp.tls.cert", Text: "it " + EndsSoon(conf.Certificates[0].Leaf, time.Now())})
 	}
 	if _, _, err := c.OwnMirror(); err != nil {
@@ -79,7 +79,8 @@ func (c *Config) checkFiles() (problems Problems) {
 	return problems
 }
 
-// expiryWarnings returns a warning for each certificate that should be replaced. The files have been checked.
+// expiryWarnings returns a warning for each certificate that expires soon. The files must have passed
+// checkFiles.
 func (c *Config) expiryWarnings(now time.Time) (warnings []string) {
 	nodes, _ := c.ClusterTLS()
 	clients, _ := c.RESPTLS()

@@ -1,7 +1,7 @@
-// Package config reads and checks the configuration of one node, from a YAML file, PHONOND_* variables
-// and flags. Each setting is one row of a table in settings.go. The row gives its name in the file, its
-// flag, its variable, its default and its line in docs/configuration.md. cmd/phonond reads the
-// configuration and passes it to the node; this package opens no port and writes no file.
+// Package config loads and validates one node's configuration from a YAML file, PHONOND_* environment variables
+// and flags. Each setting is an entry in the table in settings.go, which defines its key, flag, variable,
+// default and text in docs/configuration.md. cmd/phonond loads the configuration and passes it to the node. The
+// package never opens a port or writes a file.
 package config
 
 import (
@@ -14,41 +14,41 @@ import (
 	"phonond/redisproto/acl"
 )
 
-// Config is the configuration of one node. Use [Default] or [Load] to make one: the zero value is not
-// valid. Addresses have the form host:port.
+// Config is the configuration of one node. The zero value is invalid: use [Default] or [Load]. Addresses have
+// the form host:port.
 type Config struct {
-	// Node is the node's id, which never changes. If it is empty, the node makes an id at its first
-	// start and keeps it in DataDir.
+	// Node is the node's permanent id. If it is empty, the node generates one on first start and stores it in
+	// DataDir.
 	Node string
 	// Region is this node's region. No default.
 	Region string
 	// DataDir is the directory for the node's data. No default.
 	DataDir string
-	// LogStore is the kind of store for logs and votes: bolt, wal, or [LogStoreAuto]. A data directory keeps the kind that
-	// it was made with. Default auto.
+	// LogStore selects the Raft log store: bolt, wal, or [LogStoreAuto]. A data directory keeps the store it
+	// was created with. Default auto.
 	LogStore string
-	// Regions lists the nodes with which the cluster is made. No default.
+	// Regions lists the nodes that bootstrap the cluster. No default.
 	Regions Regions
 	// WitnessRegions are the regions that vote but own no keys. Default none.
 	WitnessRegions []string
-	// SurvivalGoal says what may fail while all groups go on working. Default node.
+	// SurvivalGoal is the failure that every group must tolerate: one node or one region. Default node.
 	SurvivalGoal placement.Goal
-	// DefaultPlacement decides where keys live that no rule matches. If it is empty, a new cluster
-	// keeps them in the primary region, and an existing cluster does not change.
+	// DefaultPlacement places keys that match no rule. If it is empty, a new cluster keeps them in the primary
+	// region, and an existing cluster is unchanged.
 	DefaultPlacement placement.Default
-	// PlacementRules decide by prefix in which region keys live. Default none.
+	// PlacementRules assign key prefixes to regions. Default none.
 	PlacementRules Rules
-	// Reads says how a leader makes sure that it still leads when it answers a read: quorum or
-	// lease. Default quorum.
+	// Reads selects how a leader confirms its leadership before serving a read: quorum (ReadIndex) or lease.
+	// Default quorum.
 	Reads string
-	// MaxStaleness is how old the replies of replicas may be, to clients that have sent READONLY. Default 5s.
+	// MaxStaleness bounds the staleness of local reads for READONLY clients. Default 5s.
 	MaxStaleness time.Duration
 	// RequestTimeout is how long a command may wait for a leader. Default 10s.
 	RequestTimeout time.Duration
-	// MaxMemory is the highest size of the heap, in bytes. Above it, the groups that this node leads
-	// accept only commands that need no more memory. 0 means no limit. Default 0.
+	// MaxMemory is the heap limit in bytes. Above it, groups led by this node reject commands that need more
+	// memory. 0 means no limit. Default 0.
 	MaxMemory Size
-	// Mirror has the settings of the regions whose cached payloads are copied to a Redis. Default none.
+	// Mirror configures, by region, the copying of cached payloads to a Redis. Default none.
 	Mirror Mirrors
 
 	RESP     RESP
@@ -61,86 +61,81 @@ type Config struct {
 	Disk     Disk
 	Log      Log
 
-	loadWarnings []string // warnings about variables and files with secrets, found by Load
+	loadWarnings []string // warnings from Load about environment variables and secret files
 }
 
-// RESP configures the port for clients.
+// RESP configures the client port.
 type RESP struct {
 	// Listen is the address to listen on. Default 127.0.0.1:6379.
 	Listen string
-	// ReplicaListen is a second address to listen on for clients. On its connections, replicas near the client answer reads. Default
-	// none.
+	// ReplicaListen is a second client port, on which the nearest replica serves reads. Default none.
 	ReplicaListen string
-	// Advertise is the address that clients are given for this node. If it is empty, see
-	// [Config.RESPAddr].
+	// Advertise is the address announced to clients. If it is empty, see [Config.RESPAddr].
 	Advertise string
-	// Password is the password that clients need, or several in lines of their own: clients may use any. Default none.
+	// Password is the client password, or several on separate lines, any of which is accepted. Default none.
 	Password Secret
 	// PasswordFile is a file with the password. Default none.
 	PasswordFile string
-	// UsersFile is a file with the first users of the cluster, in the format of Redis's ACL files. Default none.
+	// UsersFile is a Redis ACL file with the cluster's initial users. Default none.
 	UsersFile string
 	users     Secret // the content of UsersFile
 	TLS       RESPTLS
-	// MaxClients is the highest number of client connections. Default 10000.
+	// MaxClients is the maximum number of client connections. Default 10000.
 	MaxClients int
-	// IdleTimeout is how long a connection may be silent before it is closed. 0 means no limit. Default
-	// 0s.
+	// IdleTimeout is how long a connection may be idle before it is closed. 0 means no limit. Default 0s.
 	IdleTimeout time.Duration
-	// OutputBuffer is the highest size of a client's unread replies, in bytes. Default 32mb.
+	// OutputBuffer limits a client's unread replies, in bytes. Default 32mb.
 	OutputBuffer Size
-	// PubsubBuffer is the limit instead of OutputBuffer for a client with subscriptions. Default 32mb.
+	// PubsubBuffer replaces OutputBuffer for subscribers. Default 32mb.
 	PubsubBuffer Size
-	// MaxBuffers is the highest size of the unfinished commands and unread replies of all clients
-	// together, in bytes. 0 means no limit. Default 128mb.
+	// MaxBuffers limits the input and output buffers of all clients together, in bytes. 0 means no limit.
+	// Default 128mb.
 	MaxBuffers Size
 	// WriteTimeout is how long a client may take to read 64 KiB of its replies. Default 1m.
 	WriteTimeout time.Duration
-	// QueryBuffer is the highest length of a command, in bytes. Default 63mb.
+	// QueryBuffer is the maximum length of a command, in bytes. Default 63mb.
 	QueryBuffer Size
-	// MaxBulk is the highest length of an argument, in bytes. Default 16mb.
+	// MaxBulk is the maximum length of an argument, in bytes. Default 16mb.
 	MaxBulk Size
-	// MaxKey is the highest length of a key, in bytes. Default 64kb.
+	// MaxKey is the maximum length of a key, in bytes. Default 64kb.
 	MaxKey Size
-	// MaxTracked is how many keys the node remembers for clients that cache them. 0 means no limit.
-	// Default 1000000.
+	// MaxTracked limits the keys tracked for client-side caching. 0 means no limit. Default 1000000.
 	MaxTracked int
-	// Debug says which clients may use DEBUG: no, local or yes. Default no.
+	// Debug controls which clients may use DEBUG: no, local or yes. Default no.
 	Debug string
 	// ClusterEnabled makes the node present itself as a Redis Cluster. Default false.
 	ClusterEnabled bool
 }
 
-// Passwords returns the passwords that clients may use, none if they need none.
+// Passwords returns the accepted client passwords. It is empty if no password is required.
 func (r *RESP) Passwords() []string {
 	return slices.DeleteFunc(strings.Split(r.Password.Reveal(), "\n"), func(line string) bool { return line == "" })
 }
 
 // Users returns the lines of UsersFile.
 func (r *RESP) Users() []acl.Line {
-	users, _ := acl.ParseFile(r.users.Reveal()) // Load has checked it
+	users, _ := acl.ParseFile(r.users.Reveal()) // validated by Load
 	return users
 }
 
-// Scripts has the limits of each script and function that this node runs.
+// Scripts holds the limits for each script or function run by this node.
 type Scripts struct {
-	// Time is how long a script may run, with the commands that it calls. Default 8s.
+	// Time limits a script's run time, including the commands that it calls. Default 8s.
 	Time time.Duration
-	// Steps is how many steps its program may take. Default 50000000.
+	// Steps limits the number of Lua VM steps. Default 50000000.
 	Steps int
-	// Memory is the memory for its variables and arguments, which may take three quarters of it. Default 64mb.
+	// Memory is a script's memory budget; variables and arguments may use three quarters of it. Default 64mb.
 	Memory Size
 }
 
-// RESPTLS configures TLS on the port for clients.
+// RESPTLS configures TLS on the client port.
 type RESPTLS struct {
-	// Cert is a PEM file with the server's certificate chain. Without it, connections are plain.
-	// Default none.
+	// Cert is a PEM file with the server's certificate chain. Without it, TLS is off. Default none.
 	Cert string
 	// Key is a PEM file with the certificate's key. Default none.
 	Key string
-	// ClientCA is a PEM file with authorities. If it is set, clients need a certificate of one of them.
-	// Default none.
+	// ClientCA is a PEM file of CA certificates. If it is set, clients must present a certificate signed by one
+	// of them. Default none.
 	ClientCA string
 }
 
@@ -150,30 +145,28 @@ type HTTP struct {
 	Listen string
 }
 
-// Cluster configures the port for other nodes, which carries Raft and forwarded commands.
+// Cluster configures the peer port, which carries Raft and forwarded commands.
 type Cluster struct {
-	// Name is the cluster's name. Nodes of different clusters refuse each other's connections. Default
-	// phonond.
+	// Name is the cluster's name. Nodes reject connections from other clusters. Default phonond.
 	Name string
 	// Listen is the address to listen on. Default 127.0.0.1:7379.
 	Listen string
-	// Advertise is the address that other nodes dial. If it is empty, that is Listen.
+	// Advertise is the address that peers dial. If it is empty, Listen is used.
 	Advertise string
 	TLS       ClusterTLS
 }
 
-// ClusterTLS has the files for mutual TLS between nodes.
+// ClusterTLS names the files for mutual TLS between nodes.
 type ClusterTLS struct {
-	// Cert is a PEM file with this node's certificate chain. Without it, connections are plain. Default
-	// none.
+	// Cert is a PEM file with this node's certificate chain. Without it, TLS is off. Default none.
 	Cert string
 	// Key is a PEM file with the certificate's key. Default none.
 	Key string
-	// CA is a PEM file with the cluster's authorities. Default none.
+	// CA is a PEM file with the cluster's CA certificates. Default none.
 	CA string
 }
 
-// Gossip configures the port by which nodes find each other, for TCP and UDP.
+// Gossip configures the TCP and UDP port for node discovery.
 type Gossip struct {
 	// Listen is the address to listen on. Default 127.0.0.1:7946.
 	Listen string
@@ -182,18 +175,18 @@ type Gossip struct {
 	// Keys are encryption keys of 16, 24 or 32 bytes, in base64. The first encrypts; all of them can
 	// decrypt. Default none.
 	Keys Secrets
-	// KeysFile is a file with the keys, one in each line. Default none.
+	// KeysFile is a file with one key per line. Default none.
 	KeysFile string
 }
 
-// Raft configures the election of leaders.
+// Raft configures leader election.
 type Raft struct {
 	// ElectionTimeout is how long a voter of the home region waits for its leader before it starts an
 	// election. Default 1s.
 	ElectionTimeout time.Duration
 }
 
-// Snapshot says when a group writes a snapshot: as soon as one of the three limits is reached.
+// Snapshot configures when a group takes a snapshot: as soon as any of the three limits is reached.
 type Snapshot struct {
 	// Interval is the time between snapshots of a group that changes. Default 2m.
 	Interval time.Duration
@@ -203,31 +196,31 @@ type Snapshot struct {
 	Bytes Size
 }
 
-// Disk says when the disk of DataDir is low on space.
+// Disk configures the handling of low disk space in DataDir.
 type Disk struct {
-	// Low is an amount of free space, in bytes. With less, the node accepts only commands that need no
-	// more space. 0 means that the disk is not watched. Default 256mb.
+	// Low is the free space, in bytes, below which the node rejects commands that need more space. 0 disables
+	// the check. Default 256mb.
 	Low Size
-	// Reserve is the size of a file that takes up space, in bytes. The node deletes it when the disk is
-	// full. 0 means no such file. Default 64mb.
+	// Reserve is the size in bytes of a ballast file that the node deletes when the disk is full. 0 means no
+	// file. Default 64mb.
 	Reserve Size
 }
 
 // Log configures the log, which goes to standard error.
 type Log struct {
-	// Level is the lowest level that is logged. Default info.
+	// Level is the minimum log level. Default info.
 	Level string
 	// Format is text or json. Default text.
 	Format string
 }
 
-// Off is the value of [HTTP.Listen] for no port.
+// Off is the value of [HTTP.Listen] that disables the port.
 const Off = "off"
 
-// ClusterPort is the port of cluster addresses without a port.
+// ClusterPort is the default port of peer addresses.
 const ClusterPort = "7379"
 
-// ClusterAddr returns the address by which other nodes reach this one.
+// ClusterAddr returns the address that peers dial to reach this node.
 func (c *Config) ClusterAddr() string {
 	if c.Cluster.Advertise != "" {
 		return withPort(c.Cluster.Advertise, ClusterPort)
@@ -235,8 +228,8 @@ func (c *Config) ClusterAddr() string {
 	return c.Cluster.Listen
 }
 
-// RESPAddr returns the address by which clients reach this node: RESP.Advertise if that is set, else
-// RESP.Listen. If the node listens on all addresses, it is the host that other nodes use.
+// RESPAddr returns the address announced to clients: RESP.Advertise if set, else RESP.Listen. A wildcard host
+// is replaced by the host of [Config.ClusterAddr].
 func (c *Config) RESPAddr() string { return c.advertisedAddr(c.RESP.Advertise, c.RESP.Listen) }
 
 // GossipAddr returns the address for gossip. The rules are those of [Config.RESPAddr].
@@ -270,7 +263,7 @@ func withPort(addr, port string) string {
 	return net.JoinHostPort(addr, port)
 }
 
-// anyHost reports whether host stands for all addresses.
+// anyHost reports whether host is a wildcard address.
 func anyHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || ip != nil && ip.IsUnspecified()
@@ -286,7 +279,8 @@ func loopback(addr string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// LogStoreAuto is the value of [Config.LogStore] for the kind of log store that a data directory has, and for wal in a new one.
+// LogStoreAuto is the value of [Config.LogStore] that selects the data directory's existing store, or wal for a
+// new directory.
 const LogStoreAuto = "auto"
 
 // The values of [Config.Reads].

@@ -19,11 +19,11 @@ var update = flag.Bool("update", false, "rewrite docs/configuration.md")
 
 const docs = "../../docs"
 
-// spellings is a part of the manual, with ' in place of the backquote.
+// spellings is a section of docs/configuration.md, with ' standing for a backquote.
 const spellings = `
 ## Values
 
-Upper and lower case do not matter in these values:
+These values are case-insensitive:
 
 | value | spellings |
 |---|---|
@@ -32,22 +32,22 @@ Upper and lower case do not matter in these values:
 | true or false | 'true', 'yes', 'on', '1'; 'false', 'no', 'off', '0' |
 | log level | also 'verbose' for 'debug', 'notice' for 'info', 'warning' for 'warn', 'err' and 'nothing' for 'error' |
 
-'CONFIG SET' accepts them too, with sizes in whole numbers up to the unit 'gb'.
+'CONFIG SET' accepts the same forms, but only whole-number sizes with units up to 'gb'.
 
-An empty variable counts as not set. But it clears an optional setting that has no default, with a warning if the file
-has a value for it. A line end at the end of a variable is removed.
+An empty variable counts as unset, except that it clears an optional setting without a default (with a warning if the
+file sets it). Trailing line endings are trimmed from variables.
 
 ## Files with secrets
 
-A node and 'phononctl' read files with passwords and gossip keys by the same rules:
+A node and 'phononctl' parse password and gossip key files by the same rules:
 
 * Each line is one secret. 'phononctl' uses the first.
 * Blank lines and lines that begin with '#' are skipped. A file without a secret is an error.
 * Spaces around a secret are not part of it. A node also accepts a client that sends them.
 * Quotes, and a '#' later in the line, are part of a password.
 
-A line that may be meant otherwise gets a warning with its number. A password that begins with '#' can be given only in
-a variable or as 'resp.password'. In the configuration file, write passwords in single quotes: YAML gives a meaning to
+An ambiguous line causes a warning with its line number. A password that begins with '#' can be given only in
+a variable or as 'resp.password'. In the configuration file, write passwords in single quotes: YAML interprets
 '!', '&', '*', '#' and other characters, and the node refuses to start with such a value.
 `
 
@@ -56,19 +56,19 @@ func manual() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
 
-<!-- Made from the table of settings: go test ./cluster/config -update -->
+<!-- Generated from the settings table: go test ./cluster/config -update -->
 
 A node reads its settings from flags, environment variables and a file. A flag takes precedence
 over a variable, a variable over the file, and the file over the default. ` + "`--config`" + ` or
 ` + "`PHONOND_CONFIG`" + ` names the file. Unknown and repeated names in the file are errors.
-` + "`phonond config check --config FILE`" + ` reports all mistakes in a configuration. To write
-a file, begin with [phonond.example.yaml](phonond.example.yaml).
+` + "`phonond config check --config FILE`" + ` reports all errors in a configuration. To write
+a file, start from [phonond.example.yaml](phonond.example.yaml).
 
 Lists are ` + "`a,b`" + ` in a flag or variable, and ` + "`[a, b]`" + ` in the file. Settings of the
-form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can see flags in the list of
-processes, so keep passwords and keys in files.
+form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can see flags in the process
+list, so keep passwords and keys in files.
 
-A running node uses [new certificates and secrets](operate.md#renew-certificates-and-secrets) soon after their files have changed,
+A running node reloads [certificates and secrets](operate.md#renew-certificates-and-secrets) soon after their files change,
 and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart.
 `)
 	b.WriteString(strings.ReplaceAll(spellings, "'", "`"))
@@ -100,7 +100,7 @@ mirror:
 ` + "```" + `
 
 and in a flag or variable as ` + "`{us-east-1: {addresses: [10.0.0.5], include: ['*']}}`" + `.
-All nodes may have the same text, because each uses only the settings of its own region.
+All nodes can share this section, because each uses only the settings of its own region.
 
 | setting | value | default | |
 |---|---|---|---|
@@ -111,7 +111,7 @@ All nodes may have the same text, because each uses only the settings of its own
 	return b.String()
 }
 
-// row writes a setting's line of a table.
+// row writes the table row of a setting.
 func row(b *strings.Builder, s Setting, names string) {
 	def := "none"
 	if s.Default != "" {
@@ -136,14 +136,14 @@ func TestConfigurationPageIsUpToDate(t *testing.T) {
 	}
 }
 
-// TestExampleFileIsValidAndComplete: the example file is valid and has every setting. The settings that are commented out
-// are valid, too, and show the right defaults.
+// The example file must be valid and list every setting. Commented-out settings must be valid too, and show the
+// real defaults.
 func TestExampleFileIsValidAndComplete(t *testing.T) {
 	raw, err := os.ReadFile(filepath.Join(docs, "phonond.example.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The example refers to files with secrets, which do not exist on this machine.
+	// The example refers to secret files that do not exist on this machine.
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "password"), "secret\n", 0o600)
 	writeFile(t, filepath.Join(dir, "gossip.keys"), testKey+"\n", 0o640)
@@ -157,8 +157,8 @@ func TestExampleFileIsValidAndComplete(t *testing.T) {
 		t.Errorf("warnings: %q", w)
 	}
 
-	// With all settings uncommented, some exclude each other. There may be errors about that, but none
-	// about a name, a line or a form.
+	// Some settings are mutually exclusive, so uncommenting all of them may fail validation. It must not fail
+	// parsing.
 	commented := regexp.MustCompile(`(?m)^( *)#([^ #\n].*|  "eu:".*)$`)
 	all := commented.ReplaceAllString(example, "$1$2")
 	var problems Problems
@@ -198,8 +198,7 @@ func TestExampleFileIsValidAndComplete(t *testing.T) {
 	compare(mirror.settings(), none, none)
 }
 
-// TestEveryConfigFieldHasASetting: every field of Config has a row in the table, and every row sets its own
-// field. The comment of a field has the default of the row.
+// Config fields and settings must map one to one, and each field's comment must state the setting's default.
 func TestEveryConfigFieldHasASetting(t *testing.T) {
 	c, m := new(Config), new(Mirror)
 	everyFieldIsASetting(t, reflect.ValueOf(c).Elem(), c.settings())
@@ -247,7 +246,7 @@ func everyFieldIsASetting(t *testing.T, of reflect.Value, settings []Setting) {
 	}
 }
 
-// words splits the name of a field: DataDir becomes data and dir, ClientCA becomes client and ca.
+// words splits a field name: DataDir into data and dir, ClientCA into client and ca.
 func words(name string) []string {
 	var all []string
 	for _, m := range regexp.MustCompile(`[A-Z]+(?:[a-z]+|$)|[A-Z]+`).FindAllString(name, -1) {
@@ -256,7 +255,7 @@ func words(name string) []string {
 	return all
 }
 
-// fieldComments returns the doc comments of structs that have settings, by Struct.Field.
+// fieldComments returns the doc comments of the configuration fields, keyed by Struct.Field.
 func fieldComments(t *testing.T) map[string]string {
 	t.Helper()
 	comments := map[string]string{}
@@ -297,7 +296,7 @@ func TestSettingNamesAreUniqueAndAvoidKubernetesVariables(t *testing.T) {
 			t.Errorf("%s could be set by Kubernetes for a service", s.Env())
 		}
 		if !strings.ContainsAny(s.Help[len(s.Help)-1:], ".,") {
-			t.Errorf("the help of %s does not end a sentence", s.Key)
+			t.Errorf("the help text of %s does not end with a period", s.Key)
 		}
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"phonond/cluster/config/input"
 )
 
-// Problem is one mistake in a configuration.
+// Problem is one error in a configuration.
 type Problem struct {
-	Key   string // the setting; empty if the problem concerns none
-	Where string // the line, flag or variable; empty if the problem concerns none
+	Key   string // the setting, if any
+	Where string // the file and line, flag or variable, if any
 	Text  string // what is wrong and what to do
 
-	line int // the line in the text that was parsed, 0 for none; the method file turns it into Where
+	line int // line number, or 0; loader.file converts it to Where
 }
 
 func (p Problem) String() string {
@@ -30,10 +30,10 @@ func (p Problem) String() string {
 	return b.String() + p.Text
 }
 
-// Problems is the error for an invalid configuration. It has all mistakes that were found.
+// Problems is the error for an invalid configuration. It lists every problem found.
 type Problems []Problem
 
-// Error returns the problems, one in each line.
+// Error returns one problem per line.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -42,7 +42,7 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// errOrNil returns nil if there is no problem. An empty list would be an error that is not nil.
+// errOrNil returns nil if ps is empty. An empty Problems would be a non-nil error.
 func (ps Problems) errOrNil() error {
 	if len(ps) == 0 {
 		return nil
@@ -50,7 +50,7 @@ func (ps Problems) errOrNil() error {
 	return ps
 }
 
-// withPrefix adds a prefix to the names of the settings.
+// withPrefix prefixes the Key of each problem with key.
 func (ps Problems) withPrefix(key string) Problems {
 	for i := range ps {
 		ps[i].Key = strings.Trim(key+"."+ps[i].Key, ".")
@@ -58,8 +58,8 @@ func (ps Problems) withPrefix(key string) Problems {
 	return ps
 }
 
-// problemsOf converts an error of a setting. If the setting has settings of its own, as mirror has, the
-// error already is a list of Problems.
+// problemsOf converts a setting's error to Problems. For a setting with nested settings, such as mirror, err
+// already is a Problems.
 func problemsOf(key string, err error) Problems {
 	if err == nil {
 		return nil
@@ -76,13 +76,12 @@ func problemsOf(key string, err error) Problems {
 	return found.withPrefix(key)
 }
 
-// Load reads and checks the configuration of a node. A flag in args takes precedence over a PHONOND_
-// variable in environ, which has the form of os.Environ. A variable takes precedence over the file, and
-// the file over the default. --config or PHONOND_CONFIG names the file. The error is flag.ErrHelp if
-// args ask for help (see [Usage]), else [Problems].
+// Load reads and validates a node's configuration. Flags in args override PHONOND_ variables in environ (as
+// from os.Environ), which override the file, which overrides the defaults. --config or PHONOND_CONFIG names the
+// file. The error is flag.ErrHelp if args request help (see [Usage]), and [Problems] otherwise.
 //
-// Unknown variables are not errors: for a service named phonond, Kubernetes sets PHONOND_SERVICE_HOST
-// and others. [Config.Warnings] lists the unknown variables that Kubernetes does not set.
+// Unknown variables are not errors, because Kubernetes sets PHONOND_SERVICE_HOST and others for a service named
+// phonond. [Config.Warnings] lists the remaining unknown variables.
 func Load(args, environ []string) (*Config, error) {
 	c := Default()
 	l := loader{c: c, settings: tableOf(c.settings())}
@@ -99,13 +98,13 @@ func Load(args, environ []string) (*Config, error) {
 		if err != nil {
 			return nil, Problems{{Where: "--config", Text: err.Error()}}
 		}
-		if !l.file(path, data) { // nothing in it could be read: do not call that missing
+		if !l.file(path, data) { // the file is unparsable: do not also report its settings as missing
 			return nil, append(l.confusables, l.problems...)
 		}
 	}
 	for _, given := range env {
 		if given.text == "" && l.settings[given.key].value.String() != "" {
-			c.loadWarnings = append(c.loadWarnings, fmt.Sprintf("%s is empty, which clears %s of %s: unset the variable, or remove the setting", given.where, given.key, path))
+			c.loadWarnings = append(c.loadWarnings, fmt.Sprintf("%s is empty, which clears %s from %s: unset the variable, or remove the setting", given.where, given.key, path))
 		}
 	}
 	for _, given := range slices.Concat(env, flags) {
@@ -115,7 +114,7 @@ func Load(args, environ []string) (*Config, error) {
 	l.problems = append(l.problems, l.c.readSecrets()...)
 	if found := (Problems)(nil); errors.As(l.c.Validate(), &found) {
 		for _, p := range found {
-			// A setting that could not be read has its default. Do not report that as a second problem.
+			// A setting that failed to parse still has its default. Do not report it twice.
 			if !slices.ContainsFunc(l.problems, func(q Problem) bool { return q.Key == p.Key }) {
 				l.problems = append(l.problems, p)
 			}
@@ -131,13 +130,13 @@ type loader struct {
 	c           *Config
 	settings    table
 	problems    Problems
-	confusables Problems // characters of the file that look like others
+	confusables Problems // look-alike characters in the file
 }
 
-// given is the text of a setting in a flag or variable.
+// given is a setting's raw value from a flag or variable.
 type given struct{ key, where, text string }
 
-// record stores the problems of a setting. Mistakes in the file are reported even if a flag replaces the
+// record records the problems of a setting. Errors in the file are reported even if a flag overrides the
 // setting.
 func (l *loader) record(key, where string, err error) {
 	for _, p := range problemsOf(key, err) {
@@ -146,7 +145,7 @@ func (l *loader) record(key, where string, err error) {
 	}
 }
 
-// flags parses the command line. It sets nothing, because the file has to be applied first.
+// flags parses the command line. It applies nothing, because the file must be applied first.
 func (l *loader) flags(args []string) (found []given, path string, err error) {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -168,7 +167,7 @@ func (l *loader) flags(args []string) (found []given, path string, err error) {
 	return found, path, nil
 }
 
-// environment finds the settings in the environment, and the name of the file.
+// environment returns the settings in environ, and the path of the configuration file.
 func (l *loader) environment(environ []string) (found []given, path string) {
 	keys := map[string]string{}
 	for key, s := range l.settings {
@@ -179,13 +178,13 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 		text = input.Variable(text)
 		key, known := keys[variable]
 		switch {
-		case known && text == "" && !l.settings[key].optional(): // as if it were not set
+		case known && text == "" && !l.settings[key].optional(): // treated as unset
 		case known:
 			found = append(found, given{key, variable, text})
 		case variable == envPrefix+"CONFIG":
 			path = text
 		case strings.HasPrefix(variable, envPrefix) && !fromKubernetes(variable):
-			l.c.loadWarnings = append(l.c.loadWarnings, variable+" names no setting and is ignored")
+			l.c.loadWarnings = append(l.c.loadWarnings, variable+" is not a known setting and is ignored")
 		}
 	}
 	return found, path
@@ -212,7 +211,7 @@ func Usage(w io.Writer) error {
 	for _, s := range Settings() {
 		describe("  --", s.Flag(), s)
 	}
-	b.WriteString("\nSettings of mirror, for each region:\n")
+	b.WriteString("\nMirror settings, per region:\n")
 	for _, s := range new(Mirror).settings() {
 		describe("  ", s.Key, s)
 	}

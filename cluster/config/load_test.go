@@ -18,7 +18,7 @@ import (
 
 const testKey = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=" // the bytes 0 to 31
 
-// minimal is the shortest valid file.
+// minimal is the shortest valid configuration file.
 const minimal = `
 region: east
 data_dir: /data
@@ -60,12 +60,11 @@ raft: {election_timeout: 3s}
 	}
 	other := writeFile(t, filepath.Join(t.TempDir(), "q.yaml"), minimal, 0o644)
 	if c, err = Load([]string{"--config=" + other}, env); err != nil || c.Raft.ElectionTimeout != time.Second {
-		t.Errorf("--config does not go before PHONOND_CONFIG: %v, %v", c.Raft.ElectionTimeout, err)
+		t.Errorf("--config does not override PHONOND_CONFIG: %v, %v", c.Raft.ElectionTimeout, err)
 	}
 }
 
-// TestEverySettingWorksAsFlagEnvAndFileKey: each setting can be set by a flag, a variable and the file, with the
-// same result.
+// A flag, an environment variable and the file must yield the same Config.
 func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 	samples := map[string]string{
 		"regions": "east=127.0.0.1:7379,h2:7379;west=h3:7379", "region": "east", "survival_goal": "node",
@@ -100,7 +99,7 @@ func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 		byEnv, _ := Load(nil, []string{s.Env() + "=" + text})
 		byFile, _ := Load([]string{"--config", file}, nil)
 		if !reflect.DeepEqual(byFlag, byEnv) || !reflect.DeepEqual(byFlag, byFile) {
-			t.Errorf("%s=%s: three ways, not one result:\n%+v\n%+v\n%+v", s.Key, text, byFlag, byEnv, byFile)
+			t.Errorf("%s=%s: flag, variable and file give different configurations:\n%+v\n%+v\n%+v", s.Key, text, byFlag, byEnv, byFile)
 		}
 		if reflect.DeepEqual(byFlag, Default()) && text != s.Default {
 			t.Errorf("%s=%s: nothing was set", s.Key, text)
@@ -138,7 +137,7 @@ gossip: {keys: [`+testKey+`]}
 	}
 }
 
-// TestLoadReportsEveryErrorWithItsLine: all mistakes are reported, each with its line.
+// One run reports all errors in the file.
 func TestLoadReportsEveryErrorWithItsLine(t *testing.T) {
 	_, err := loadText(t, `region: east
 data_dir: /data
@@ -195,7 +194,7 @@ witness_regions: {a: b}
 func TestLoadRejectsMalformedFiles(t *testing.T) {
 	for text, wantText := range map[string]string{
 		"a: [":                              "yaml: line 1",
-		"# Redis\nport 6379\r\nsave \"\"\n": "a configuration file of Redis",
+		"# Redis\nport 6379\r\nsave \"\"\n": "a Redis configuration file",
 		"- a\n- b":                          "settings were expected here",
 		minimal + "---\nregion: west\n":     "more than one document",
 		"regions: {a: [h1], a: [h2]}":       "region a is listed twice",
@@ -207,7 +206,7 @@ func TestLoadRejectsMalformedFiles(t *testing.T) {
 		"<<: {region: a}":                   "there is no such setting",
 	} {
 		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), wantText) {
-			t.Errorf("%q: got %v, want it to say %q", text, err, wantText)
+			t.Errorf("%q: got %v, want an error containing %q", text, err, wantText)
 		}
 	}
 	if _, err := Load([]string{"--config", filepath.Join(t.TempDir(), "none")}, nil); err == nil || !strings.Contains(err.Error(), "no such file") {
@@ -231,7 +230,7 @@ func TestLoadRejectsInvalidFlags(t *testing.T) {
 		{"--placement-rules east", `"east" is not PREFIX=REGION`},
 	} {
 		if _, err := Load(strings.Fields(tt.args), nil); err == nil || !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.wantText)
+			t.Errorf("%s: got %v, want an error containing %q", tt.args, err, tt.wantText)
 		}
 	}
 	if _, err := Load([]string{"--help"}, nil); !errors.Is(err, flag.ErrHelp) {
@@ -256,7 +255,7 @@ func TestUnknownEnvVariablesOnlyWarn(t *testing.T) {
 			told = append(told, w)
 		}
 	}
-	if len(told) != 1 || !strings.Contains(told[0], "PHONOND_REGON names no setting") {
+	if len(told) != 1 || !strings.Contains(told[0], "PHONOND_REGON is not a known setting") {
 		t.Errorf("warnings: %q", told)
 	}
 }
@@ -276,15 +275,15 @@ func TestLoadReadsSecretsFromFiles(t *testing.T) {
 		t.Errorf("password %q, %d keys", c.RESP.Password.Reveal(), len(c.Gossip.Keys))
 	}
 	for _, tt := range []struct{ args, wantText string }{
-		{"--resp-password-file " + open, "resp.password_file: " + open + " is open to everybody (mode 0644): run chmod o="},
+		{"--resp-password-file " + open, "resp.password_file: " + open + " is world-accessible (mode 0644): run chmod o="},
 		{"--resp-password-file " + empty, "is empty"},
 		{"--gossip-keys-file " + empty, "is empty"},
 		{"--gossip-keys-file " + dir + "/none", "no such file"},
-		{"--resp-password x --resp-password-file " + password, "is set beside resp.password: keep one of the two"},
-		{"--gossip-keys x --gossip-keys-file " + keys, "is set beside gossip.keys: keep one"},
+		{"--resp-password x --resp-password-file " + password, "conflicts with resp.password: set only one"},
+		{"--gossip-keys x --gossip-keys-file " + keys, "conflicts with gossip.keys: set only one"},
 	} {
 		if _, err := loadText(t, minimal, strings.Fields(tt.args)...); err == nil || !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("%s: got %v, want it to say %q", tt.args, err, tt.wantText)
+			t.Errorf("%s: got %v, want an error containing %q", tt.args, err, tt.wantText)
 		}
 	}
 }
@@ -313,12 +312,12 @@ func TestSizeParsingAndFormatting(t *testing.T) {
 	}
 	for _, text := range []string{"", "kb", "-1", "1.5", "1.024mb", "1,5gb", "1 0mb x", "1pb", "99999999999gb"} {
 		if got, err := parseSize(text); err == nil {
-			t.Errorf("%q is taken for %d", text, got)
+			t.Errorf("parseSize(%q) = %d, want an error", text, got)
 		}
 	}
 	for size, want := range map[Size]string{0: "0", 1000: "1000", 1024: "1kb", 64 << 20: "64mb", 64 << 30: "64gb"} {
 		if size.String() != want {
-			t.Errorf("%d is written %s", int64(size), size)
+			t.Errorf("Size(%d).String() = %s", int64(size), size)
 		}
 	}
 }
@@ -333,7 +332,7 @@ func TestDefaultConfigLacksOnlyRequiredSettings(t *testing.T) {
 	}
 }
 
-// TestLoadAcceptsCommonEncodingsAndSpellings: values and files as people and their editors write them.
+// Files may have CRLF line endings, a BOM or UTF-16, and values may vary in case and spacing.
 func TestLoadAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
@@ -362,7 +361,7 @@ func TestLoadAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 	}
 }
 
-// TestInvalidYAMLYieldsSingleError: of a file that is not YAML, only that is reported.
+// A file that is not YAML gets only the syntax error, and none about missing settings.
 func TestInvalidYAMLYieldsSingleError(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "p.yaml")
 	if err := os.WriteFile(file, []byte("node: a\n\tregion: b\n"), 0o600); err != nil {

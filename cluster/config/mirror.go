@@ -16,28 +16,27 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// Mirror has the settings of one region's mirror: a Redis that gets copies of cached payloads.
+// Mirror configures one region's mirror: a Redis that receives copies of cached payloads.
 type Mirror struct {
-	// Addresses are host or host:port. The node uses the first of them that answers as a master. No
-	// default.
+	// Addresses are host or host:port. The node uses the first one that is a reachable master. No default.
 	Addresses []string
-	// Username is the user of the Redis. Without one, it is the Redis's default user. Default none.
+	// Username is the Redis user. If it is empty, the default user is used. Default none.
 	Username string
 	// Password is the user's password. Default none.
 	Password Secret
 	// PasswordFile is a file with the password. Only nodes of the region read it. Default none.
 	PasswordFile string
 	TLS          MirrorTLS
-	// Databases maps the numbers of the databases to copy to those in the Redis. Without it, all
-	// databases are copied to the same numbers. Default none.
+	// Databases maps source database numbers to those in the Redis. If it is nil, all databases are copied
+	// under the same numbers. Default none.
 	Databases map[int]int
-	// Include has patterns, as for KEYS, of the keys to copy. Default *.*.
+	// Include holds glob patterns of the keys to copy. Default *.*.
 	Include []string
-	// Exclude has patterns of keys that are not copied even if Include matches them. Default none.
+	// Exclude holds glob patterns of keys not to copy, overriding Include. Default none.
 	Exclude []string
-	// Prefix is added in front of the names of keys. Default none.
+	// Prefix is prepended to key names in the Redis. Default none.
 	Prefix string
-	// RateLimit is the highest number of commands a second for each group. 0 means no limit. Default 0.
+	// RateLimit limits the commands per second for each group. 0 means no limit. Default 0.
 	RateLimit int
 }
 
@@ -45,42 +44,40 @@ type Mirror struct {
 type MirrorTLS struct {
 	// Enabled turns TLS on. Default false.
 	Enabled bool
-	// CA is a PEM file with the authorities of the Redis's certificate. Without it, those of the system
-	// are used. Default none.
+	// CA is a PEM file of CA certificates for the Redis. If it is empty, the system roots are used. Default
+	// none.
 	CA string
 	// Cert is a PEM file with a client certificate. Default none.
 	Cert string
 	// Key is a PEM file with the client certificate's key. Default none.
 	Key string
-	// ServerName is the name in the Redis's certificate. Without it, that is the host in Addresses.
-	// Default none.
+	// ServerName is the name in the Redis's certificate. If it is empty, the host in Addresses is used. Default
+	// none.
 	ServerName string
 }
 
-// redisPort is the port of addresses without a port.
+// redisPort is the default port of mirror addresses.
 const redisPort = "6379"
 
-// settings returns the table of settings for one region's mirror. Their values are the fields of m.
+// settings returns the settings table of one region's mirror, bound to the fields of m.
 func (m *Mirror) settings() []Setting {
 	return []Setting{
-		{"addresses", "", "The addresses of the Redis and of its replicas. The node uses the first of them that answers as a master. The port is 6379 if an " +
-			"address has none.",
+		{"addresses", "", "Addresses of the Redis and its replicas. The node uses the first one that is a reachable master. The default port is 6379.",
 			items{p: &m.Addresses, valid: checkRedis, what: "list of host or host:port"}},
-		{"username", "", "The user of the Redis. Default: its default user.", text(&m.Username)},
+		{"username", "", "The Redis user. Default: its default user.", text(&m.Username)},
 		{"password", "", "The user's password.", secret(&m.Password)},
-		{"password_file", "", "A file with the password, instead of password. Only nodes of the region read it. Other users must not be able to read it.", text(&m.PasswordFile)},
+		{"password_file", "", "A file containing the password, as an alternative to password. Only the region's nodes read it. It must not be world-readable.", text(&m.PasswordFile)},
 		{"tls.enabled", "false", "Whether to connect with TLS.", boolean(&m.TLS.Enabled)},
-		{"tls.ca", "", "The authorities that sign the Redis's certificate, a PEM file. Default: those that the system trusts.", text(&m.TLS.CA)},
-		{"tls.cert", "", "A client certificate, a PEM file.", text(&m.TLS.Cert)},
-		{"tls.key", "", "The client certificate's key, a PEM file. Other users must not be able to read it.", text(&m.TLS.Key)},
+		{"tls.ca", "", "PEM file with the CAs for the Redis's certificate. Default: the system roots.", text(&m.TLS.CA)},
+		{"tls.cert", "", "PEM file with a client certificate.", text(&m.TLS.Cert)},
+		{"tls.key", "", "PEM file with the client certificate's key. It must not be world-readable.", text(&m.TLS.Key)},
 		{"tls.server_name", "", "The name in the Redis's certificate. Default: the host in addresses.", text(&m.TLS.ServerName)},
-		{"databases", "", "The databases to copy, and their numbers in the Redis: {1: 0} copies only database 1, to database 0. Default: all, to the same numbers.", databases{&m.Databases}},
-		{"include", "*.*", "Patterns, as for KEYS, of the keys to copy. The default matches keys with a dot, such as those of phonon's updates and models, " +
-			"but not those of a Go cache whose prefix and names have no dot. Locks, " +
-			"counts, node lists, registries and sessions are never copied.", patterns(&m.Include)},
-		{"exclude", "", "Patterns of keys that are not copied even if include matches them.", patterns(&m.Exclude)},
-		{"prefix", "", "A text that is added in front of the names of keys in the Redis. Patterns are compared without it.", text(&m.Prefix)},
-		{"rate_limit", "0", "The highest number of commands a second for each group. 0 means no limit.", count(&m.RateLimit, 0, 10_000_000)},
+		{"databases", "", "Maps the databases to copy to their numbers in the Redis: {1: 0} copies only database 1, into database 0. Default: all, with the same numbers.", databases{&m.Databases}},
+		{"include", "*.*", "Glob patterns, as in KEYS, of the keys to copy. The default matches keys that contain a dot, such as phonon's updates and models, but not those of a Go cache whose prefix" +
+			" and names have no dot. Locks, counts, node lists, registries and sessions are never copied.", patterns(&m.Include)},
+		{"exclude", "", "Glob patterns of keys not to copy, even if include matches them.", patterns(&m.Exclude)},
+		{"prefix", "", "Prefix added to key names in the Redis. Patterns are matched without it.", text(&m.Prefix)},
+		{"rate_limit", "0", "Maximum commands per second for each group. 0 means no limit.", count(&m.RateLimit, 0, 10_000_000)},
 	}
 }
 
@@ -97,32 +94,32 @@ func MirrorTo(address string) Mirror {
 	return *m
 }
 
-// check returns the mistakes that do not depend on other settings.
+// check returns the problems that do not depend on settings outside m.
 func (m *Mirror) check() (wrong Problems) {
 	fail := func(key, text string) { wrong = append(wrong, Problem{Key: key, Text: text}) }
 	for _, s := range m.settings() {
 		wrong = append(wrong, problemsOf(s.Key, s.value.check())...)
 	}
 	if len(m.Addresses) == 0 {
-		fail("addresses", "is not set: name the Redis, host or host:port")
+		fail("addresses", "is not set: give the Redis as host or host:port")
 	}
 	if len(m.Include) == 0 {
-		fail("include", "is empty, so that nothing would be copied: name patterns, or remove the line")
+		fail("include", "is empty, so nothing would be copied: list patterns, or remove the setting")
 	}
 	if m.Username != "" && m.Password == "" && m.PasswordFile == "" {
 		fail("username", "needs password or password_file")
 	}
 	switch t := m.TLS; {
 	case !t.Enabled && t != MirrorTLS{}:
-		fail("tls.enabled", "is not true, but other settings of tls are there: set it, or remove them")
+		fail("tls.enabled", "is not true, but other tls settings are present: enable it, or remove them")
 	case (t.Cert == "") != (t.Key == ""):
 		fail("tls", "is incomplete: set cert and key, or neither")
 	}
 	return wrong
 }
 
-// conflictsWith reports whether the mirrors of two regions would delete each other's keys. Mirrors with equal
-// settings do not clash: they are one copy, which one node writes.
+// conflictsWith reports whether two regions' mirrors would delete each other's keys. Mirrors with equal
+// settings do not conflict: they are one copy with one writer.
 func (m *Mirror) conflictsWith(o *Mirror) bool {
 	if !intersects(m.hosts(), o.hosts()) ||
 		m.Databases != nil && o.Databases != nil && !intersects(slices.Collect(maps.Values(m.Databases)), slices.Collect(maps.Values(o.Databases))) {
@@ -147,9 +144,9 @@ func (m *Mirror) hosts() []string {
 	return list
 }
 
-// OwnMirror returns the mirror of this node's region, with a port in each address, and its TLS
-// configuration. The latter is nil for plain TCP; its ServerName may be empty, and then the dialler has
-// to set the host. Without a mirror everything is nil.
+// OwnMirror returns the mirror of this node's region, with default ports filled in, and its TLS configuration.
+// The TLS configuration is nil for plain TCP; if its ServerName is empty, the dialer must set it. All results
+// are nil if the region has no mirror.
 func (c *Config) OwnMirror() (*Mirror, *tls.Config, error) {
 	m, ok := c.Mirror[c.Region]
 	if !ok {
@@ -176,7 +173,7 @@ func (c *Config) OwnMirror() (*Mirror, *tls.Config, error) {
 	return &m, conf, nil
 }
 
-// Mirrors has the mirrors by region.
+// Mirrors holds the mirror settings by region.
 type Mirrors map[string]Mirror
 
 // Regions returns the names of the regions with a mirror, sorted.
@@ -188,8 +185,8 @@ func (ms Mirrors) Has(region string) bool {
 	return ok
 }
 
-// mirrorsValue is a mapping in the file. In a flag or variable it is written the same way, on one line:
-// {us-east-1: {addresses: [10.0.0.5], databases: {1: 0}}}.
+// mirrorsValue is a YAML mapping. Flags and variables use the flow style: {us-east-1: {addresses: [10.0.0.5],
+// databases: {1: 0}}}.
 type mirrorsValue struct{ p *Mirrors }
 
 func mirrors(p *Mirrors) value { return mirrorsValue{p} }
@@ -248,8 +245,7 @@ func (v mirrorsValue) check() error {
 		wrong = append(wrong, m.check().withPrefix(region)...)
 		for _, other := range regions[:i] {
 			if o := (*v.p)[other]; m.conflictsWith(&o) {
-				wrong = append(wrong, Problem{Key: region + ".prefix", Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: " +
-					"give them other databases, prefixes of which neither begins with the other, or the same settings"})
+				wrong = append(wrong, Problem{Key: region + ".prefix", Text: "the mirror of " + other + " is in the same Redis, and each would delete the other's keys: use different databases, prefixes that do not overlap, or identical settings"})
 			}
 		}
 	}
@@ -258,10 +254,10 @@ func (v mirrorsValue) check() error {
 
 func (v mirrorsValue) kind() string { return "{REGION: {NAME: VALUE}}" }
 
-// checkRedis does not quote a URL in its error, because that may have a password.
+// checkRedis validates a mirror address. It does not echo a URL, which may contain a password.
 func checkRedis(s string) error {
 	if strings.ContainsAny(s, "/@") {
-		return errors.New("has a URL: write host:port, and what else is in it as settings of their own")
+		return errors.New("has a URL: write host:port, and give the user, password and databases as separate settings")
 	}
 	return checkHost(s)
 }
@@ -331,10 +327,10 @@ func (v databases) check() error {
 		switch {
 		case from < 0 || from >= fsm.Databases:
 			return fmt.Errorf("there is no database %d in the cluster, only 0 to %d", from, fsm.Databases-1)
-		case to < 0: // the highest number depends on the configuration of the Redis
+		case to < 0: // the upper bound depends on the Redis's configuration
 			return fmt.Errorf("there is no database %d in a Redis", to)
 		case twice:
-			return fmt.Errorf("%d and %d both go to %d: keys of the same name would replace each other", other, from, to)
+			return fmt.Errorf("%d and %d both map to %d: keys with the same name would overwrite each other", other, from, to)
 		}
 		taken[to] = from
 	}

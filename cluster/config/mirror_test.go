@@ -49,14 +49,13 @@ mirror:
 	}
 }
 
-// TestLoadRejectsInvalidMirrorSettings: all mistakes in the file or a flag are reported, each with its region and
-// setting.
+// Every error in the file or flag is reported with its region and setting.
 func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 	dir := t.TempDir()
 	open := writeFile(t, filepath.Join(dir, "open"), "hunter2", 0o644)
 	closed := writeFile(t, filepath.Join(dir, "closed"), "hunter2", 0o600)
 	for _, tt := range []struct{ mirror, wantText string }{
-		{"{south: {addresses: [h]}}", "mirror.south: south is none of the regions that own keys: [east west]"},
+		{"{south: {addresses: [h]}}", "mirror.south: south is not one of the regions that own keys: [east west]"},
 		{"{east: {}}", "mirror.east.addresses: is not set"},
 		{"{east: }", "mirror.east: settings were expected here"},
 		{"{west: {addresses: []}}", "mirror.west.addresses: is not set"},
@@ -67,8 +66,8 @@ func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 		{"{west: {addresses: [h]}, west: {addresses: [i]}}", "mirror: region west is listed twice"},
 		{"{east: {addresses: ['h:x']}}", "mirror.east.addresses: \"h:x\": the port must be"},
 		{"{east: {addresses: ['redis://u:hunter2@h:6379']}}", "mirror.east.addresses: has a URL"},
-		{"{east: {addresses: ['127.0.0.1:6379']}}", "mirror.east.addresses: 127.0.0.1:6379 is this node's own address for clients"},
-		{"{east: {addresses: [h], databases: {1: 0, 2: 0}}}", "mirror.east.databases: 1 and 2 both go to 0"},
+		{"{east: {addresses: ['127.0.0.1:6379']}}", "mirror.east.addresses: 127.0.0.1:6379 is this node's own client address"},
+		{"{east: {addresses: [h], databases: {1: 0, 2: 0}}}", "mirror.east.databases: 1 and 2 both map to 0"},
 		{"{east: {addresses: [h], databases: {1: 0, 1: 2}}}", "mirror.east.databases: database 1 is listed twice"},
 		{"{east: {addresses: [h], databases: {16: 0}}}", "mirror.east.databases: there is no database 16 in the cluster, only 0 to 15"},
 		{"{east: {addresses: [h], databases: {1: -1}}}", "mirror.east.databases: there is no database -1 in a Redis"},
@@ -83,18 +82,18 @@ func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 		{"{east: {addresses: [h], tls: {enabled: maybe}}}", `mirror.east.tls.enabled: "maybe" is not true or false`},
 		{"{east: {addresses: [h], tls: {ca: f}}}", "mirror.east.tls.enabled: is not true, but"},
 		{"{east: {addresses: [h], tls: {enabled: true, cert: f}}}", "mirror.east.tls: is incomplete"},
-		{"{east: {addresses: [h], password_file: " + open + "}}", "mirror.east.password_file: " + open + " is open to everybody"},
-		{"{west: {addresses: [h], password: hunter2, password_file: " + closed + "}}", "mirror.west.password_file: is set beside mirror.west.password: keep one"},
+		{"{east: {addresses: [h], password_file: " + open + "}}", "mirror.east.password_file: " + open + " is world-accessible"},
+		{"{west: {addresses: [h], password: hunter2, password_file: " + closed + "}}", "mirror.west.password_file: conflicts with mirror.west.password: set only one"},
 		{"{east: {addresses: [h], password:hunter2}}", "mirror.east.password: write a space between the colon and the value"},
-		{"{east: {addresses: [h], password: *hunter2}}", "anchors are not supported: write a text that begins with * or & in quotes"},
-		{"{east: {addresses: [h], password: [hunter2]}}", "mirror.east.password: YAML does not read this as a text"},
+		{"{east: {addresses: [h], password: *hunter2}}", "anchors are not supported: quote a value that starts with * or &"},
+		{"{east: {addresses: [h], password: [hunter2]}}", "mirror.east.password: YAML does not parse this as a string"},
 	} {
 		_, inFile := loadText(t, twoRegions+"mirror: "+tt.mirror)
 		_, byFlag := loadText(t, twoRegions, "--mirror", tt.mirror)
 		for where, err := range map[string]error{"file": inFile, "flag": byFlag} {
 			switch {
 			case err == nil || !strings.Contains(err.Error(), tt.wantText):
-				t.Errorf("%s: %s: got %v, want it to say %q", where, tt.mirror, err, tt.wantText)
+				t.Errorf("%s: %s: got %v, want an error containing %q", where, tt.mirror, err, tt.wantText)
 			case strings.Contains(err.Error(), "hunter2"):
 				t.Errorf("%s: %s: a password is printed: %v", where, tt.mirror, err)
 			}
@@ -141,7 +140,7 @@ func TestMirrorsSharingARedisMustNotOverlap(t *testing.T) {
 	}
 }
 
-// TestMirrorSettingsRoundTripAsText: the text of a mirror setting can be parsed again, except for the password.
+// Formatting and reparsing preserves everything but the password.
 func TestMirrorSettingsRoundTripAsText(t *testing.T) {
 	text := `{east: {addresses: [h1, 'h2:7000'], tls: {enabled: true}, databases: {1: 0, 2: 1}, prefix: '"<é>'}, west: {addresses: [h3]}}`
 	c, err := loadText(t, twoRegions, "--mirror", text)
@@ -150,7 +149,7 @@ func TestMirrorSettingsRoundTripAsText(t *testing.T) {
 	}
 	again, err := loadText(t, twoRegions, "--mirror", mirrors(&c.Mirror).String())
 	if err != nil || !reflect.DeepEqual(again.Mirror, c.Mirror) || len(c.Mirror) != 2 {
-		t.Errorf("%+v is read again as %+v, %v", c.Mirror, again.Mirror, err)
+		t.Errorf("%+v round-trips to %+v, %v", c.Mirror, again.Mirror, err)
 	}
 	m := c.Mirror["east"]
 	m.Password = "hunter2"
@@ -195,10 +194,10 @@ func TestOwnMirrorLoadsTLSFiles(t *testing.T) {
 	} {
 		c.Mirror["east"] = Mirror{Addresses: []string{"h"}, TLS: files}
 		if _, _, err := c.OwnMirror(); err == nil || !strings.Contains(err.Error(), wantText) {
-			t.Errorf("got %v, want it to say %q", err, wantText)
+			t.Errorf("got %v, want an error containing %q", err, wantText)
 		}
 		if err := c.checkFiles(); err == nil || !strings.Contains(err.Error(), wantText) {
-			t.Errorf("phonond config check: got %v, want it to say %q", err, wantText)
+			t.Errorf("phonond config check: got %v, want an error containing %q", err, wantText)
 		}
 	}
 }

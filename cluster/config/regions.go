@@ -10,14 +10,14 @@ import (
 	"phonond/cluster/placement"
 )
 
-// Region is a region with the cluster addresses of its nodes when the cluster is made.
+// Region is a region with the peer addresses of its bootstrap nodes.
 type Region struct {
 	Name  string
 	Hosts []string // host:port
 }
 
-// Regions lists the regions in the configured order. The order decides which regions are near each
-// other, and which one is the first.
+// Regions lists the regions in configured order. The order determines which regions count as neighbors, and
+// which is the primary.
 type Regions []Region
 
 func (rs Regions) Names() []string {
@@ -28,7 +28,7 @@ func (rs Regions) Names() []string {
 	return names
 }
 
-// CheckRegion returns an error for a name that no region can have.
+// CheckRegion returns an error if name is not a valid region name.
 func CheckRegion(name string) error {
 	if name == "" || name == placement.System {
 		return fmt.Errorf("a region cannot be named %q", name)
@@ -118,7 +118,7 @@ func (v regionsValue) check() error {
 
 func (v regionsValue) kind() string { return "REGION=HOST,HOST;REGION=HOST" }
 
-// splitParts splits a text at its semicolons, and leaves out empty parts at the end.
+// splitParts splits s at semicolons, dropping trailing empty parts.
 func splitParts(s string) func(func(string) bool) {
 	s = strings.TrimRight(s, "; ")
 	if s == "" {

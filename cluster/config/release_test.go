@@ -10,8 +10,7 @@ import (
 	"phonond/cluster/placement"
 )
 
-// TestReleasedConfigFilesKeepTheirMeaning: configuration files for the released version have the same meaning in this
-// one.
+// Configuration files written for the first release must mean the same in this one.
 func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 	mirror := Mirror{
 		Addresses: []string{"redis.east.example.com", "10.0.0.9:6380"}, Username: "phonond", Password: "m1", PasswordFile: "mirror-password",
@@ -43,8 +42,8 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 			Disk:     Disk{Low: 1 << 30, Reserve: 32 << 20},
 			Log:      Log{Level: "warn", Format: "json"},
 		},
-		// Settings that are missing in the file have the defaults of the release, except one: the data directories of the
-		// release keep their kind of log store.
+		// Settings missing from this file have the released defaults, except log_store: auto keeps the store of
+		// an existing data directory.
 		"64484a1-secrets.yaml": {
 			Region: "east", DataDir: "/data", LogStore: LogStoreAuto, Regions: Regions{{Name: "east", Hosts: []string{"127.0.0.1:7379"}}},
 			SurvivalGoal: placement.GoalNode, RequestTimeout: 10 * time.Second,
@@ -79,13 +78,13 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 	}
 }
 
-// compare reports settings with different values. A setting that is missing in want must be off, or
-// newer than the release.
+// compare reports settings whose values differ. It skips those that are zero in want: they are unset, or newer
+// than the release.
 func compare(t *testing.T, at string, want, got reflect.Value) {
 	t.Helper()
 	if want.Kind() != reflect.Struct {
 		if !want.IsZero() && !reflect.DeepEqual(want.Interface(), got.Interface()) {
-			t.Errorf("%s is %#v, with the release %#v", strings.TrimPrefix(at, "."), got, want)
+			t.Errorf("%s = %#v, but the release had %#v", strings.TrimPrefix(at, "."), got, want)
 		}
 		return
 	}

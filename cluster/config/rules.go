@@ -15,8 +15,8 @@ import (
 // Rules are placement rules.
 type Rules []placement.Rule
 
-// add appends a rule. It keeps the word spread as the region's name: a region may have that name, and
-// only [Config.Normalize] knows the regions.
+// add appends a rule. It leaves the keyword spread unresolved, because a region may have that name and only
+// [Config.Normalize] knows the regions.
 func (rs *Rules) add(prefix, region string) error {
 	if region = strings.TrimSpace(region); region == "" {
 		return fmt.Errorf("the rule for %q names no region: name one, or write %s", prefix, placement.DefaultSpread)
@@ -25,12 +25,12 @@ func (rs *Rules) add(prefix, region string) error {
 	return nil
 }
 
-// Set parses rules such as eu:=eu-west-1;archive:=us-west-1. Only the file can have prefixes with a
-// semicolon.
+// Set parses rules such as eu:=eu-west-1;archive:=us-west-1. A prefix that contains a semicolon can be given
+// only in the file.
 func (rs *Rules) Set(s string) error {
 	var found Rules
 	for part := range splitParts(s) {
-		i := strings.LastIndexByte(part, '=') // the last one, because a prefix may have such a character and a region may not
+		i := strings.LastIndexByte(part, '=') // a prefix may contain '=', but a region may not
 		if i < 0 {
 			return fmt.Errorf("%q is not PREFIX=REGION", part)
 		}
@@ -90,13 +90,13 @@ func (v rulesValue) check() error {
 	}
 	seen := map[placement.Rule]bool{}
 	for _, r := range *v.p {
-		apart := placement.Rule{Prefix: r.Prefix} // keys may live in one region and be read in every region
+		apart := placement.Rule{Prefix: r.Prefix} // a prefix may have both a region rule and an everywhere rule
 		if strings.EqualFold(r.Region, placement.Everywhere) {
 			apart.Region = placement.Everywhere
 		}
 		switch {
 		case r.Prefix == "":
-			return errors.New("a rule has an empty prefix, which would take every key: remove it, and set default_placement to say where all other keys live")
+			return errors.New("a rule has an empty prefix, which would match every key: remove it, and use default_placement instead")
 		case seen[apart]:
 			return fmt.Errorf("there are two rules for %q: keep one", r.Prefix)
 		}
@@ -105,26 +105,26 @@ func (v rulesValue) check() error {
 	return nil
 }
 
-// TrapIn explains why a prefix matches hardly any keys although it looks right. It returns "" for other
-// prefixes.
+// TrapIn returns a warning if prefix looks right but matches almost no keys, and "" otherwise.
 func TrapIn(prefix string) string {
 	if _, tag, braces := strings.Cut(prefix, "{"); braces {
-		write := "the beginning of that text"
+		write := "the start of the tag"
 		if tag, _, _ = strings.Cut(tag, "}"); tag != "" {
 			write = strconv.Quote(tag)
 		}
-		return fmt.Sprintf("%q takes no keys with text in braces, as only that text is compared with a prefix: write %s", prefix, write)
+		return fmt.Sprintf("%q never matches keys with a {hash tag}, because rules compare only the tag: write %s", prefix, write)
 	}
 	if plain := strings.TrimRight(prefix, "*"); plain == "" && prefix != "" {
-		return fmt.Sprintf("%q is no prefix: for all keys without a rule, set the default placement", prefix)
+		return fmt.Sprintf("%q is not a prefix: to place all keys without a rule, set the default placement", prefix)
 	} else if plain != prefix {
-		return fmt.Sprintf("%q takes only keys that have the * in their names, as a prefix is no pattern: write %q", prefix, plain)
+		return fmt.Sprintf("%q matches only keys with a literal *, because a prefix is not a pattern: write %q", prefix, plain)
 	}
 	return ""
 }
 
-// Normalize corrects the letter case of region names, resolves the word spread in rules, and gives up the HTTP port for one that
-// has the same address by its own setting. [Load] calls it. Code that fills in a Config without Load has to call it before [Config.Validate].
+// Normalize fixes the case of region names, resolves the keyword spread in rules, and disables the default HTTP
+// port if another listener is configured on it. [Load] calls it; code that builds a Config by hand must call it
+// before [Config.Validate].
 func (c *Config) Normalize() {
 	c.Region = c.canonicalRegion(c.Region)
 	c.WitnessRegions = slices.Clone(c.WitnessRegions)
@@ -142,7 +142,7 @@ func (c *Config) Normalize() {
 			r.Region = ""
 		}
 	}
-	// Release 0.1.0 did not have this port, and its configurations may use it for another one.
+	// Release 0.1.0 had no HTTP port, so its configurations may use that address for another listener.
 	for _, addr := range []string{c.RESP.Listen, c.Cluster.Listen, c.Gossip.Listen} {
 		if c.HTTP.Listen == httpDefault && overlap(addr, httpDefault) {
 			c.HTTP.Listen = Off
@@ -150,8 +150,8 @@ func (c *Config) Normalize() {
 	}
 }
 
-// canonicalRegion returns the name of the region that differs from name only by letter case and spaces around
-// it. If there is not exactly one such region, it returns name.
+// canonicalRegion returns the one region whose name equals name, ignoring case and surrounding spaces. Without
+// a unique match, it returns name.
 func (c *Config) canonicalRegion(name string) string {
 	name = strings.TrimSpace(name)
 	var like []string

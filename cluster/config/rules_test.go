@@ -54,8 +54,7 @@ func TestLoadNormalizesPlacementSettings(t *testing.T) {
 	}
 }
 
-// TestRegionNamedSpreadShadowsKeyword: if a region has the name spread, the word in a rule means that region, as in
-// releases without the other meaning.
+// If a region is named spread, the word in a rule means that region, as it did before it became a keyword.
 func TestRegionNamedSpreadShadowsKeyword(t *testing.T) {
 	c, err := loadText(t, strings.ReplaceAll(threeRegions, "eu-west-1", "spread")+`placement_rules: {"eu:": spread}`)
 	if err != nil || c.PlacementRules[0].Region != "spread" {
@@ -75,7 +74,7 @@ func TestPlacementErrorsSuggestAFix(t *testing.T) {
 		`placement_rules: {"eu:": mars}`:                 `"eu:" goes to "mars", which is not in regions: name one of us-east-1, eu-west-1, or write spread`,
 		`placement_rules: {"eu:": witness}`:              `"eu:" goes to witness, a witness region, which owns no keys: name one of us-east-1, eu-west-1, or write spread`,
 		`placement_rules: {"eu:": ""}`:                   `the rule for "eu:" names no region: name one, or write spread`,
-		`placement_rules: {"": eu-west-1}`:               "set default_placement",
+		`placement_rules: {"": eu-west-1}`:               "use default_placement",
 		`placement_rules: "eu:=eu-west-1;eu:=us-east-1"`: `there are two rules for "eu:": keep one`,
 		"placement_rules: " + strings.Join(all, ";"):     "there are 257 rules, at most 256",
 	} {

@@ -13,10 +13,10 @@ import (
 	"phonond/redisproto/acl"
 )
 
-// Secret is a text that fmt, logs and JSON do not show.
+// Secret is a string that is redacted in fmt, slog and JSON output.
 type Secret string
 
-// String returns no part of the secret.
+// String returns a redacted placeholder.
 func (s Secret) String() string {
 	if s == "" {
 		return ""
@@ -24,22 +24,22 @@ func (s Secret) String() string {
 	return "(hidden)"
 }
 
-// GoString returns no part of the secret.
+// GoString returns a redacted placeholder.
 func (s Secret) GoString() string { return s.String() }
 
-// MarshalText returns no part of the secret.
+// MarshalText returns a redacted placeholder.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// LogValue returns no part of the secret.
+// LogValue returns a redacted placeholder.
 func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // Reveal returns the secret.
 func (s Secret) Reveal() string { return string(s) }
 
-// Secrets is a list of texts that fmt, logs and JSON do not show.
+// Secrets is a list of strings that is redacted in fmt, slog and JSON output.
 type Secrets []string
 
-// String returns only their number.
+// String returns only the number of secrets.
 func (s Secrets) String() string {
 	if len(s) == 0 {
 		return ""
@@ -47,23 +47,23 @@ func (s Secrets) String() string {
 	return fmt.Sprintf("(%d hidden)", len(s))
 }
 
-// GoString returns only their number.
+// GoString returns only the number of secrets.
 func (s Secrets) GoString() string { return s.String() }
 
-// MarshalText returns only their number.
+// MarshalText returns only the number of secrets.
 func (s Secrets) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// LogValue returns only their number.
+// LogValue returns only the number of secrets.
 func (s Secrets) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
-// password is the value of a setting with a password.
+// password is the value of a password setting.
 type password struct{ p *Secret }
 
 func secret(p *Secret) value { return password{p} }
 
 func (v password) Set(s string) error {
 	if s != "" && strings.TrimSpace(s) == "" {
-		return errors.New("has only spaces or line ends: give a password")
+		return errors.New("contains only whitespace: give a password")
 	}
 	*v.p = Secret(input.Variable(strings.ReplaceAll(s, "\r\n", "\n")))
 	return nil
@@ -73,8 +73,8 @@ func (v password) String() string { return v.p.String() }
 func (v password) check() error   { return nil }
 func (v password) kind() string   { return "text" }
 
-// maxFile is the highest length of a configuration file, and of one with secrets or certificates, in bytes. A longer file must
-// be a wrong one.
+// maxFile is the maximum size in bytes of a configuration, secret or certificate file. A larger file is almost
+// certainly the wrong one.
 const maxFile = 1 << 20
 
 // readFile reads a text file of at most maxFile bytes.
@@ -91,30 +91,30 @@ func readFile(path string) ([]byte, error) {
 	return input.Text(b), err
 }
 
-// readSecret reads a file that other users must not be able to read. Its group may: service managers
-// and Kubernetes pass secrets to other users in that way.
+// readSecret reads a file that must not be world-accessible. Group access is allowed, because service managers
+// and Kubernetes share secrets that way.
 func readSecret(path string) ([]byte, error) {
 	st, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 	if mode := st.Mode().Perm(); mode&0o007 != 0 {
-		return nil, fmt.Errorf("%s is open to everybody (mode %04o): run chmod o= %s, or in Kubernetes set the defaultMode of the secret to 0440", path, mode, path)
+		return nil, fmt.Errorf("%s is world-accessible (mode %04o): run chmod o= %s, or in Kubernetes set the secret's defaultMode to 0440", path, mode, path)
 	}
 	return readFile(path)
 }
 
-// maxPasswords is how many passwords clients may have. A change of the password needs two.
+// maxPasswords limits the number of client passwords. A rotation needs two.
 const maxPasswords = 16
 
-// readSecrets sets the passwords and keys that are in files of their own.
+// readSecrets loads the passwords, users and keys that are configured as files.
 func (c *Config) readSecrets() (problems Problems) {
 	read := func(key, path string, taken bool, set func([]byte) error) {
 		if path == "" {
 			return
 		}
 		var b []byte
-		err := errors.New("is set beside " + strings.TrimSuffix(key, "_file") + ": keep one of the two")
+		err := errors.New("conflicts with " + strings.TrimSuffix(key, "_file") + ": set only one of them")
 		if !taken {
 			b, err = readSecret(path)
 		}
@@ -129,7 +129,7 @@ func (c *Config) readSecrets() (problems Problems) {
 		lines, warnings, err := input.Secrets(path, data)
 		c.loadWarnings = append(c.loadWarnings, warnings...)
 		if len(lines) > most {
-			return nil, fmt.Errorf("%s:%d: the file has %d lines with passwords, at most %d can be used here", path, lines[most].Line, len(lines), most)
+			return nil, fmt.Errorf("%s:%d: the file has %d passwords, but at most %d are allowed", path, lines[most].Line, len(lines), most)
 		}
 		return lines, err
 	}
@@ -137,7 +137,8 @@ func (c *Config) readSecrets() (problems Problems) {
 		lines, err := passwords(c.RESP.PasswordFile, data, maxPasswords)
 		var all []string
 		for _, line := range lines {
-			// Clients of released nodes send the spaces around a password, and must not be locked out by an upgrade.
+			// Earlier releases treated surrounding spaces as part of the password. Accept both forms, so that
+			// an upgrade locks nobody out.
 			all = append(all, line.Text, line.Raw)
 		}
 		c.RESP.Password = Secret(strings.Join(slices.Compact(all), "\n"))
@@ -152,7 +153,7 @@ func (c *Config) readSecrets() (problems Problems) {
 	})
 	for _, region := range c.Mirror.Regions() {
 		m := c.Mirror[region]
-		if region == c.Region || m.Password != "" { // the nodes of other regions have their files
+		if region == c.Region || m.Password != "" { // other regions' password files exist only on their own nodes
 			read("mirror."+region+".password_file", m.PasswordFile, m.Password != "", func(data []byte) error {
 				lines, err := passwords(m.PasswordFile, data, 1)
 				if err == nil {
@@ -170,7 +171,8 @@ func (c *Config) readSecrets() (problems Problems) {
 	return problems
 }
 
-// gossipKeysIn returns the keys in a file. No line is ambiguous there, because base64 has no # and no spaces.
+// gossipKeysIn parses a gossip key file. It needs no ambiguity warnings, because base64 contains neither # nor
+// spaces.
 func gossipKeysIn(path string, data []byte) (keys Secrets, err error) {
 	lines, _, err := input.Secrets(path, data)
 	for _, line := range lines {
@@ -185,7 +187,7 @@ func gossipKeysIn(path string, data []byte) (keys Secrets, err error) {
 	return keys, err
 }
 
-// SecretFiles returns the files with certificates and secrets that this node uses.
+// SecretFiles returns the paths of this node's certificate and secret files.
 func (c *Config) SecretFiles() []string {
 	own := c.Mirror[c.Region]
 	files := []string{

@@ -18,8 +18,8 @@ func warnings(c *Config) string { return strings.Join(c.Warnings(), "\n") }
 func TestPasswordFileSkipsCommentsAndWarnsOnAmbiguity(t *testing.T) {
 	for _, tt := range []struct {
 		text     string
-		want     []string // nil if the file is refused
-		wantText string   // in the error or in a warning, after the file's name
+		want     []string // nil if the file is rejected
+		wantText string   // expected in the error or a warning, after the file name
 	}{
 		{"# rotated in May\nhunter2\n", []string{"hunter2"}, ""},
 		{"\n \n\t\nhunter2\n\n  # old\n#\n", []string{"hunter2"}, ""},
@@ -67,7 +67,7 @@ func TestMirrorAndGossipSecretFilesAllowComments(t *testing.T) {
 	}
 }
 
-// TestPasswordWithYAMLSyntaxIsRejectedWithoutLeaking: a password that YAML takes for syntax is refused with its line, and is not shown.
+// A password that YAML parses as syntax is rejected with its line number, and never echoed.
 func TestPasswordWithYAMLSyntaxIsRejectedWithoutLeaking(t *testing.T) {
 	for _, value := range []string{
 		"!hunter2", "!!hunter2", "!hunter 2", "!!hunter 2", "!<hunter2>", "!", "!!str", "&hunter2", "&hunter 2", "*hunter2", "#hunter2", "|", ">", ">-", "|2", ">hunter2",
@@ -130,7 +130,7 @@ func TestSettingsAcceptSynonyms(t *testing.T) {
 func TestEnvVariablesDropTrailingCarriageReturn(t *testing.T) {
 	c, err := Load(nil, []string{"PHONOND_CONFIG=" + secretFile(t, minimal) + "\r", "PHONOND_RESP_PASSWORD=hunter2\r"})
 	if err != nil || !slices.Equal(c.RESP.Passwords(), []string{"hunter2"}) {
-		t.Errorf("the carriage return stays: %v", err)
+		t.Errorf("trailing CR was not trimmed from the password: %v", err)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestEmptyEnvVariableClearsOnlyOptionalSettings(t *testing.T) {
 	if c.Region != "east" || c.Log.Level != "warn" || c.RESP.MaxClients != 10_000 {
 		t.Errorf("region %q, level %q, %d clients", c.Region, c.Log.Level, c.RESP.MaxClients)
 	}
-	// As in the releases, an empty variable clears an optional setting.
+	// For compatibility with earlier releases, an empty variable clears an optional setting.
 	if want := "PHONOND_RESP_PASSWORD is empty, which clears resp.password"; c.RESP.Password != "" || len(c.Warnings()) != 1 || !strings.Contains(warnings(c), want) {
 		t.Errorf("warnings %q, want %q", warnings(c), want)
 	}

@@ -9,13 +9,13 @@ import (
 	"phonond/cluster/transport"
 )
 
-// Identity returns what this node's certificate must say if its id is node.
+// Identity returns the identity that the certificate of the given node must carry.
 func (c *Config) Identity(node string) transport.Identity {
 	return transport.Identity{ClusterName: c.Cluster.Name, Region: c.Region, Node: node}
 }
 
-// ClusterTLS loads the certificate and the authorities of cluster.tls, for package mux. If they are not
-// set, it returns nil without an error. The certificate must be valid now, and be for this node.
+// ClusterTLS loads the certificate and CAs of cluster.tls for the peer transport. It returns nil, nil if they
+// are not set. The certificate must be currently valid and issued for this node.
 func (c *Config) ClusterTLS() (*tls.Config, error) {
 	files := c.Cluster.TLS
 	if files == (ClusterTLS{}) {
@@ -48,8 +48,8 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: ca}, nil
 }
 
-// RESPTLS loads the certificates of resp.tls. If they are not set, it returns nil without an error. It
-// allows TLS 1.2, because there are old Redis clients.
+// RESPTLS loads the certificates of resp.tls. It returns nil, nil if they are not set. It allows TLS 1.2 for
+// old Redis clients.
 func (c *Config) RESPTLS() (*tls.Config, error) {
 	files := c.RESP.TLS
 	if files.Cert == "" {
@@ -88,7 +88,7 @@ func keyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return cert, err
 }
 
-// chain returns all certificates but the first.
+// chain returns the intermediate certificates.
 func chain(cert tls.Certificate) (certs []*x509.Certificate) {
 	for _, der := range cert.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
@@ -110,7 +110,7 @@ func pool(file string) (*x509.CertPool, error) {
 	return p, nil
 }
 
-// verify checks that ca has signed leaf, for this usage, and that leaf is valid now.
+// verify checks that leaf chains to ca, permits usage and is currently valid.
 func verify(leaf *x509.Certificate, chain []*x509.Certificate, ca *x509.CertPool, usage x509.ExtKeyUsage) error {
 	between := x509.NewCertPool()
 	for _, c := range chain {
@@ -122,21 +122,22 @@ func verify(leaf *x509.Certificate, chain []*x509.Certificate, ca *x509.CertPool
 	return err
 }
 
-// renewalNotice is how long before its end a certificate should be replaced. Certificates for less than four times as long are
-// renewed later: in the last quarter of their life.
+// renewalNotice is how long before expiry a certificate should be renewed. For short-lived certificates, the
+// last quarter of their validity applies instead.
 const renewalNotice = 30 * 24 * time.Hour
 
-// EndsSoon returns "ends in 12 days, on 2027-01-03" if a certificate should be replaced, else "".
+// EndsSoon returns a phrase such as "expires in 12 days, on 2027-01-03" if c should be renewed, and ""
+// otherwise.
 func EndsSoon(c *x509.Certificate, now time.Time) string {
 	left := c.NotAfter.Sub(now)
 	day := c.NotAfter.UTC().Format(time.DateOnly)
 	switch {
 	case left <= 0:
-		return "has ended on " + day
+		return "expired on " + day
 	case left > min(renewalNotice, c.NotAfter.Sub(c.NotBefore)/4):
 		return ""
 	case left < 48*time.Hour:
-		return fmt.Sprintf("ends in %d hours, on %s", int(left.Hours()), c.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		return fmt.Sprintf("expires in %d hours, on %s", int(left.Hours()), c.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 	}
-	return fmt.Sprintf("ends in %d days, on %s", int(left.Hours()/24), day)
+	return fmt.Sprintf("expires in %d days, on %s", int(left.Hours()/24), day)
 }

@@ -23,7 +23,7 @@ import (
 	"phonond/cluster/transport"
 )
 
-// authority signs certificates for tests.
+// authority is a CA for tests.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -110,8 +110,7 @@ func (a *authority) node(t *testing.T, n, uri string, change func(*x509.Certific
 	return c
 }
 
-// TestClusterTLSConnectsTwoNodes: package mux can connect nodes with the loaded certificates. The tests of
-// that package cover what it refuses.
+// Two nodes can connect with the loaded certificates. Package transport tests which peers are rejected.
 func TestClusterTLSConnectsTwoNodes(t *testing.T) {
 	ca := newAuthority(t)
 	open := func(node string) *transport.Mux {
@@ -161,29 +160,29 @@ func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 		config   func(*Config)
 		wantText string
 	}{
-		"another node's":     {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
-		"another region's":   {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
-		"without a name":     {"", nil, nil, "it names no node"},
-		"with another name":  {"spiffe://phonond/east/n1", nil, nil, "it names no node"},
-		"with two names":     {uri, func(c *x509.Certificate) { c.URIs = append(c.URIs, c.URIs[0]) }, nil, "it names two nodes"},
-		"with a long path":   {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
-		"with a short path":  {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
-		"with a query":       {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},
-		"with an escape":     {"phonond://phonond/east/n%2f1", nil, nil, "is not phonond://cluster/region/node"},
-		"for servers only":   {uri, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, nil, "incompatible key usage"},
-		"expired":            {uri, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
-		"of another CA":      {uri, nil, func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) }, "cluster.tls.cert"},
-		"with a CA of chaff": {uri, nil, func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, "holds no certificate"},
-		"with another key":   {uri, nil, func(c *Config) { _, c.Cluster.TLS.Key = ca.sign(t, uri, nil) }, "private key does not match"},
-		"with an open key":   {uri, nil, func(c *Config) { os.Chmod(c.Cluster.TLS.Key, 0o644) }, "is open to everybody"},
-		"with no file":       {uri, nil, func(c *Config) { c.Cluster.TLS.Cert += "x" }, "no such file"},
+		"another node's":            {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
+		"another region's":          {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
+		"without a name":            {"", nil, nil, "it names no node"},
+		"with another name":         {"spiffe://phonond/east/n1", nil, nil, "it names no node"},
+		"with two names":            {uri, func(c *x509.Certificate) { c.URIs = append(c.URIs, c.URIs[0]) }, nil, "it names two nodes"},
+		"with a long path":          {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
+		"with a short path":         {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
+		"with a query":              {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},
+		"with an escape":            {"phonond://phonond/east/n%2f1", nil, nil, "is not phonond://cluster/region/node"},
+		"for servers only":          {uri, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, nil, "incompatible key usage"},
+		"expired":                   {uri, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
+		"of another CA":             {uri, nil, func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) }, "cluster.tls.cert"},
+		"with an invalid CA file":   {uri, nil, func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, "holds no certificate"},
+		"with another key":          {uri, nil, func(c *Config) { _, c.Cluster.TLS.Key = ca.sign(t, uri, nil) }, "private key does not match"},
+		"with a world-readable key": {uri, nil, func(c *Config) { os.Chmod(c.Cluster.TLS.Key, 0o644) }, "is world-accessible"},
+		"with no file":              {uri, nil, func(c *Config) { c.Cluster.TLS.Cert += "x" }, "no such file"},
 	} {
 		c := ca.node(t, "n1", tt.uri, tt.change)
 		if tt.config != nil {
 			tt.config(c)
 		}
 		if _, err := c.ClusterTLS(); err == nil || !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("a certificate %s: got %v, want it to say %q", name, err, tt.wantText)
+			t.Errorf("a certificate %s: got %v, want an error containing %q", name, err, tt.wantText)
 		}
 	}
 	c := ca.node(t, "n1", "phonond://phonond/east/n2", nil)
@@ -224,7 +223,7 @@ func handshake(t *testing.T, client, server *tls.Config) (clientErr, serverErr e
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	c := tls.Client(conn, client)
 	if clientErr = c.Handshake(); clientErr == nil {
-		// With TLS 1.3, a client learns that its certificate was refused only when it reads.
+		// With TLS 1.3, a client learns that its certificate was rejected only on its first read.
 		_, clientErr = c.Read(make([]byte, 1))
 	} else {
 		conn.Close()
@@ -255,7 +254,7 @@ func TestRESPTLSRequiresClientCertificateOnlyWithCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	if clientErr, serverErr := handshake(t, client, server); clientErr == nil || serverErr == nil {
-		t.Errorf("a client without certificate was let in: client %v, server %v", clientErr, serverErr)
+		t.Errorf("client without a certificate was accepted: client %v, server %v", clientErr, serverErr)
 	}
 }
 
@@ -273,7 +272,7 @@ cluster:
 		code           int
 		stdout, stderr string
 	}{
-		{"check --config " + file, 0, "OK\n", "warning: if regions has all nodes of the cluster: one node: everything stops"},
+		{"check --config " + file, 0, "OK\n", "warning: assuming that regions lists every node: "},
 		{"check --config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "this node is phonond://phonond/east/n2\nresp.tls: "},
 		{"check --config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "resp.password_file: stat /nowhere: no such file or directory\nresp.tls: open /nowhere"},
 		{"check --config " + file + " --region west --log-level loud", 1, "", `log.level: "loud" is not debug or info or warn or error` + "\nregion: west is not in regions"},

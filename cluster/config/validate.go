@@ -11,12 +11,12 @@ import (
 	"phonond/cluster/placement"
 )
 
-// maxGossipKeys is the highest number of gossip keys. A change of keys needs two, and some old ones may
-// be left. A packet that cannot be decrypted is tried with each of them.
+// maxGossipKeys limits the number of gossip keys. A rotation needs two, and old ones may linger. An
+// undecryptable packet is tried with every key.
 const maxGossipKeys = 8
 
-// Validate returns [Problems] with all mistakes, or nil. It reads no files: [Config.ClusterTLS],
-// [Config.RESPTLS] and [Config.OwnMirror] check the certificates.
+// Validate returns all errors as [Problems], or nil. It reads no files: [Config.ClusterTLS], [Config.RESPTLS]
+// and [Config.OwnMirror] check the certificates.
 func (c *Config) Validate() error {
 	v := validator{Config: c}
 	for _, s := range c.settings() {
@@ -36,19 +36,19 @@ type validator struct {
 }
 
 func (v *validator) fail(key, format string, args ...any) {
-	// Report only the first problem of each setting: the next ones may follow from it.
+	// Report only the first problem of each setting; later ones may be its consequences.
 	if !slices.ContainsFunc(v.problems, func(p Problem) bool { return p.Key == key }) {
 		v.problems = append(v.problems, Problem{Key: key, Text: fmt.Sprintf(format, args...)})
 	}
 }
 
-// topology checks the regions, this node's place in them, and that the nodes can meet the survival goal.
+// topology checks the regions, that they include this node, and that they can meet the survival goal.
 func (v *validator) topology() {
 	if v.DataDir == "" {
-		v.fail("data_dir", "is not set: name the directory for this node's data")
+		v.fail("data_dir", "is not set: specify this node's data directory")
 	}
 	if v.Region == "" {
-		v.fail("region", "is not set: name the region this node is in")
+		v.fail("region", "is not set: specify this node's region")
 	}
 	if v.Cluster.Name == "" {
 		v.fail("cluster.name", "is empty: name the cluster")
@@ -63,7 +63,7 @@ func (v *validator) topology() {
 		}
 	}
 	if len(v.Homes()) == 0 {
-		v.fail("witness_regions", "has all regions, and none is left to own keys: take one out")
+		v.fail("witness_regions", "lists every region, leaving none to own keys: remove one")
 	}
 	for _, r := range v.PlacementRules {
 		homes := v.Homes()
@@ -79,7 +79,7 @@ func (v *validator) topology() {
 	}
 	for _, r := range v.Mirror.Regions() {
 		if homes := v.Homes(); !slices.Contains(homes, r) {
-			v.fail("mirror."+r, "%s is none of the regions that own keys: %v", r, homes)
+			v.fail("mirror."+r, "%s is not one of the regions that own keys: %v", r, homes)
 		}
 	}
 	if i := slices.IndexFunc(v.Regions, func(r Region) bool { return r.Name == v.Region }); v.Region != "" && i < 0 {
@@ -101,7 +101,7 @@ func (c *Config) Homes() []string {
 	return slices.DeleteFunc(c.Regions.Names(), func(r string) bool { return slices.Contains(c.WitnessRegions, r) })
 }
 
-// plan places the replicas of a new cluster. It uses addresses as the ids of nodes.
+// plan computes the replica placement of a new cluster, using addresses as node ids.
 func (c *Config) plan() (placement.Placement, error) {
 	var nodes []placement.Node
 	for _, r := range c.Regions {
@@ -127,7 +127,7 @@ func (v *validator) listeners() {
 		}
 	}
 	if host, _, err := net.SplitHostPort(v.Cluster.Listen); err == nil && anyHost(host) && v.Cluster.Advertise == "" {
-		v.fail("cluster.advertise", "is not set, and cluster.listen is all addresses: name the one that other nodes dial")
+		v.fail("cluster.advertise", "is not set, and cluster.listen is a wildcard address: specify the address that peers dial")
 	}
 }
 
@@ -138,7 +138,7 @@ func overlap(a, b string) bool {
 	return errA == nil && errB == nil && portA == portB && (hostA == hostB || anyHost(hostA) || anyHost(hostB))
 }
 
-// security checks that ports on the network are protected.
+// security checks that ports reachable from the network are protected.
 func (v *validator) security() {
 	tls := v.Cluster.TLS
 	switch given := len(slices.DeleteFunc([]string{tls.Cert, tls.Key, tls.CA}, func(s string) bool { return s == "" })); {
@@ -147,7 +147,7 @@ func (v *validator) security() {
 	case given != 0 && given != 3:
 		v.fail("cluster.tls", "is incomplete: set cert, key and ca")
 	case given == 3 && v.Node == "":
-		v.fail("node", "is not set: with cluster.tls it must be, as the certificate carries it (%s)", v.Identity("NODE").URI())
+		v.fail("node", "is not set, but cluster.tls requires it, because the certificate carries it (%s)", v.Identity("NODE").URI())
 	}
 	switch r := v.RESP.TLS; {
 	case (r.Cert == "") != (r.Key == ""):
@@ -156,13 +156,13 @@ func (v *validator) security() {
 		v.fail("resp.tls.client_ca", "needs resp.tls.cert and resp.tls.key")
 	}
 	if len(v.Gossip.Keys) == 0 && v.Gossip.KeysFile == "" && !loopback(v.Gossip.Listen) {
-		v.fail("gossip.keys", "is not set, and %s can be reached from other machines: make a key with \"openssl rand -base64 32\", the same for all nodes, or listen on 127.0.0.1",
+		v.fail("gossip.keys", "is not set, and %s can be reached from other machines: generate a key for all nodes with \"openssl rand -base64 32\", or listen on 127.0.0.1",
 			v.Gossip.Listen)
 	}
 	own := v.Mirror[v.Region]
 	for _, a := range own.hosts() {
 		if a == v.RESP.Listen || a == v.RESPAddr() || loopback(a) && overlap(a, v.RESP.Listen) {
-			v.fail("mirror."+v.Region+".addresses", "%s is this node's own address for clients: name the Redis", a)
+			v.fail("mirror."+v.Region+".addresses", "%s is this node's own client address: specify the address of the Redis", a)
 		}
 	}
 	if n := len(v.Gossip.Keys); n > maxGossipKeys {
@@ -186,11 +186,11 @@ func (c *Config) GossipKeys() ([][]byte, error) {
 	return keys, nil
 }
 
-// gossipKey decodes a key. The error is the predicate of a sentence.
+// gossipKey decodes a key. The error text has no subject ("is not base64"); the caller adds it.
 func gossipKey(s string) ([]byte, error) {
 	k, err := base64.StdEncoding.DecodeString(s)
 	switch {
-	case err != nil: // err would quote a part of the key
+	case err != nil: // err would leak part of the key
 		return nil, errors.New("is not base64")
 	case len(k) != 16 && len(k) != 24 && len(k) != 32:
 		return nil, fmt.Errorf("has %d bytes, not 16, 24 or 32", len(k))
@@ -198,8 +198,8 @@ func gossipKey(s string) ([]byte, error) {
 	return k, nil
 }
 
-// Warnings returns sentences for operators about settings that are valid but may not do what is
-// expected. The configuration must be valid.
+// Warnings returns warnings about settings that are valid but probably unintended. The configuration must be
+// valid.
 func (c *Config) Warnings() []string {
 	warnings := slices.Clone(c.loadWarnings)
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
@@ -212,7 +212,7 @@ func (c *Config) Warnings() []string {
 		switch key, addr := port[0], port[1]; {
 		case addr == "", loopback(addr):
 		case c.RESP.Password == "" && c.RESP.TLS.ClientCA == "":
-			warn("%s is %s, but there is no resp.password: clients on other machines are refused", key, addr)
+			warn("%s is %s, but resp.password is not set: remote clients are rejected", key, addr)
 		case c.RESP.TLS.Cert == "":
 			warn("%s is %s without resp.tls: passwords and data cross the network in the clear", key, addr)
 		}
@@ -236,15 +236,15 @@ func (c *Config) Warnings() []string {
 	return warnings
 }
 
-// topologyWarnings returns what a cluster would not survive that is made of the nodes in regions. These may be only some nodes
-// of a cluster that exists.
+// topologyWarnings lists the failures that a cluster of the nodes in Regions would not survive. An existing
+// cluster may have more nodes than Regions lists.
 func (c *Config) topologyWarnings() (warnings []string) {
 	p, err := c.plan()
 	if err != nil {
 		return nil // Validate has reported it
 	}
 	for _, w := range p.Warnings() {
-		warnings = append(warnings, "if regions has all nodes of the cluster: "+w)
+		warnings = append(warnings, "assuming that regions lists every node: "+w)
 	}
 	return warnings
 }

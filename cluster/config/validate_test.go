@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// valid returns the minimal configuration after a change.
+// valid returns the minimal valid configuration, modified by change.
 func valid(t *testing.T, change func(*Config)) *Config {
 	t.Helper()
 	c, err := loadText(t, minimal)
@@ -35,7 +35,7 @@ func TestValidateRejectsInconsistentSettings(t *testing.T) {
 			c.Regions = append(c.Regions, Region{"west", []string{"127.0.0.1:7379"}})
 		}, "regions: 127.0.0.1:7379 is listed twice, in east and west"},
 		{"an unknown witness", func(c *Config) { c.WitnessRegions = []string{"west"} }, "witness_regions: west is not in regions"},
-		{"nothing but witnesses", func(c *Config) { c.WitnessRegions = []string{"east"} }, "witness_regions: has all regions, and none is left to own keys: take one out"},
+		{"nothing but witnesses", func(c *Config) { c.WitnessRegions = []string{"east"} }, "witness_regions: lists every region, leaving none to own keys"},
 		{"a goal that cannot be met", func(c *Config) { c.SurvivalGoal = "region" }, "survival_goal: placement: the survival goal cannot be met"},
 		{"a goal that does not exist", func(c *Config) { c.SurvivalGoal = "zone" }, `survival_goal: "zone" is not node or region`},
 		{"a goal that a witness makes possible", func(c *Config) {
@@ -71,7 +71,7 @@ func TestValidateRejectsInconsistentSettings(t *testing.T) {
 		}, ""},
 		{"half of TLS", func(c *Config) { c.Cluster.TLS.Cert = "x" }, "cluster.tls: is incomplete: set cert, key and ca"},
 		{"TLS without an id", func(c *Config) { c.Cluster.TLS = ClusterTLS{"x", "x", "x"} },
-			"node: is not set: with cluster.tls it must be, as the certificate carries it (phonond://phonond/east/NODE)"},
+			"node: is not set, but cluster.tls requires it, because the certificate carries it (phonond://phonond/east/NODE)"},
 		{"half of RESP TLS", func(c *Config) { c.RESP.TLS.Key = "x" }, "resp.tls: is incomplete"},
 		{"client_ca alone", func(c *Config) { c.RESP.TLS.ClientCA = "x" }, "resp.tls.client_ca: needs"},
 		{"open gossip without keys", func(c *Config) { c.Gossip.Listen = "0.0.0.0:7946" }, "gossip.keys: is not set, and 0.0.0.0:7946 can be reached"},
@@ -85,10 +85,10 @@ func TestValidateRejectsInconsistentSettings(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			err := valid(t, tt.change).Validate()
 			if tt.want == "" && err != nil {
-				t.Errorf("refused: %v", err)
+				t.Errorf("Validate() = %v, want nil", err)
 			}
 			if tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
-				t.Errorf("got %v, want it to say %q", err, tt.want)
+				t.Errorf("got %v, want an error containing %q", err, tt.want)
 			}
 		})
 	}
@@ -137,10 +137,10 @@ func TestRiskySettingsProduceWarnings(t *testing.T) {
 		want   []string
 	}{
 		{"none", func(*Config) {}, nil},
-		{"protected mode", func(c *Config) { c.RESP.Listen = "0.0.0.0:6379" }, []string{"clients on other machines are refused"}},
+		{"protected mode", func(c *Config) { c.RESP.Listen = "0.0.0.0:6379" }, []string{"remote clients are rejected"}},
 		{"in the clear", func(c *Config) { c.RESP.Listen, c.RESP.Password = "0.0.0.0:6379", "x" }, []string{"in the clear"}},
 		{"shorter than an election", func(c *Config) { c.RequestTimeout = 1e9 }, []string{"request_timeout is 1s, an election may take 3s"}},
-		{"a pattern for a prefix", func(c *Config) { c.PlacementRules = Rules{{Prefix: "a:*", Region: "west"}} }, []string{`"a:*" takes only keys that have the * in their names, as a prefix is no pattern: write "a:"`}},
+		{"a pattern for a prefix", func(c *Config) { c.PlacementRules = Rules{{Prefix: "a:*", Region: "west"}} }, []string{`"a:*" matches only keys with a literal *, because a prefix is not a pattern: write "a:"`}},
 		{"braces in a prefix", func(c *Config) {
 			c.PlacementRules = Rules{{Prefix: "cache:{a:", Region: "west"}, {Prefix: "{b}", Region: "west"}}
 		}, []string{`write "a:"`, `write "b"`}},

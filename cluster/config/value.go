@@ -16,16 +16,15 @@ import (
 	"phonond/cluster/config/input"
 )
 
-// value reads and writes a field of a Config as text. Flags, variables and most values in the file have
-// that form.
+// value gets and sets a Config field as text, the form used by flags, variables and most values in the file.
 type value interface {
 	Set(string) error
 	String() string // in the form that Set parses; secrets are hidden
-	check() error   // returns an error for an invalid value, however it was set
+	check() error   // validates the value, however it was set
 	kind() string   // for docs/configuration.md
 }
 
-// scalar is a value that is one text in the file, too.
+// scalar is a value that is a YAML scalar in the file.
 type scalar[T any] struct {
 	p      *T
 	parse  func(string) (T, error)
@@ -48,7 +47,7 @@ func (v scalar[T]) kind() string   { return v.what }
 func verbatim(s string) (string, error) { return s, nil }
 func alwaysValid[T any](T) error        { return nil }
 
-// path is a file or a directory. As in a shell, ~/ stands for the home directory.
+// path is a file or directory name. As in a shell, ~/ expands to the home directory.
 func path(p *string) value {
 	parse := func(s string) (string, error) {
 		rest, home := strings.CutPrefix(s, "~/")
@@ -57,7 +56,7 @@ func path(p *string) value {
 		}
 		dir, err := os.UserHomeDir()
 		if err != nil {
-			return "", fmt.Errorf("%s: %w: write the whole path", s, err)
+			return "", fmt.Errorf("%s: %w: use an absolute path", s, err)
 		}
 		return filepath.Join(dir, rest), nil
 	}
@@ -68,8 +67,8 @@ func text(p *string) value {
 	return scalar[string]{p, verbatim, strings.Clone, alwaysValid[string], "text"}
 }
 
-// MaxName is the highest length of a node's id, and of the name of a region or cluster. They are used
-// as names of directories and in messages between nodes.
+// MaxName is the maximum length of a node id, region name or cluster name. These appear in directory names and
+// peer messages.
 const MaxName = 64
 
 func name(p *string) value {
@@ -84,12 +83,12 @@ func checkName(s string) error {
 	case len(s) > MaxName:
 		return fmt.Errorf("%.20q... has %d characters, at most %d are allowed", s, len(s), MaxName)
 	case strings.HasPrefix(s, ".") || strings.IndexFunc(s, func(r rune) bool { return !ok(r) }) >= 0:
-		return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-', and begin with no '.'", s)
+		return fmt.Errorf("%q is not a name: use letters, digits, '.', '_' and '-', and do not start with '.'", s)
 	}
 	return nil
 }
 
-// address is an address to listen on. target is an address that others dial; its port may be missing.
+// address is a listen address. target is a dial address, whose port is optional.
 func address(p *string) scalar[string] {
 	return scalar[string]{p, verbatim, strings.Clone, checkAddress, "host:port"}
 }
@@ -135,7 +134,7 @@ func checkHost(s string) error {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(addr); anyHost(host) {
-		return fmt.Errorf("%q cannot be dialled: name one host", s)
+		return fmt.Errorf("%q cannot be dialled: specify a host, not a wildcard", s)
 	}
 	return nil
 }
@@ -207,7 +206,7 @@ func duration(p *time.Duration, lo, hi time.Duration) value {
 	return ranged(p, parse, shortDuration, lo, hi, "duration")
 }
 
-// shortDuration returns 2m where String returns 2m0s.
+// shortDuration formats d without trailing zero units: 2m rather than 2m0s.
 func shortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -221,7 +220,7 @@ func shortDuration(d time.Duration) string {
 
 func size(p *Size, lo, hi Size) value { return ranged(p, parseSize, Size.String, lo, hi, "size") }
 
-// Size is a number of bytes. [input.Size] says how it is written.
+// Size is a number of bytes. [input.Size] defines its syntax.
 type Size int64
 
 func parseSize(s string) (Size, error) {
@@ -232,7 +231,7 @@ func parseSize(s string) (Size, error) {
 	return Size(n), nil
 }
 
-// String returns the size in the largest unit without a remainder.
+// String formats s in the largest unit that divides it.
 func (s Size) String() string {
 	for i, unit := range []string{"gb", "mb", "kb"} {
 		if bytes := Size(1) << (30 - 10*i); s != 0 && s%bytes == 0 {
@@ -242,12 +241,12 @@ func (s Size) String() string {
 	return strconv.FormatInt(int64(s), 10)
 }
 
-// UnitWarning returns a warning if the value of a limit is so small that its unit was probably left out, else "".
+// UnitWarning returns a warning if s is so small that its unit was probably omitted, and "" otherwise.
 func (s Size) UnitWarning(setting string) string {
 	if s == 0 || s >= 1<<20 {
 		return ""
 	}
-	return fmt.Sprintf("%s is only %d bytes: if you mean more, write a unit, as in 512mb", setting, int64(s))
+	return fmt.Sprintf("%s is only %d bytes: did you forget a unit, as in 512mb?", setting, int64(s))
 }
 
 func boolean(p *bool) value {
@@ -261,7 +260,7 @@ func boolean(p *bool) value {
 	return scalar[bool]{p, parse, strconv.FormatBool, alwaysValid[bool], "true or false"}
 }
 
-// YesNo returns yes or no for any spelling of a boolean, and other texts as they are.
+// YesNo maps any spelling of a boolean to "yes" or "no", and returns other strings unchanged.
 func YesNo(s string) string {
 	switch b, ok := input.Bool(s); {
 	case !ok:
@@ -272,7 +271,7 @@ func YesNo(s string) string {
 	return "no"
 }
 
-// levelName returns the name that log.level has for any spelling of a level, and other texts as they are.
+// levelName maps any spelling of a log level to its log.level name, and returns other strings unchanged.
 func levelName(s string) string {
 	if level, ok := input.Level(s); ok {
 		return level.String()
@@ -280,7 +279,7 @@ func levelName(s string) string {
 	return s
 }
 
-// synonyms has a choice accept the texts that canonical turns into one of its options.
+// synonyms makes a choice accept any string that canonical maps to one of its options.
 func synonyms(v scalar[string], canonical func(string) string) value {
 	parse := v.parse
 	v.parse = func(s string) (string, error) { return parse(canonical(s)) }
@@ -295,10 +294,10 @@ type items struct {
 	what   string
 }
 
-func list(p *[]string) value { return items{p, false, alwaysValid[string], "list of texts"} }
+func list(p *[]string) value { return items{p, false, alwaysValid[string], "list of strings"} }
 
 func secrets(p *Secrets) value {
-	return items{(*[]string)(p), true, alwaysValid[string], "list of texts"}
+	return items{(*[]string)(p), true, alwaysValid[string], "list of strings"}
 }
 
 func (v items) Set(s string) error {

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The file is read as a tree instead of being decoded into the struct. So the table of settings is the
-// only place with their names, every mistake is reported, and each has its line.
+// The file is parsed into a node tree rather than decoded into Config, so that setting names exist only in the
+// settings table and every error is reported with its line.
 
 // lineError is an error with its line in the file.
 type lineError struct {
@@ -24,7 +24,7 @@ type lineError struct {
 func (e *lineError) Error() string { return e.err.Error() }
 func (e *lineError) Unwrap() error { return e.err }
 
-// at adds the node's line to an error, unless the error already has a line.
+// at annotates err with the line of n, unless it already has a line.
 func at(n *yaml.Node, err error) error {
 	if err == nil || errors.As(err, new(*lineError)) || errors.As(err, new(Problems)) {
 		return err
@@ -32,10 +32,10 @@ func at(n *yaml.Node, err error) error {
 	return &lineError{n.Line, err}
 }
 
-// redisConfLine matches a line that nearly every redis.conf has, and no YAML with settings.
+// redisConfLine matches a line found in nearly every redis.conf and in no valid phonond configuration.
 var redisConfLine = regexp.MustCompile(`(?m)^(port|bind|protected-mode|daemonize|appendonly|databases|save|requirepass|maxmemory) +[^:#\s]`)
 
-// parseYAML returns the root of a document, or nil if that has only comments.
+// parseYAML returns the root node of a document, or nil if it contains only comments.
 func parseYAML(data []byte) (*yaml.Node, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(data))
 	var root, more yaml.Node
@@ -43,20 +43,20 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	case errors.Is(err, io.EOF):
 		return nil, nil
 	case err != nil && strings.Contains(err.Error(), "anchor"): // the error quotes the text, which may be a password
-		return nil, &lineError{aliasLine(data), errors.New("anchors are not supported: write a text that begins with * or & in quotes")}
+		return nil, &lineError{aliasLine(data), errors.New("anchors are not supported: quote a value that starts with * or &")}
 	case err != nil:
 		return nil, err
 	}
 	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
-		return nil, at(&more, errors.New("more than one document: keep what is above the line ---"))
+		return nil, at(&more, errors.New("more than one document: remove the line --- and everything below it"))
 	}
 	return root.Content[0], nil
 }
 
-// alias matches a line with a value that begins with *.
+// alias matches a line whose value starts with *.
 var alias = regexp.MustCompile(`(?m)^[^#\n]*(?:[:-]\s|[\[,])\s*\*`)
 
-// aliasLine returns the line of the first alias, or 0. The error of the library does not have it.
+// aliasLine returns the line of the first YAML alias, or 0. The library's error lacks the line.
 func aliasLine(data []byte) int {
 	match := alias.FindIndex(data)
 	if match == nil {
@@ -68,7 +68,7 @@ func aliasLine(data []byte) int {
 // file applies a configuration file. It returns false if the file is not YAML.
 func (l *loader) file(path string, data []byte) bool {
 	if redisConfLine.Match(data) {
-		l.problems = append(l.problems, Problem{Where: path, Text: "this is a configuration file of Redis. phonond has its own settings, such as resp.listen for the port: see docs/configuration.md"})
+		l.problems = append(l.problems, Problem{Where: path, Text: "this is a Redis configuration file; phonond has its own settings, such as resp.listen for the port: see docs/configuration.md"})
 		return false
 	}
 	root, err := parseYAML(data)
@@ -77,7 +77,7 @@ func (l *loader) file(path string, data []byte) bool {
 		found = l.settings.read(root, "")
 	}
 	odd := findConfusables(data)
-	if err != nil && len(odd) > 0 { // what the library says of them helps nobody
+	if err != nil && len(odd) > 0 { // the library's error about such characters is unhelpful
 		found = nil
 	}
 	l.confusables = inFile(path, odd)
@@ -85,7 +85,7 @@ func (l *loader) file(path string, data []byte) bool {
 	return err == nil
 }
 
-// inFile adds the file to the places of problems.
+// inFile sets Where to the path and line of each problem.
 func inFile(path string, found Problems) Problems {
 	for i, p := range found {
 		found[i].Where = path
@@ -96,7 +96,7 @@ func inFile(path string, found Problems) Problems {
 	return found
 }
 
-// table has the settings by their names.
+// table indexes settings by key.
 type table map[string]Setting
 
 func tableOf(settings []Setting) table {
@@ -107,7 +107,7 @@ func tableOf(settings []Setting) table {
 	return t
 }
 
-// read sets the settings whose names begin with prefix from a mapping. It returns all mistakes.
+// read applies a YAML mapping to the settings under prefix, and returns all problems.
 func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 	fail := func(line int, key, format string, args ...any) {
 		wrong = append(wrong, Problem{Key: key, Text: fmt.Sprintf(format, args...), line: line})
@@ -135,8 +135,8 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 			wrong = append(wrong, problemsOf(key, setYAML(s.value, v))...)
 		case t.isSection(key):
 			wrong = append(wrong, t.read(v, key+".")...)
-		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // k may be the rest of it
-			fail(k.Line, prefix+"password", "write a password that has a comma in quotes")
+		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // k may be the rest of the password
+			fail(k.Line, prefix+"password", "quote a password that contains a comma")
 		case glued: // the text after the colon may be a password
 			fail(k.Line, name, "write a space between the colon and the value")
 		default:
@@ -155,7 +155,7 @@ func (t table) isSection(key string) bool {
 	return false
 }
 
-// suggest returns the names of similar settings.
+// suggest returns a hint that names settings similar to key.
 func (t table) suggest(key string) string {
 	key = strings.ToLower(key)
 	last := key[strings.LastIndexByte(key, '.')+1:]
@@ -172,7 +172,7 @@ func (t table) suggest(key string) string {
 	return "; perhaps " + strings.Join(near, " or ")
 }
 
-// editDistance returns how many letters have to be inserted, deleted or replaced to turn a into b.
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
@@ -193,15 +193,15 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// setYAML sets a value from a node: a scalar from its text, other nodes by the value's own method. Its
-// errors have a line.
+// setYAML sets v from a YAML node: a scalar through Set, other nodes through v's own setYAML. Errors carry a
+// line number.
 func setYAML(v value, n *yaml.Node) error {
 	if own, ok := v.(interface{ setYAML(*yaml.Node) error }); ok && n.Kind != yaml.ScalarNode {
 		return at(n, own.setYAML(n))
 	}
 	s, err := stringOf(n)
 	if _, secret := v.(password); secret && (err != nil || n.Anchor != "") {
-		err = errors.New("YAML does not read this as a text: write the password in single quotes")
+		err = errors.New("YAML does not parse this as a string: put the password in single quotes")
 	}
 	if err == nil {
 		err = hintTrailingPeriod(s, v.Set(s))
@@ -212,18 +212,18 @@ func setYAML(v value, n *yaml.Node) error {
 	return nil
 }
 
-// stringOf returns a scalar as it is written: 012 stays 012, and no stays no.
+// stringOf returns a scalar verbatim, without YAML's type coercion: 012 stays "012", and no stays "no".
 func stringOf(n *yaml.Node) (string, error) {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		return "", at(n, errors.New("anchors are not supported: write the value out"))
+		return "", at(n, errors.New("anchors are not supported: repeat the value"))
 	case n.Kind != yaml.ScalarNode:
 		return "", at(n, errors.New("one value was expected, not a list or a mapping"))
 	case n.Tag == "!!null":
 		return "", at(n, errors.New("has no value: give one, or remove the line"))
 	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains([]string{"!!str", "!!int", "!!float", "!!bool"}, n.Tag),
 		n.Value == "" && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) == 0:
-		return "", at(n, errors.New("YAML does not read this as a text: write a value that begins with !, | or > in quotes"))
+		return "", at(n, errors.New("YAML does not parse this as a string: quote a value that starts with !, | or >"))
 	}
 	return n.Value, nil
 }

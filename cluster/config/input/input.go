@@ -1,4 +1,5 @@
-// Package input reads what people type, as editors and habits write it.
+// Package input leniently parses what operators type: durations, sizes, booleans, log levels, and text and
+// secret files from any editor. The configuration, CONFIG SET and phononctl share it. It never opens a file.
 package input
 
 import (
@@ -12,8 +13,7 @@ import (
 	"unicode/utf16"
 )
 
-// Text returns the text of a file without a byte order mark, and in UTF-8 if the mark is that of UTF-16. Editors on
-// Windows write both.
+// Text strips a byte order mark from file contents, and converts UTF-16 to UTF-8. Windows editors write both.
 func Text(b []byte) []byte {
 	if text, marked := bytes.CutPrefix(b, []byte("\xef\xbb\xbf")); marked {
 		return text
@@ -34,13 +34,13 @@ func Text(b []byte) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// Compact returns a number with its unit, such as "10 MB", as Go and redis.conf write it.
+// Compact lowercases a quantity and removes its spaces: "10 MB" becomes "10mb".
 func Compact(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
 
-// Duration reads a time such as "10 s".
+// Duration parses a duration such as "10 s".
 func Duration(s string) (time.Duration, error) { return time.ParseDuration(Compact(s)) }
 
-// Bool reads true, yes, on or 1, and false, no, off or 0, in any case.
+// Bool parses true, yes, on or 1, and false, no, off or 0, ignoring case.
 func Bool(s string) (value, ok bool) {
 	switch strings.ToLower(strings.TrimSpace(s)) {
 	case "true", "yes", "on", "1":
@@ -56,13 +56,13 @@ var levels = map[string]slog.Level{
 	"warn": slog.LevelWarn, "warning": slog.LevelWarn, "error": slog.LevelError, "err": slog.LevelError, "nothing": slog.LevelError,
 }
 
-// Level reads a log level by its name in Go, Python, syslog or Redis, in any case.
+// Level parses a log level by its Go, Python, syslog or Redis name, ignoring case.
 func Level(s string) (level slog.Level, ok bool) {
 	level, ok = levels[strings.ToLower(strings.TrimSpace(s))]
 	return level, ok
 }
 
-// units has the values of the suffixes of a size. A single letter is a power of 1000, as in Redis and Kubernetes.
+// units maps size suffixes to bytes. A single letter is a power of 1000, as in Redis and Kubernetes.
 var units = map[string]int64{
 	"": 1, "b": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12,
 	"kb": 1 << 10, "mb": 1 << 20, "gb": 1 << 30, "tb": 1 << 40,
@@ -73,7 +73,7 @@ var units = map[string]int64{
 // A fraction has at most two digits, because 1.024 is 1024 in many countries.
 var sizeForm = regexp.MustCompile(`^\+?(\d+)(?:\.(\d\d?))?([a-z]*)$`)
 
-// Size reads a number of bytes such as 512, 64kb, 2G, 512Mi or "1.5 GiB".
+// Size parses a byte count such as 512, 64kb, 2G, 512Mi or "1.5 GiB".
 func Size(s string) (n int64, ok bool) {
 	m := sizeForm.FindStringSubmatch(Compact(s))
 	if m == nil {
@@ -84,6 +84,6 @@ func Size(s string) (n int64, ok bool) {
 	if err != nil || unit == 0 || whole > (1<<62)/unit || m[2] != "" && unit == 1 {
 		return 0, false
 	}
-	hundredths, _ := strconv.ParseInt((m[2] + "00")[:2], 10, 64) // these are digits
+	hundredths, _ := strconv.ParseInt((m[2] + "00")[:2], 10, 64) // the pattern guarantees digits
 	return whole*unit + hundredths*unit/100, true
 }

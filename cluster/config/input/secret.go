@@ -7,25 +7,24 @@ import (
 	"unicode"
 )
 
-// Variable returns the value of an environment variable without the line end that a file from Windows or a Kubernetes
-// secret leaves there.
+// Variable trims the line ending that a Windows file or a Kubernetes secret leaves in an environment variable.
 func Variable(value string) string { return strings.TrimRight(value, "\r\n") }
 
 // Getenv is [os.Getenv] followed by [Variable].
 func Getenv(name string) string { return Variable(os.Getenv(name)) }
 
-// Secret is a line of a file with passwords or keys.
+// Secret is one line of a password or key file.
 type Secret struct {
 	Line int
-	Text string // without the spaces around it
-	Raw  string // with them
+	Text string // trimmed
+	Raw  string // with surrounding spaces
 }
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Secrets parses a file with one secret in each line. Every program reads such files through it, so that all find the
-// same secrets. Blank lines and lines that begin with # are skipped. A file without a secret is an error: it must not
-// turn authentication off. The warnings are about lines that may be meant otherwise. No message has a part of a line.
+// Secrets parses a file with one secret per line. phonond and phononctl both use it, so that they agree. Blank
+// lines and lines that start with # are skipped. A file without secrets is an error, lest it disable
+// authentication. The warnings flag ambiguous lines. No message contains any part of a line.
 func Secrets(path string, data []byte) (secrets []Secret, warnings []string, err error) {
 	comment := 0
 	for i, raw := range strings.Split(lineEnds.Replace(string(Text(data))), "\n") {
@@ -46,14 +45,13 @@ func Secrets(path string, data []byte) (secrets []Secret, warnings []string, err
 	case len(secrets) > 0:
 		return secrets, warnings, nil
 	case comment > 0:
-		return nil, nil, fmt.Errorf("%s:%d: the line begins with #, so it is a comment, and the file has no secret: "+
-			"add one, or give a password that begins with # in a variable instead of this file", path, comment)
+		return nil, nil, fmt.Errorf("%s:%d: the line begins with # and is a comment, so the file has no secret: add one; a password that starts with # must be given in an environment variable", path, comment)
 	}
 	return nil, nil, fmt.Errorf("%s is empty", path)
 }
 
-// ambiguity says how a line is read if its author may have meant something else, or returns "". text is the line without
-// the spaces around it, and is not empty.
+// ambiguity explains how a line is interpreted if its author may have meant something else, and returns ""
+// otherwise. text is raw trimmed, and is not empty.
 func ambiguity(raw, text string) string {
 	first, last := text[0], text[len(text)-1]
 	switch {
@@ -61,7 +59,7 @@ func ambiguity(raw, text string) string {
 		if rest := strings.TrimLeft(text, "#"); rest == "" || strings.ContainsAny(rest, " \t") {
 			return ""
 		}
-		return "the line begins with #, so it is a comment and not a password: remove it, or write a space after the #"
+		return "the line begins with #, so it is a comment and not a password: remove it, or add a space after the #"
 	case strings.Contains(text, " #"), strings.Contains(text, "\t#"):
 		return "the # and the text after it are part of the password: put a comment on a line of its own"
 	case len(text) > 1 && first == last && (first == '"' || first == '\''):

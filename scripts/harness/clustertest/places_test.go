@@ -177,7 +177,7 @@ func TestOtherCommandsDuringAMove(t *testing.T) {
 		for args, says := range map[string]string{
 			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB has to wait",
 			"PHONON.PLACE PREFIX us: west":    "keys are being moved already",
-			"PHONON.PLACE PREFIX eu:* west":   "a prefix is no pattern",
+			"PHONON.PLACE PREFIX eu:* west":   "a prefix is not a pattern",
 			"PHONON.PLACE PREFIX eu: nowhere": "there is no region \"nowhere\"",
 			"PHONON.PLACE DEFAULT nowhere":    "write primary or spread",
 		} {

@@ -123,7 +123,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 				return err
 			}
 			for place, text := range map[string]string{"the log": node.Log(), "the console": console} {
-				if !strings.Contains(text, "certificate") || !strings.Contains(text, "ends in 0 hours") {
+				if !strings.Contains(text, "certificate") || !strings.Contains(text, "expires in 0 hours") {
 					return fmt.Errorf("%s does not warn that the certificates expire", place)
 				}
 			}
@@ -134,7 +134,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 		})
 	}
 	status, err := admin.Do(ctx, "PHONON.STATUS").Result()
-	if must(t, err); !strings.Contains(fmt.Sprint(status), "ends in 0 hours") {
+	if must(t, err); !strings.Contains(fmt.Sprint(status), "expires in 0 hours") {
 		t.Errorf("PHONON.STATUS: %v", status)
 	}
 
@@ -211,7 +211,7 @@ func TestCARotationWithoutRestart(t *testing.T) {
 	renewed := func() {
 		t.Helper()
 		for _, n := range nodes {
-			times := func() int { return strings.Count(n.Log(), "certificates and secrets were read again") }
+			times := func() int { return strings.Count(n.Log(), "reloaded certificates and secrets") }
 			before := times()
 			must(t, n.Signal(syscall.SIGHUP))
 			until(t, n.ID+" to read its files again", func() error {
