@@ -1,5 +1,6 @@
-// Package console shows a cluster in a browser: its nodes, groups and warnings, and who holds which lock. It is a client of the node
-// that serves it, and sends the same commands as phononctl.
+// Package console is the web UI: nodes, groups, warnings, locks, sessions and recent metrics. Package cluster
+// mounts it on the HTTP port. It is an ordinary client of its node, with the user's ACL rights, and never
+// accesses node state directly.
 package console
 
 import (
@@ -18,7 +19,7 @@ import (
 	"time"
 )
 
-// timeout is the longest time for a page.
+// timeout bounds the time to render a page.
 const timeout = 10 * time.Second
 
 //go:embed pages assets
@@ -41,7 +42,7 @@ var pages = template.Must(template.New("pages").Funcs(template.FuncMap{
 	},
 }).ParseFS(files, "pages/*.html"))
 
-// duration returns a time in its two largest units, and "-" for a negative one, which is unknown.
+// duration formats d in its two largest units. A negative d means unknown, and yields "-".
 func duration(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -63,23 +64,25 @@ type Console struct {
 
 	mu    sync.Mutex
 	users map[string]*user      // by name
-	cache map[string]cachedPage // by user and address
+	cache map[string]cachedPage // by user and URL
 }
 
-// cachedPage is a page that others who look at the same get, too, until it is too old. Each page asks all nodes.
+// cachedPage is a rendered page, shared by requests for the same user and URL until it expires. Rendering
+// queries every node.
 type cachedPage struct {
 	until time.Time
 	body  []byte
 }
 
-// A page is shown for fresh, or if the nodes took long for it, for some times as long: they have other work, too.
+// A page is cached for minCacheTTL, or for cacheTTLFactor times its render time if that is longer, to bound the
+// load on busy nodes.
 const (
 	minCacheTTL    = time.Second
 	cacheTTLFactor = 5
 )
 
-// New returns a console for a node. dial connects to it as a user, without a password. addr is that of the browser if the
-// connection is for an action, and "" if it is for pages.
+// New returns a console. dial connects to the node as an already authenticated user. addr is the browser's
+// address for connections that perform actions, and "" for those that render pages.
 func New(dial func(user, addr string) (net.Conn, error)) *Console {
 	s := &Console{dial: dial, users: map[string]*user{}, cache: map[string]cachedPage{}}
 	s.mux.HandleFunc("GET /{$}", s.page("overview", readOverview))
@@ -114,10 +117,10 @@ func (s *Console) Close() {
 	clear(s.users)
 }
 
-// contentSecurityPolicy allows a page only what this node serves.
+// contentSecurityPolicy restricts pages to resources served by this node.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
-// ServeHTTP refuses changes that a page of another site has sent.
+// ServeHTTP serves the console. It rejects cross-site POST requests.
 func (s *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", contentSecurityPolicy)
@@ -126,30 +129,30 @@ func (s *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.NewCrossOriginProtection().Handler(&s.mux).ServeHTTP(w, r)
 }
 
-// view is what every page gets.
+// view is the template data common to all pages.
 type view struct {
 	Page   string
 	Title  string
 	Tabs   []tab
 	Search string
-	Done   string // what an action has done
+	Done   string // result message of an action
 	Error  string
 	Data   any
 }
 
-// tab is a link that may lead to where the reader is.
+// tab is a navigation link. Here marks the current page.
 type tab struct {
 	Path, Text string
 	Here       bool
 }
 
-// tabs are the pages in the head of each page, with the names of the pages that belong to them.
+// tabs defines the navigation bar, and the pages that belong to each tab.
 var tabs = []struct{ path, text, pages string }{
 	{"/", "Cluster", "overview node group leave moves"}, {"/hour", "Last hour", "hour"}, {"/locks", "Locks", "locks lock holder"}, {"/sessions", "Sessions", "sessions"},
 	{"/references", "References", "references resource"},
 }
 
-// head fills what a page has above its content.
+// head fills in the title and the navigation bar.
 func (v *view) head(q url.Values) {
 	for _, t := range tabs {
 		here := slices.Contains(strings.Fields(t.pages), v.Page)
@@ -166,7 +169,7 @@ func (v *view) head(q url.Values) {
 	v.Title += " – phonond"
 }
 
-// page returns the handler of a page. Its data may be incomplete if there is an error, which the page shows.
+// page returns the handler of a page. If read fails, the page shows the error along with any partial data.
 func (s *Console) page(name string, read func(ctx context.Context, admin *user, q url.Values) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -207,7 +210,7 @@ func (s *Console) page(name string, read func(ctx context.Context, admin *user, 
 	}
 }
 
-// action returns the handler of a form. It leads back to the page of the form, which says what was done.
+// action returns the handler of a form. It redirects back to the form's page, which shows the result.
 func (s *Console) action(do func(ctx context.Context, admin *user, f url.Values) (done string, err error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
@@ -218,7 +221,7 @@ func (s *Console) action(do func(ctx context.Context, admin *user, f url.Values)
 			return
 		}
 		name, _, _ := r.BasicAuth()
-		u, err := s.connect(name, r.RemoteAddr) // not a shared connection: the audit log has to name this browser
+		u, err := s.connect(name, r.RemoteAddr) // a dedicated connection, so that the audit log names this browser
 		done := ""
 		if err == nil {
 			defer u.client.Close()

@@ -13,7 +13,7 @@ import (
 
 type l = []any
 
-// xssPayload is text of a client that wants to be more than text.
+// xssPayload is client-supplied text that must be HTML-escaped.
 const xssPayload = `<script>alert("x")</script>`
 
 func open(t *testing.T, replies map[string]any) *Console {
@@ -30,7 +30,7 @@ func serve(c *Console, r *http.Request) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestPagesShowNodeRepliesAndEscapeHTML: each page shows what the node says, and what users have written stays text.
+// Each page shows the node's replies, with client-supplied text escaped.
 func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
 	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", "", "client", "10.0.0.1:5", "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1, "renewals", 0}
 	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "delay_ms", 0, "limit", 0, "free_in_ms", -1, "holders", l{holder}, "queue", l{}}
@@ -48,12 +48,12 @@ func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
 		"LOCK.INFO a b&c":                     lock,
 	})
 	for page, wants := range map[string][]string{
-		"/":                   {"prod", "all groups are served", "the disk is low", "a-2 (12)", "Keys are being moved: 40 %"},
+		"/":                   {"prod", "healthy", "the disk is low", "a-2 (12)", "Keys are being moved: 40 %"},
 		"/locks?match=a+b":    {`href="/lock?key=a%20b%26c"`, "1m5s"},
 		"/lock?key=a+b%26c":   {"<h1>a b&amp;c</h1>", `name="token" value="7"`},
 		"/sessions":           {"s1", "5s"},
 		"/group?name=a":       {"Term 3", "<option>a-2</option>"},
-		"/group?name=nothing": {"there is no such group"},
+		"/group?name=nothing": {"no such group"},
 	} {
 		w := serve(c, httptest.NewRequest("GET", page, nil))
 		for _, want := range wants {
@@ -62,12 +62,12 @@ func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
 			}
 		}
 		if strings.Contains(w.Body.String(), xssPayload) || w.Code != http.StatusOK {
-			t.Errorf("%s: %d, and text of a client is in the page as it is:\n%s", page, w.Code, w.Body)
+			t.Errorf("%s: status %d, or client text is not escaped:\n%s", page, w.Code, w.Body)
 		}
 	}
 }
 
-// TestFormsReportOutcomeAndRejectCrossSitePosts: a change needs a reason, is told, and cannot be sent by a page of another site.
+// Forcing a lock needs a reason, every action reports its result, and cross-site posts are rejected.
 func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
 	c := open(t, map[string]any{"LOCK.FORCE k 7 REASON stuck": 1, "LOCK.FORCE k 8 REASON stuck": 0, "PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK")})
 	post := func(path, site string, form url.Values) *httptest.ResponseRecorder {
@@ -81,9 +81,9 @@ func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
 		form url.Values
 		says string
 	}{
-		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}, "The lock was taken from its holder."},
-		{"/lock", url.Values{"key": {"k"}, "token": {"8"}, "reason": {"stuck"}}, "Nothing was changed: somebody else has the lock"},
-		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {" "}}, "Nothing was changed: say why"},
+		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}, "The lock was released by force."},
+		{"/lock", url.Values{"key": {"k"}, "token": {"8"}, "reason": {"stuck"}}, "Nothing was changed: the lock has since been released"},
+		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {" "}}, "Nothing was changed: a reason is required"},
 		{"/group", url.Values{"name": {"a"}, "node": {"a-2"}}, "Node a-2 leads the group."},
 	} {
 		w := post(tt.path, "same-origin", tt.form)
@@ -93,11 +93,11 @@ func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
 		}
 	}
 	if w := post("/lock", "cross-site", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}); w.Code != http.StatusForbidden {
-		t.Errorf("a page of another site: %d", w.Code)
+		t.Errorf("cross-site POST: status %d, want 403", w.Code)
 	}
 }
 
-// TestOverviewListsProblemsAndRestartableNodes: the first page says what is wrong, what is at risk, and which nodes may be restarted.
+// The overview lists failures, risks, and the nodes that are safe to restart.
 func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 	voters := l{l{"node", "a-1", "voter", 1}, l{"node", "a-2", "voter", 1}, l{"node", "a-3", "voter", 1}}
 	needed := l{l{"node", "a-1", "why", "group a would stop"}}
@@ -115,29 +115,29 @@ func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 	})
 	page := serve(c, httptest.NewRequest("GET", "/", nil)).Body.String()
 	for _, want := range []string{
-		"group a can only be read: two disks are full.", "node a-3 is dead.", "a certificate ends soon", "only a-2 may be restarted.", "70ms to b.",
-		"node a-2 has been slow since 08:05:50 UTC: of a hundred writes to its disk, one took up to 100ms (usually 1ms).", "! slow",
+		"group a is read-only: two disks are full.", "node a-3 is dead.", "a certificate ends soon", "only a-2 may be restarted.", "70ms to b.",
+		"node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100ms (baseline 1ms).", "! slow",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("%q is missing in\n%s", want, page)
 		}
 	}
-	if strings.Contains(page, "commands a second") {
-		t.Error("more commands are called slow")
+	if strings.Contains(page, "commands per second") {
+		t.Error("a higher command rate is reported as slowness")
 	}
 }
 
-// TestOverviewHeadlineReflectsGroupHealth: the headline and the table of groups say what the node has judged.
+// The headline and the group table must reflect the health that the node reports.
 func TestOverviewHeadlineReflectsGroupHealth(t *testing.T) {
 	group := func(name string, readable, writable, spare int) l {
 		voter := l{"voter", 1}
 		return l{"group", name, "readable", readable, "writable", writable, "spare", spare, "replicas", l{voter, voter, voter}}
 	}
 	for headline, health := range map[string]l{
-		`<span class="good">all groups are served</span>`:                                {group("a", 1, 1, 1), group("b", 1, 1, 1)},
-		`<span class="warn">all groups are served, but one has no voter to spare</span>`: {group("a", 1, 1, 1), group("b", 1, 1, 0)},
-		`<span class="bad">group a cannot be written</span>`:                             {group("a", 1, 0, -1), group("b", 1, 1, 0)},
-		`<span class="bad">group b is not served</span>`:                                 {group("a", 1, 0, -1), group("b", 0, 0, -1)},
+		`<span class="good">healthy</span>`:                                      {group("a", 1, 1, 1), group("b", 1, 1, 1)},
+		`<span class="warn">degraded: one more failure loses quorum in b</span>`: {group("a", 1, 1, 1), group("b", 1, 1, 0)},
+		`<span class="bad">group a is read-only</span>`:                          {group("a", 1, 0, -1), group("b", 1, 1, 0)},
+		`<span class="bad">group b is unavailable</span>`:                        {group("a", 1, 0, -1), group("b", 0, 0, -1)},
 	} {
 		healthy := 1
 		if strings.Contains(headline, `"bad"`) {
@@ -151,8 +151,8 @@ func TestOverviewHeadlineReflectsGroupHealth(t *testing.T) {
 		if !strings.Contains(page, headline) {
 			t.Errorf("%s is missing in\n%s", headline, page)
 		}
-		if only := strings.Contains(page, `<span class="bad">only read</span>`); only != (healthy == 0) {
-			t.Errorf("%s: the table says that the group is only read: %v", headline, only)
+		if only := strings.Contains(page, `<span class="bad">read-only</span>`); only != (healthy == 0) {
+			t.Errorf("%s: group shown as read-only = %v, want the opposite", headline, only)
 		}
 	}
 }

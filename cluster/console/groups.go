@@ -17,23 +17,23 @@ func readGroup(ctx context.Context, admin *user, q url.Values) (any, error) {
 		}
 	}
 	if err == nil {
-		err = errors.New("there is no such group")
+		err = errors.New("no such group")
 	}
 	return client.Group{}, err
 }
 
-// transferLeader hands the lead of a group to another node.
+// transferLeader transfers a group's leadership to the chosen node.
 func transferLeader(ctx context.Context, admin *user, f url.Values) (string, error) {
 	return "Node " + f.Get("node") + " leads the group.", admin.TransferLeader(ctx, f.Get("name"), f.Get("node"))
 }
 
-// node is the page of a node.
+// node is the data of the node page.
 type node struct {
 	Member client.Member
-	Needed []string // why it must not be restarted
+	Needed []string // reasons why it must not be restarted
 	Leads  []string // the groups that it leads
 	Slow   []slowNode
-	Hint   string // what to do before it is restarted
+	Hint   string // advice to follow before a restart
 	Events eventLog
 }
 
@@ -47,7 +47,7 @@ func readNode(ctx context.Context, admin *user, q url.Values) (any, error) {
 		}
 	}
 	if n.Member.ID == "" {
-		return n, errors.Join(err, errors.New("there is no such node"))
+		return n, errors.Join(err, errors.New("no such node"))
 	}
 	n.Needed, n.Leads = all.Status.Needs(n.Member.ID), ledBy(all.Groups, n.Member.ID)
 	n.Events = events(all.History, n.Member.ID)
@@ -64,7 +64,7 @@ func ledBy(groups []client.Group, node string) (names []string) {
 	return names
 }
 
-// transferAllLeaderships has other nodes lead the groups of one.
+// transferAllLeaderships transfers the leadership of every group that a node leads.
 func transferAllLeaderships(ctx context.Context, admin *user, f url.Values) (string, error) {
 	groups, err := admin.Groups(ctx)
 	if err != nil {
@@ -77,10 +77,10 @@ func transferAllLeaderships(ctx context.Context, admin *user, f url.Values) (str
 	for i, name := range names {
 		if err := admin.TransferLeader(ctx, name, ""); err != nil {
 			if i > 0 {
-				return "Handed over " + strings.Join(names[:i], ", ") + ", but not " + name + ": " + err.Error(), nil
+				return "Transferred leadership of " + strings.Join(names[:i], ", ") + ", but not " + name + ": " + err.Error(), nil
 			}
 			return "", err
 		}
 	}
-	return "Other nodes lead " + strings.Join(names, ", ") + ".", nil
+	return "Transferred leadership of " + strings.Join(names, ", ") + ".", nil
 }

@@ -13,15 +13,15 @@ import (
 	"phonond/client"
 )
 
-// hour is the page of the last hour.
+// hour is the data of the "Last hour" page.
 type hour struct {
-	Node     string // "" for all
+	Node     string // "" for all nodes
 	Slow     []slowNode
 	Events   eventLog
 	Measures []metricRow
 }
 
-// metricRow is a row with the present and the largest value.
+// metricRow is a table row with the current and peak value of a metric.
 type metricRow struct{ Node, What, Group, Now, Most, When string }
 
 func readHour(ctx context.Context, admin *user, q url.Values) (any, error) {
@@ -48,14 +48,14 @@ func readHour(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return h, err
 }
 
-// metricLabels are the measures in words.
+// metricLabels maps metric names to display labels.
 var metricLabels = map[string]string{
-	"commands": "commands a second", "command-p50": "median of the commands", "command-p99": "99th percentile of the commands", "clients": "clients",
-	"commits": "log entries a second", "commit-p99": "99th percentile of the log entries", "sync-p99": "99th percentile of the writes to the disk",
-	"sessions": "sessions", "waiting": "waiting clients", "lock-wait-p99": "99th percentile of the waits for locks", "memory": "memory",
+	"commands": "commands per second", "command-p50": "command latency p50", "command-p99": "command latency p99", "clients": "clients",
+	"commits": "commits per second", "commit-p99": "commit latency p99", "sync-p99": "fsync latency p99",
+	"sessions": "sessions", "waiting": "blocked clients", "lock-wait-p99": "lock wait p99", "memory": "memory",
 }
 
-// formatMetric returns a value with its unit, "" if there is none.
+// formatMetric formats a sample with its unit, or returns "" for a missing sample.
 func formatMetric(what string, v int64) string {
 	switch {
 	case v < 0:
@@ -72,10 +72,10 @@ func micros(v int64) string {
 	return (time.Duration(v) * time.Microsecond).Round(10 * time.Microsecond).String()
 }
 
-// eventLog has the entries of the audit log apart from the other events, so that many commands do not hide a failure.
+// eventLog keeps audit entries separate from other events, so that a burst of commands cannot bury a failure.
 type eventLog struct{ Other, Audit eventList }
 
-// eventList has events, the latest first. The page shows those in Earlier only on request.
+// eventList holds events, newest first. Those in Earlier are collapsed on the page.
 type eventList struct{ Latest, Earlier []client.Event }
 
 func (l *eventList) add(e client.Event) {
@@ -88,7 +88,7 @@ func (l *eventList) add(e client.Event) {
 
 const shownEvents = 25
 
-// events returns what happened on a node, or on all if node is "".
+// events returns the events of a node, or of all nodes if node is "".
 func events(all []client.NodeHistory, node string) eventLog {
 	list := slowEvents(all)
 	for _, n := range all {
@@ -103,7 +103,7 @@ func events(all []client.NodeHistory, node string) eventLog {
 	slices.SortStableFunc(list, func(a, b client.Event) int { return cmp.Compare(b.At, a.At) })
 	var h eventLog
 	for _, e := range list {
-		if e.Who != "" || e.Outcome != "" { // nodes of older releases name only the user
+		if e.Who != "" || e.Outcome != "" { // older releases set Who but not Outcome
 			h.Audit.add(e)
 		} else {
 			h.Other.add(e)
@@ -112,7 +112,7 @@ func events(all []client.NodeHistory, node string) eventLog {
 	return h
 }
 
-// serveHistoryJSON answers with the last hour for the charts.
+// serveHistoryJSON serves the last hour's metrics for the charts.
 func (s *Console) serveHistoryJSON(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
@@ -127,5 +127,5 @@ func (s *Console) serveHistoryJSON(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	json.NewEncoder(w).Encode(all) // an error means that the browser is gone
+	json.NewEncoder(w).Encode(all) // an error means that the browser has disconnected
 }

@@ -13,21 +13,21 @@ import (
 	"phonond/client"
 )
 
-// maxRows is how many locks or sessions a page shows.
+// maxRows limits the locks or sessions on a page.
 const maxRows = 200
 
-// locks is a list of locks.
+// locks is the data of the lock list page.
 type locks struct {
 	Orders []tab
 	Rows   []client.LockInfo
-	More   string            // says that there are more
-	Match  string            // what was searched
-	Held   []client.LockInfo // by clients with the searched text
+	More   string            // notice that the list is truncated
+	Match  string            // search text
+	Held   []client.LockInfo // locks of clients that match the search text
 }
 
-// orders are the ways to sort locks.
+// orders lists the sort orders of the lock list.
 var orders = []struct{ by, text string }{
-	{client.LongestHeld, "Held longest"}, {client.LongestWaited, "Waited for longest"}, {client.MostWanted, "Most wanted"},
+	{client.LongestHeld, "Held longest"}, {client.LongestWaited, "Longest wait"}, {client.MostWanted, "Most waiters"},
 }
 
 func readLocks(ctx context.Context, admin *user, q url.Values) (any, error) {
@@ -36,11 +36,11 @@ func readLocks(ctx context.Context, admin *user, q url.Values) (any, error) {
 	var err error
 	if match != "" {
 		if !strings.ContainsAny(match, `*?[\`) {
-			l.Held, _ = admin.Foremost(ctx, client.LongestHeld, maxRows, match) // the user may not see them
+			l.Held, _ = admin.Foremost(ctx, client.LongestHeld, maxRows, match) // ignore errors: the user may lack permission
 			match = "*" + match + "*"
 		}
 		l.Rows, err = admin.Locks(ctx, client.LockFilter{Match: match, Most: maxRows + 1})
-	} else if by == "" { // begin with those that hold others up
+	} else if by == "" { // by default, show contended locks first
 		by = client.LongestWaited
 		if l.Rows, err = admin.Foremost(ctx, by, maxRows+1, ""); err == nil && len(l.Rows) == 0 {
 			by = client.LongestHeld
@@ -56,17 +56,17 @@ func readLocks(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return l, err
 }
 
-// truncate leaves as many locks as a page shows.
+// truncate limits the list to maxRows.
 func (l *locks) truncate() {
 	if len(l.Rows) > maxRows {
-		l.Rows, l.More = l.Rows[:maxRows], fmt.Sprintf("Only the first %d are shown: search for a part of the key.", maxRows)
+		l.Rows, l.More = l.Rows[:maxRows], fmt.Sprintf("Only the first %d are shown: search by key to narrow the list.", maxRows)
 	}
 }
 
-// lock is the page of a lock.
+// lock is the data of the lock page.
 type lock struct {
 	client.LockInfo
-	Audits []client.Audit // when it was taken by force
+	Audits []client.Audit // forced releases
 }
 
 // Taken returns how many permits of a semaphore are taken.
@@ -77,11 +77,12 @@ func (l lock) Taken() (n int64) {
 	return n
 }
 
-// Forcible reports whether the page offers to take the lock. A string of SET NX that never expires may as well be data.
+// Forcible reports whether the page offers a forced release. A SET NX string without a TTL might be data rather
+// than a lock.
 func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
 
-// errNoLock is the error for a key that holds data.
-var errNoLock = errors.New("this key holds data, and is not a lock")
+// errNoLock is returned for a key that holds data rather than a lock.
+var errNoLock = errors.New("this key holds data, not a lock")
 
 func holdsData(err error) bool { return err != nil && strings.Contains(err.Error(), "WRONGTYPE") }
 
@@ -95,7 +96,7 @@ func readLock(ctx context.Context, admin *user, q url.Values) (any, error) {
 		info, err = client.LockInfo{Key: key}, nil // nobody holds it
 	}
 	l := lock{LockInfo: info}
-	audits, _ := admin.Audits(ctx) // the user may not see them
+	audits, _ := admin.Audits(ctx) // ignore errors: the user may lack permission
 	for _, a := range audits {
 		if a.Key == key {
 			l.Audits = append(l.Audits, a)
@@ -104,7 +105,7 @@ func readLock(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return l, err
 }
 
-// holder is the page of somebody who holds locks: an owner, a client or a session.
+// holder is the data of the page that lists the locks of an owner, client or session.
 type holder struct {
 	Name     string
 	Sessions []client.SessionInfo
@@ -115,7 +116,7 @@ type holder struct {
 func readHolder(ctx context.Context, admin *user, q url.Values) (any, error) {
 	h := holder{Name: q.Get("name")}
 	if h.Name == "" {
-		return h, errors.New("whose locks? Say a part of the owner, the address or the session")
+		return h, errors.New("missing name: give part of an owner, address or session id")
 	}
 	rows, err := admin.Foremost(ctx, client.LongestHeld, maxRows+1, h.Name)
 	l := locks{Rows: rows}
@@ -130,10 +131,10 @@ func readHolder(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return h, err
 }
 
-// sessions is a part of the list of sessions.
+// sessions is the data of the session list page.
 type sessions struct {
 	Rows []client.SessionInfo
-	More int // how many are not shown
+	More int // number of sessions omitted
 }
 
 func readSessions(ctx context.Context, admin *user, _ url.Values) (any, error) {
@@ -142,30 +143,31 @@ func readSessions(ctx context.Context, admin *user, _ url.Values) (any, error) {
 	return sessions{all[:n], len(all) - n}, err
 }
 
-// forceLock takes a lock from its holder.
+// forceLock forcibly releases a lock.
 func forceLock(ctx context.Context, admin *user, f url.Values) (string, error) {
 	token, err := strconv.ParseUint(f.Get("token"), 10, 64)
 	if err != nil {
 		return "", errors.New("this holder has no token: delete the key instead")
 	}
 	if strings.TrimSpace(f.Get("reason")) == "" {
-		return "", errors.New("say why: the reason is kept for others")
+		return "", errors.New("a reason is required for the audit log")
 	}
-	// During an upgrade, LOCK.FORCE still deletes any string. Other errors do not count: the user may lack the right to LOCK.INFO.
+	// Until an upgrade is finished, LOCK.FORCE deletes any string, so check first. Ignore other errors: the
+	// user may lack permission for LOCK.INFO.
 	if _, err := admin.Lock(ctx, f.Get("key")); holdsData(err) {
 		return "", errNoLock
 	}
 	taken, err := admin.ForceLock(ctx, f.Get("key"), token, f.Get("reason"))
 	if err == nil && !taken {
-		err = errors.New("somebody else has the lock meanwhile, or nobody")
+		err = errors.New("the lock has since been released or changed holders")
 	}
-	return "The lock was taken from its holder.", err
+	return "The lock was released by force.", err
 }
 
-// references is the list of resources that processes have references to.
+// references is the data of the page that lists referenced resources.
 type references struct {
 	Rows    []client.Resource
-	Pending []string // with work that nobody does
+	Pending []string // resources with completions that have no executor
 }
 
 func readReferences(ctx context.Context, admin *user, _ url.Values) (any, error) {
@@ -177,7 +179,7 @@ func readReferences(ctx context.Context, admin *user, _ url.Values) (any, error)
 	return r, err
 }
 
-// resource is the page of one of them.
+// resource is the data of the resource page.
 type resource struct {
 	Name string
 	client.ReferenceInfo

@@ -8,7 +8,7 @@ import (
 	"phonond/client"
 )
 
-// leavePreview is what would change if a node left the cluster.
+// leavePreview lists the replica changes that removing a node would cause.
 type leavePreview struct {
 	Node  string
 	Moves []string
@@ -24,13 +24,13 @@ func readLeave(ctx context.Context, admin *user, q url.Values) (any, error) {
 	return d, err
 }
 
-// leave has a node leave the cluster. The node refuses it if the cluster would survive fewer failures.
+// leave makes a node leave the cluster. The server rejects this if it would reduce fault tolerance.
 func leave(ctx context.Context, admin *user, f url.Values) (string, error) {
 	_, err := admin.client.Do(ctx, "PHONON.NODE", "LEAVE", f.Get("name"))
-	return "The node leaves. Do not switch it off before it is gone from the list of nodes.", err
+	return "The node is leaving. Do not shut it down until it has disappeared from the node list.", err
 }
 
-// moves is what is on its way to another place.
+// moves is the data of the page on key and replica migrations.
 type moves struct {
 	client.Places
 	ReplicasPaused bool
@@ -45,16 +45,16 @@ func readMoves(ctx context.Context, admin *user, _ url.Values) (any, error) {
 	return moves{places, status.MembersPaused}, err
 }
 
-// pauseMoves stops the moves of keys or replicas, or goes on with them.
+// pauseMoves pauses or resumes key migration or replica changes.
 func pauseMoves(ctx context.Context, admin *user, f url.Values) (string, error) {
 	command := map[string]string{"keys": "PHONON.PLACE", "replicas": "PHONON.NODE"}[f.Get("of")]
 	verb := map[string]string{"pause": "PAUSE", "go on": "RESUME"}[f.Get("do")]
 	if command == "" || verb == "" {
-		return "", fmt.Errorf("there is nothing to %s of %s", f.Get("do"), f.Get("of"))
+		return "", fmt.Errorf("invalid action %s for %s", f.Get("do"), f.Get("of"))
 	}
 	_, err := admin.client.Do(ctx, command, verb)
 	if verb == "PAUSE" {
-		return "No " + f.Get("of") + " move until you go on.", err
+		return "No " + f.Get("of") + " move until you resume.", err
 	}
-	return "The moves of " + f.Get("of") + " go on.", err
+	return "Resumed moving " + f.Get("of") + ".", err
 }

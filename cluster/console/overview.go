@@ -12,7 +12,7 @@ import (
 	"phonond/client"
 )
 
-// overview is the first page.
+// overview is the data of the front page.
 type overview struct {
 	Status  client.Status
 	Members []client.Member
@@ -28,7 +28,7 @@ type overview struct {
 func readOverview(ctx context.Context, admin *user, _ url.Values) (any, error) {
 	var o overview
 	var err error
-	if o.Status, err = admin.Status(ctx); err != nil { // the node does not run, or the user may not see the cluster
+	if o.Status, err = admin.Status(ctx); err != nil { // the node is not running, or the user lacks permission
 		return o, err
 	}
 	var reading sync.WaitGroup
@@ -45,29 +45,29 @@ func readOverview(ctx context.Context, admin *user, _ url.Values) (any, error) {
 	return o, errors.Join(errs...)
 }
 
-// finding is one sentence of the answer to "how is the cluster?", with a link to more.
+// finding is one line of the health summary, with a link to details.
 type finding struct{ Class, Sign, Kind, Text, Link, Look string }
 
-// Findings says what is wrong, what is at risk, and what may be done.
+// Findings lists failures, risks, and the nodes that are safe to restart.
 func (o overview) Findings() (list []finding) {
-	wrong := func(text, link, look string) { list = append(list, finding{"bad", "✕", "Wrong", text, link, look}) }
+	wrong := func(text, link, look string) { list = append(list, finding{"bad", "✕", "Failure", text, link, look}) }
 	risk := func(text, link, look string) { list = append(list, finding{"warn", "!", "At risk", text, link, look}) }
 	at := func(page, name string) string { return "/" + page + "?" + url.Values{"name": {name}}.Encode() }
 	for _, g := range o.Status.Health {
 		switch {
 		case !g.Readable:
-			wrong(fmt.Sprintf("group %s is not served: %s.", g.Group, g.Why), at("group", g.Group), "Look at the group")
+			wrong(fmt.Sprintf("group %s is unavailable: %s.", g.Group, g.Why), at("group", g.Group), "View group")
 		case !g.Writable:
-			wrong(fmt.Sprintf("group %s can only be read: %s.", g.Group, g.Why), at("group", g.Group), "Look at the group")
+			wrong(fmt.Sprintf("group %s is read-only: %s.", g.Group, g.Why), at("group", g.Group), "View group")
 		}
 	}
 	for _, m := range o.Members {
 		if m.Status != "alive" {
-			wrong(fmt.Sprintf("node %s is %s.", m.ID, m.Status), at("node", m.ID), "Look at the node")
+			wrong(fmt.Sprintf("node %s is %s.", m.ID, m.Status), at("node", m.ID), "View node")
 		}
 	}
 	for _, n := range o.Slow {
-		risk(n.Text, "/hour?node="+url.QueryEscape(n.Node), "Look at its last hour")
+		risk(n.Text, "/hour?node="+url.QueryEscape(n.Node), "View metrics")
 	}
 	for _, text := range o.Status.Warnings {
 		risk(text, "", "")
@@ -82,17 +82,17 @@ func (o overview) Findings() (list []finding) {
 			needed = append(needed, m.ID)
 		}
 	}
-	if len(o.Status.Health) == 0 { // a node of release 0.2.0, which does not judge
+	if len(o.Status.Health) == 0 { // release 0.2.0 does not report group health
 		return list
 	}
 	text := "no node may be restarted."
 	switch {
 	case len(needed) == 0:
-		text = "any one node may be restarted, one after the other."
+		text = "any node may be restarted, one at a time."
 	case len(free) > 0:
 		text = "only " + strings.Join(free, ", ") + " may be restarted."
 	}
-	may := finding{"good", "✓", "Now", text + restartHint(o.Slow, ""), "", ""}
+	may := finding{"good", "✓", "Restarts", text + restartHint(o.Slow, ""), "", ""}
 	if len(o.Slow) > 0 {
 		may.Class, may.Sign = "warn", "!"
 	}
@@ -102,7 +102,7 @@ func (o overview) Findings() (list []finding) {
 	return append(list, may)
 }
 
-// restartHint says what to do before a node is restarted while others are slow.
+// restartHint warns against restarting a node while other nodes are slow.
 func restartHint(slow []slowNode, node string) string {
 	var others []string
 	for _, n := range slow {
@@ -113,26 +113,26 @@ func restartHint(slow []slowNode, node string) string {
 	if others == nil {
 		return ""
 	}
-	return " But first see why " + strings.Join(others, ", ") + " is slow: meanwhile, writes may have to wait for it."
+	return " First find out why " + strings.Join(others, ", ") + " is slow: during the restart, writes may have to wait for it."
 }
 
-// regionView is a region as the map shows it.
+// regionView is a region on the topology map.
 type regionView struct {
 	client.Region
 	Distances string
 	Nodes     []nodeView
 }
 
-// nodeView is a node on the map.
+// nodeView is a node on the topology map.
 type nodeView struct {
 	ID, Class, Sign, Says string
 	Replicas              []replicaView
 }
 
-// replicaView is what a node does for a group.
+// replicaView is a node's role in one group.
 type replicaView struct{ Group, Class, Says string }
 
-// Map returns the regions with their nodes, and what each node does.
+// Map returns the topology map: regions, their nodes, and each node's replicas.
 func (o overview) Map() (all []regionView) {
 	for _, r := range o.Regions {
 		p := regionView{Region: r}
@@ -145,11 +145,11 @@ func (o overview) Map() (all []regionView) {
 			if m.Region != r.Name {
 				continue
 			}
-			n := nodeView{ID: m.ID, Class: "good", Sign: "✓", Says: "answers"}
+			n := nodeView{ID: m.ID, Class: "good", Sign: "✓", Says: "up"}
 			if m.Status != "alive" {
 				n.Class, n.Sign, n.Says = "bad", "✕", m.Status
 			} else if len(o.Status.Needs(m.ID)) > 0 {
-				n.Class, n.Sign, n.Says = "warn", "!", "must not stop now"
+				n.Class, n.Sign, n.Says = "warn", "!", "needed for quorum"
 			} else if len(slowOn(o.Slow, m.ID)) > 0 {
 				n.Class, n.Sign, n.Says = "warn", "!", "slow"
 			}
@@ -166,25 +166,26 @@ func (o overview) Map() (all []regionView) {
 }
 
 func newReplicaView(g client.Group, r client.Replica) replicaView {
-	s := replicaView{g.Group, "votes", "votes"}
+	s := replicaView{g.Group, "votes", "voter"}
 	if r.Suffrage == "learner" {
-		s.Class, s.Says = "learns", "copies"
+		s.Class, s.Says = "learns", "learner"
 	}
 	if r.Node == g.Leader {
-		s.Class, s.Says = "leads", "leads"
+		s.Class, s.Says = "leads", "leader"
 	}
 	if r.Lag > 0 {
-		s.Says += fmt.Sprintf(", lacks %d", r.Lag)
+		s.Says += fmt.Sprintf(", lag %d", r.Lag)
 	}
 	return s
 }
 
-// statusLabel is a text with the class that gives it its colour.
+// statusLabel is a text with the CSS class that colors it.
 type statusLabel struct{ Class, Text string }
 
-// Headline says how the cluster is, by the judgement of the node.
+// Headline summarizes the cluster's health as reported by the node.
 func (o overview) Headline() statusLabel {
-	v := statusLabel{"good", "all groups are served"}
+	v := statusLabel{"good", "healthy"}
+	var degraded []string
 	for _, g := range o.Status.Health {
 		voters := 0
 		for _, r := range g.Replicas {
@@ -194,30 +195,31 @@ func (o overview) Headline() statusLabel {
 		}
 		switch {
 		case !g.Readable:
-			return statusLabel{"bad", "group " + g.Group + " is not served"}
+			return statusLabel{"bad", "group " + g.Group + " is unavailable"}
 		case !g.Writable:
-			v = statusLabel{"bad", "group " + g.Group + " cannot be written"}
-		case g.Spare == 0 && voters > 2 && v.Class == "good":
-			v = statusLabel{"warn", "all groups are served, but one has no voter to spare"}
+			v = statusLabel{"bad", "group " + g.Group + " is read-only"}
+		case g.Spare == 0 && voters > 2 && v.Class != "bad":
+			degraded = append(degraded, g.Group)
+			v = statusLabel{"warn", "degraded: one more failure loses quorum in " + strings.Join(degraded, ", ")}
 		}
 	}
 	if !o.Status.Healthy && v.Class != "bad" {
-		v = statusLabel{"bad", "not healthy"}
+		v = statusLabel{"bad", "unhealthy"}
 	}
 	return v
 }
 
-// Served says what a group can do.
+// Served describes a group's availability for reads and writes.
 func (o overview) Served(group string) statusLabel {
 	for _, g := range o.Status.Health {
 		switch {
 		case g.Group != group:
 		case g.Writable:
-			return statusLabel{"good", "read and written"}
+			return statusLabel{"good", "read-write"}
 		case g.Readable:
-			return statusLabel{"bad", "only read"}
+			return statusLabel{"bad", "read-only"}
 		default:
-			return statusLabel{"bad", "neither read nor written"}
+			return statusLabel{"bad", "unavailable"}
 		}
 	}
 	return statusLabel{}

@@ -11,23 +11,24 @@ import (
 )
 
 const (
-	// A value is high if it is more than high times what is usual.
+	// A sample is slow if it exceeds slowFactor times the baseline.
 	slowFactor = 4
-	// minSlowSamples is how many values have to be high until a node counts as slow. It is slow until as many as calm are not.
+	// A node counts as slow after minSlowSamples slow samples, until minNormalSamples consecutive normal ones.
 	minSlowSamples, minNormalSamples = 3, 2
-	// minBaselineSamples is how many values a node needs until its own past says what is usual.
+	// minBaselineSamples is the number of samples needed for a baseline.
 	minBaselineSamples = 12
 )
 
-// latencyMetrics are the measures that show a slow node, what they count, and the time in µs up to which a value is never high.
+// latencyMetrics lists the metrics that reveal a slow node, each with a label and a floor in µs up to which no
+// sample is slow.
 var latencyMetrics = []struct {
 	what, counts string
 	least        int64
 }{
-	{"command-p99", "commands", 20_000}, {"commit-p99", "log entries", 20_000}, {"sync-p99", "writes to its disk", 20_000},
+	{"command-p99", "command", 20_000}, {"commit-p99", "commit", 20_000}, {"sync-p99", "fsync", 20_000},
 }
 
-// slowPeriod is a time in which a measure of a node was high.
+// slowPeriod is a period in which one latency metric of a node was high.
 type slowPeriod struct {
 	node, counts   string
 	from, to       int64 // Unix time in seconds
@@ -35,7 +36,7 @@ type slowPeriod struct {
 	most, baseline int64 // µs
 }
 
-// slowPeriods returns when nodes were slow in the last hour.
+// slowPeriods returns the slow periods of all nodes in the last hour.
 func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
 	for _, w := range latencyMetrics {
 		for _, n := range all {
@@ -48,7 +49,7 @@ func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
 				}
 				counts := w.counts
 				if group != "" {
-					counts += " of group " + group
+					counts += " in group " + group
 				}
 				for _, r := range runs(values, max(slowFactor*baseline, w.least)) {
 					list = append(list, slowPeriod{n.Node, counts, n.From + int64(r.first)*n.Step, n.From + int64(r.last)*n.Step, r.ongoing, r.most, baseline})
@@ -59,7 +60,8 @@ func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
 	return list
 }
 
-// seriesOf returns the values of a measure by group. A node has one disk for all groups, so what is measured there counts together.
+// seriesOf returns a metric's samples by group. All groups share one disk, so sync latencies are combined into
+// a single series.
 func seriesOf(n client.NodeHistory, what string) map[string][]int64 {
 	series := map[string][]int64{}
 	for _, s := range n.Series {
@@ -78,8 +80,9 @@ func seriesOf(n client.NodeHistory, what string) map[string][]int64 {
 	return series
 }
 
-// baseline returns what is usual for a measure of a node, -1 if that is not known. That is the lowest quarter of its own values, because the
-// node may have been slow for most of the time. For disks it is also the median of the other nodes in the region, if that is lower.
+// baseline returns a node's normal value of a metric, or -1 if unknown. It is the 25th percentile of the node's
+// own samples, because the node may have been slow most of the time. For disk syncs, the median of the region's
+// other nodes applies if it is lower.
 func baseline(all []client.NodeHistory, n client.NodeHistory, what string, values []int64) int64 {
 	baseline := int64(-1)
 	if own := sorted(values); len(own) >= minBaselineSamples {
@@ -100,24 +103,24 @@ func baseline(all []client.NodeHistory, n client.NodeHistory, what string, value
 	return baseline
 }
 
-// sorted returns the values that are not missing.
+// sorted returns the samples in ascending order, without the missing ones.
 func sorted(values []int64) []int64 {
 	list := slices.DeleteFunc(slices.Clone(values), func(v int64) bool { return v < 0 })
 	slices.Sort(list)
 	return list
 }
 
-// run is a part of a series in which the values are above a limit.
+// run is a range of samples above a limit.
 type run struct {
 	first, last int
 	most        int64
-	ongoing     bool // up to the end of the series
+	ongoing     bool // the run extends to the end of the series
 }
 
-// runs returns the parts of a series that are above a limit. Values that are missing say nothing.
+// runs returns the ranges of samples above limit. Missing samples are ignored.
 func runs(values []int64, limit int64) (list []run) {
 	var r run
-	above, below := 0, 0 // how many values of r are above the limit, and how many since then are not
+	above, below := 0, 0 // samples of r above the limit, and consecutive samples below it since
 	for i, v := range values {
 		switch {
 		case v > limit:
@@ -142,13 +145,13 @@ func runs(values []int64, limit int64) (list []run) {
 }
 
 func (t slowPeriod) String() string {
-	return fmt.Sprintf("of a hundred %s, one took up to %s (usually %s)", t.counts, micros(t.most), micros(t.baseline))
+	return fmt.Sprintf("%s p99 up to %s (baseline %s)", t.counts, micros(t.most), micros(t.baseline))
 }
 
-// slowNode is a node that is slow now.
+// slowNode describes a node that is currently slow.
 type slowNode struct{ Node, Text string }
 
-// slowNow says which nodes are slow, since when, and why they count as slow.
+// slowNow describes the nodes that are currently slow: since when, and by which metrics.
 func slowNow(all []client.NodeHistory) (list []slowNode) {
 	times := slices.DeleteFunc(slowPeriods(all), func(t slowPeriod) bool { return !t.ongoing })
 	for _, n := range all {
@@ -170,17 +173,17 @@ func slowNow(all []client.NodeHistory) (list []slowNode) {
 	return list
 }
 
-// slowOn returns what is said of one node, or of all if node is "".
+// slowOn filters slow by node. An empty node selects all.
 func slowOn(slow []slowNode, node string) []slowNode {
 	return slices.DeleteFunc(slices.Clone(slow), func(s slowNode) bool { return node != "" && s.Node != node })
 }
 
-// slowEvents returns when nodes became slow, and when they were fast again.
+// slowEvents returns an event for the start and the end of each slow period.
 func slowEvents(all []client.NodeHistory) (list []client.Event) {
 	for _, t := range slowPeriods(all) {
 		list = append(list, client.Event{At: t.from * 1000, Node: t.node, What: "the node became slow: " + t.String()})
 		if !t.ongoing {
-			list = append(list, client.Event{At: t.to * 1000, Node: t.node, What: "the node is not slow any more: its " + t.counts + " take as long as usual"})
+			list = append(list, client.Event{At: t.to * 1000, Node: t.node, What: "the node recovered: latency of " + t.counts + " is back to normal"})
 		}
 	}
 	return list

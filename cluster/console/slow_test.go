@@ -9,7 +9,7 @@ import (
 	"phonond/client"
 )
 
-// history returns nodes with an hour of one measure each. The value of node i at minute m is f(i, m).
+// history returns the history of one metric for several nodes. Node i has the value f(i, m) in minute m.
 func history(what, group string, nodes int, minutes int, f func(node, minute int) int64) (all []client.NodeHistory) {
 	for i := range nodes {
 		values := make([]int64, minutes*6)
@@ -29,7 +29,7 @@ func slowNodes(all []client.NodeHistory) (names []string) {
 	return names
 }
 
-// TestSlowNodeDetectionComparesWithBaseline: a node counts as slow for as long as it is, and others do not.
+// A node counts as slow only while its latency exceeds its baseline.
 func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 	slowFrom := func(minute int) func(int, int) int64 {
 		return func(node, m int) int64 {
@@ -59,7 +59,7 @@ func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 	}
 }
 
-// TestSingleOutlierDoesNotStartOrEndSlowPeriod: single values neither begin nor end a slow time.
+// A run needs several samples to start and to end.
 func TestSingleOutlierDoesNotStartOrEndSlowPeriod(t *testing.T) {
 	values := []int64{1, 9, 1, 1, 9, 8, -1, 1, 9, 1, -1, 1, 9, 9, 9}
 	want := []run{{first: 4, last: 8, most: 9}, {first: 12, last: 14, most: 9, ongoing: true}}
@@ -68,7 +68,7 @@ func TestSingleOutlierDoesNotStartOrEndSlowPeriod(t *testing.T) {
 	}
 }
 
-// TestSlowPeriodsAppearInEventLog: the list of what happened says when a node became slow, and when it was fast again.
+// The event log records when a node became slow and when it recovered.
 func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 	all := history("sync-p99", "g", 3, 60, func(node, m int) int64 {
 		if node == 2 && m >= 10 && m < 12 {
@@ -77,12 +77,12 @@ func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 		return 2_000
 	})
 	got := events(all, "c").Other.Latest
-	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: of a hundred writes to its disk, one took up to 300ms (usually 2ms)" || got[0].At != 770_000 {
+	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: fsync p99 up to 300ms (baseline 2ms)" || got[0].At != 770_000 {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestNodeHistoryPageComparesWithRegionPeers: the page of one node compares it with its neighbours, as the first page does.
+// The history page of one node uses the same baseline as the overview.
 func TestNodeHistoryPageComparesWithRegionPeers(t *testing.T) {
 	history := l{}
 	for node, took := range map[string]int{"a-1": 300_000, "a-2": 1000, "a-3": 1000} {

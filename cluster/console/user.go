@@ -13,7 +13,7 @@ import (
 	"phonond/client"
 )
 
-// user is what the console has for one user: connections with the rights of this user.
+// user holds the connections that run with one user's ACL rights, and that user's cached history.
 type user struct {
 	client.Admin
 	client *client.Client
@@ -23,10 +23,10 @@ type user struct {
 	hour      []client.NodeHistory
 }
 
-// maxUsers is for how many users there are connections to the node.
+// maxUsers limits the number of users with open connections.
 const maxUsers = 16
 
-// user finds the connections of whoever has sent an HTTP request, or makes them.
+// user returns the connections of the request's user, creating them if needed.
 func (s *Console) user(r *http.Request) (*user, error) {
 	name, _, _ := r.BasicAuth()
 	s.mu.Lock()
@@ -37,7 +37,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 	for name, u := range s.users {
 		if len(s.users) >= maxUsers {
 			delete(s.users, name)
-			time.AfterFunc(timeout, func() { u.client.Close() }) // it may be in use
+			time.AfterFunc(timeout, func() { u.client.Close() }) // a request may still be using it
 		}
 	}
 	u, err := s.connect(name, "")
@@ -47,7 +47,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 	return u, err
 }
 
-// connect returns new connections of a user.
+// connect creates a client that runs as the named user.
 func (s *Console) connect(name, addr string) (*user, error) {
 	c, err := client.New(client.Config{
 		Addrs: []string{"node:0"}, Timeout: timeout, PoolSize: 4,
@@ -59,11 +59,11 @@ func (s *Console) connect(name, addr string) (*user, error) {
 	return &user{Admin: c.Admin(), client: c}, nil
 }
 
-// historyCacheTTL is how old the last hour may be. The nodes add values every ten seconds.
+// historyCacheTTL is how long the history is cached. Nodes add a sample every ten seconds.
 const historyCacheTTL = 5 * time.Second
 
-// lastHour returns the last hour of all nodes, and as that of a node without a name the locks that were taken by force. The caller must not
-// change it.
+// lastHour returns the history of all nodes. Forced lock releases are appended as the events of an unnamed
+// node. The caller must not modify the result.
 func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -76,10 +76,10 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 		return nil, err
 	}
 	forced := client.NodeHistory{From: all[0].From, Step: all[0].Step, Series: []client.Measure{}, Events: []client.Event{}}
-	audits, _ := u.Audits(ctx) // the user may not see them
+	audits, _ := u.Audits(ctx) // ignore errors: the user may lack permission
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
-			what := fmt.Sprintf("lock %s was taken from %s: %s", a.Key, cmp.Or(a.Owner, a.Holder, "its holder"), a.Reason)
+			what := fmt.Sprintf("lock %s of %s was released by force: %s", a.Key, cmp.Or(a.Owner, a.Holder, "its holder"), a.Reason)
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}

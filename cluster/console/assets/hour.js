@@ -1,9 +1,9 @@
-// Draws the measures of the last hour, one chart for each, with a line for each node or group. What happened is a vertical line in all charts.
+// Draws one chart per metric for the last hour, with a line per node or group. Events are vertical lines in all charts.
 'use strict'
 const measures = [
-  ['commands', 'Commands a second', 1], ['command-p99', 'Commands, 99th percentile in ms', 1000], ['command-p50', 'Commands, median in ms', 1000],
-  ['commits', 'Log entries a second', 1], ['commit-p99', 'Log entries, 99th percentile in ms', 1000], ['sync-p99', 'Writes to the disk, 99th percentile in ms', 1000],
-  ['waiting', 'Waiting clients', 1], ['lock-wait-p99', 'Waits for locks, 99th percentile in ms', 1000], ['sessions', 'Sessions', 1], ['clients', 'Clients', 1], ['memory', 'Memory, MiB', 1 << 20],
+  ['commands', 'Commands per second', 1], ['command-p99', 'Command latency p99, ms', 1000], ['command-p50', 'Command latency p50, ms', 1000],
+  ['commits', 'Commits per second', 1], ['commit-p99', 'Commit latency p99, ms', 1000], ['sync-p99', 'fsync latency p99, ms', 1000],
+  ['waiting', 'Blocked clients', 1], ['lock-wait-p99', 'Lock wait p99, ms', 1000], ['sessions', 'Sessions', 1], ['clients', 'Clients', 1], ['memory', 'Memory, MiB', 1 << 20],
 ]
 const colours = ['#1f77b4', '#d95f02', '#2ca02c', '#9467bd', '#c2185b', '#8c564b', '#17889a', '#7f7f7f'], dashes = [[], [6, 3], [2, 2], [8, 3, 2, 3]]
 const charts = new Map(), place = document.getElementById('charts')
@@ -26,7 +26,7 @@ function marked(u) {
   u.ctx.restore()
 }
 
-// lines returns the times, and a line for each node that has a measure, which may be that of a group.
+// lines returns the timestamps and the series of one metric, per node or per replica.
 function lines(nodes, what, unit) {
   const step = nodes[0].step, steps = t => Math.round(t / step), all = []
   let first = Infinity, last = 0
@@ -63,7 +63,7 @@ async function draw() {
     const box = place.appendChild(document.createElement('div'))
     box.className = 'chart'
     box.setAttribute('role', 'img')
-    box.setAttribute('aria-label', title + '. The table below has the present and the largest values.')
+    box.setAttribute('aria-label', title + '. The table below has the current and peak values.')
     const plot = new uPlot({
       title, width: box.clientWidth, height: 180, cursor: {sync: {key: 'hour'}}, hooks: {draw: [marked]},
       axes: [{stroke: text, grid, values: (_, times) => times.map(t => clock(t, times[1] - times[0] < 60))}, {stroke: text, grid, size: 60}], scales: {y: {range: (_, low, high) => [0, Math.max(high * 1.05, 1)]}},

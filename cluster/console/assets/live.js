@@ -1,5 +1,4 @@
-// Shows the present state every two seconds. What a person does on the page stays: the focus, a selection, text in a form, and how far a
-// table was scrolled.
+// Refreshes the page every two seconds, preserving focus, text selection, form input and scroll positions.
 'use strict'
 setInterval(async () => {
   const main = document.querySelector('main'), stale = document.getElementById('stale')
@@ -11,7 +10,7 @@ setInterval(async () => {
     if (!reply.ok) throw new Error(reply.status)
     const next = new DOMParser().parseFromString(await reply.text(), 'text/html').querySelector('main')
     const charts = main.querySelector('#charts')
-    if (charts) next.querySelector('#charts').replaceWith(charts) // they renew themselves
+    if (charts) next.querySelector('#charts').replaceWith(charts) // hour.js refreshes the charts
     const links = [...main.querySelectorAll('a, button, summary')], at = links.indexOf(document.activeElement)
     const same = at < 0 ? '' : links[at].outerHTML
     const open = [...main.querySelectorAll('details')].map(d => d.open)

@@ -7,11 +7,11 @@ import (
 	"strconv"
 )
 
-// defaultUser is the user of clients that name none.
+// defaultUser is the user of requests without credentials.
 const defaultUser = "default"
 
-// authorize lets only those in who may see more than the probes, and execute a command, "" for any. The handler finds the user in
-// [http.Request.BasicAuth].
+// authorize admits only authenticated requests whose user may run command. An empty command requires no
+// permission. h finds the user in [http.Request.BasicAuth].
 func (s *Server) authorize(command string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, given := r.BasicAuth()
@@ -20,14 +20,14 @@ func (s *Server) authorize(command string, h http.Handler) http.Handler {
 		}
 		switch {
 		case s.cfg.NeedsCertificate() && !verified(r):
-			http.Error(w, "show a client certificate of the authorities in resp.tls.client_ca", http.StatusForbidden)
+			http.Error(w, "a client certificate signed by a CA in resp.tls.client_ca is required", http.StatusForbidden)
 		case !s.cfg.HasPassword() && !trusted(r):
-			http.Error(w, "this node has no password, so only clients on its own machine may see this page: set resp.password", http.StatusForbidden)
+			http.Error(w, "this node has no password, so only local clients may view this page: set resp.password", http.StatusForbidden)
 		case (given || s.cfg.HasPassword()) && !s.cfg.Login(user, password):
 			w.Header().Set("WWW-Authenticate", `Basic realm="phonond", charset="UTF-8"`)
-			http.Error(w, "the user and the password are those of the Redis port; if there are no users, the user is default", http.StatusUnauthorized)
+			http.Error(w, "log in with the credentials of the Redis port; without ACL users, the user name is default", http.StatusUnauthorized)
 		case command != "" && !s.cfg.Allowed(user, command):
-			http.Error(w, "user "+strconv.Quote(user)+" needs the right to the command "+command, http.StatusForbidden)
+			http.Error(w, "user "+strconv.Quote(user)+" needs permission for the command "+command, http.StatusForbidden)
 		default:
 			r.SetBasicAuth(user, "")
 			h.ServeHTTP(w, r)
@@ -35,7 +35,7 @@ func (s *Server) authorize(command string, h http.Handler) http.Handler {
 	})
 }
 
-// trusted reports whether a client without a password is on this machine, or has a certificate that was verified.
+// trusted reports whether a client without a password is local or has a verified certificate.
 func trusted(r *http.Request) bool {
 	if verified(r) {
 		return true
@@ -44,11 +44,11 @@ func trusted(r *http.Request) bool {
 	return err == nil && peer.Addr().Unmap().IsLoopback() && isLocalHostHeader(r.Host)
 }
 
-// verified reports whether the client has shown a certificate that TLS accepts.
+// verified reports whether the client presented a certificate that passed verification.
 func verified(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
-// isLocalHostHeader reports whether a URL with this host was meant for this machine. With any other name, it may come from a
-// foreign page in a browser here, whose name was made to point to this machine.
+// isLocalHostHeader reports whether a Host header is localhost or an IP address. Any other name may indicate
+// DNS rebinding by a foreign page in a local browser.
 func isLocalHostHeader(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -1,5 +1,5 @@
-// Package httpserver is a node's HTTP port: probes for supervisors and load balancers, metrics, profiles, and the pages of the console. It knows the node only
-// by the functions in [Config].
+// Package httpserver serves a node's HTTP port: health probes, metrics, profiles and the console. Package
+// cluster starts it. It reaches the node only through the functions in [Config].
 package httpserver
 
 import (
@@ -18,21 +18,21 @@ import (
 
 // Config is the configuration of a [Server].
 type Config struct {
-	// TLS returns by GetConfigForClient what each connection uses. It is nil for plain connections.
+	// TLS supplies each connection's configuration through GetConfigForClient. Nil disables TLS.
 	TLS *tls.Config
-	// HasPassword reports whether clients need a password, which Login checks. Without one, only clients on this machine, and
-	// those with a certificate that TLS has verified, may see more than the probes.
+	// HasPassword reports whether clients need a password, which Login checks. Without one, pages other than
+	// the probes are restricted to local clients and those with a verified certificate.
 	HasPassword func() bool
 	// NeedsCertificate reports whether clients need a certificate. The probes do not.
 	NeedsCertificate func() bool
 	Login            func(user, password string) bool
-	// Allowed reports whether a user may execute a command of the Redis port, as which a page counts.
+	// Allowed reports whether a user may run a RESP command. Metrics require INFO, and profiles DEBUG.
 	Allowed func(user, command string) bool
-	// Alive checks that this process works. If the process hangs, it does not return.
+	// Alive is the liveness check. It blocks if the process hangs.
 	Alive func() error
-	// Serves returns nil if the node serves clients now, or, if group is not empty, if that group answers. Ready returns nil if
-	// the node has what it is to have, so that another node may stop, or if the group can be read and written. The error is
-	// [health.ErrNoGroup] if there is no such group.
+	// Serves returns nil if the node is serving clients or, if group is not empty, if that group responds.
+	// Ready returns nil if the node has caught up, so that another node may be stopped, or if the group is
+	// readable and writable. Both return [ErrNoGroup] for an unknown group.
 	Serves  func(ctx context.Context, group string) error
 	Ready   func(ctx context.Context, group string) error
 	Metrics http.Handler
@@ -41,15 +41,14 @@ type Config struct {
 }
 
 const (
-	// probeTimeout is the longest time for a probe. Supervisors usually give up a moment later.
+	// probeTimeout bounds a probe. Supervisors usually time out shortly after.
 	probeTimeout = 5 * time.Second
-	// headerTimeout is how long a client may take to send the head of a request, and idleTimeout how long it may be silent
-	// between two requests.
+	// headerTimeout bounds reading the request headers, and idleTimeout the wait between requests.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = time.Minute
 	maxHeader     = 16 << 10
-	// readTimeout is how long a client may take to send a whole request, and writeTimeout how long until it has read the reply.
-	// Profiles extend the latter by their duration.
+	// readTimeout bounds reading a whole request, and writeTimeout writing the response. Profiles extend
+	// writeTimeout by their duration.
 	readTimeout  = 10 * time.Second
 	writeTimeout = time.Minute
 )
@@ -62,14 +61,14 @@ type Server struct {
 	alive singleFlight
 }
 
-// New returns a server. [Server.Serve] opens it.
+// New returns a server. [Server.Serve] starts it.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, alive: singleFlight{check: cfg.Alive}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.livez)
 	mux.HandleFunc("GET /servez", probe(cfg.Serves, "serving"))
 	mux.HandleFunc("GET /readyz", probe(cfg.Ready, "ready"))
-	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks each command of the console
+	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks the ACL for each command that the console sends
 	mux.Handle("GET /metrics", s.authorize("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
 	profiles := make(limiter, maxProfiles)
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
@@ -89,7 +88,7 @@ func New(cfg Config) *Server {
 			conf = conf.Clone()
 			conf.NextProtos = []string{"h2", "http/1.1"}
 			if conf.ClientAuth == tls.RequireAndVerifyClientCert {
-				conf.ClientAuth = tls.VerifyClientCertIfGiven // a probe has none
+				conf.ClientAuth = tls.VerifyClientCertIfGiven // probes have no client certificate
 			}
 			return conf, nil
 		}}
@@ -120,7 +119,7 @@ func (s *Server) livez(w http.ResponseWriter, r *http.Request) {
 	writeProbeResult(w, s.alive.wait(ctx), "alive")
 }
 
-// probe returns the page of a probe about the node, or about the group that the request names.
+// probe returns a handler that checks the node, or the group named in the query string.
 func probe(check func(ctx context.Context, group string) error, okText string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
@@ -129,7 +128,7 @@ func probe(check func(ctx context.Context, group string) error, okText string) h
 	}
 }
 
-// writeProbeResult answers a probe.
+// writeProbeResult writes the status code and body of a probe.
 func writeProbeResult(w http.ResponseWriter, err error, okText string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")

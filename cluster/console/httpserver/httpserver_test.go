@@ -69,7 +69,7 @@ func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 		{"/readyz?group=east", "not ready: it has no leader\n", 503},
 		{"/readyz?group=wets", "there is no such group\n", 404},
 	} {
-		// Supervisors and load balancers on other machines ask without a password.
+		// Remote supervisors and load balancers send no password.
 		code, body := get(t, s, want.path, func(r *http.Request) { r.RemoteAddr, r.Host = "10.1.2.3:1234", "node.example" })
 		if code != want.code || body != want.body {
 			t.Errorf("%s: %d %q, want %d %q", want.path, code, body, want.code, want.body)
@@ -77,7 +77,7 @@ func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 	}
 }
 
-// TestLivenessProbesShareOneHungCheck: every probe of a process that hangs gets an answer, and all of them share one check.
+// While the liveness check hangs, every probe still gets a response, and only one check runs.
 func TestLivenessProbesShareOneHungCheck(t *testing.T) {
 	checks, hang := make(chan struct{}, 10), make(chan struct{})
 	s := server(func(c *Config) {
@@ -91,16 +91,16 @@ func TestLivenessProbesShareOneHungCheck(t *testing.T) {
 	defer cancel()
 	for range 3 {
 		code, body := get(t, s, "/livez", func(r *http.Request) { *r = *r.WithContext(soon) })
-		if code != 503 || !strings.HasPrefix(body, "not alive: the check did not end") {
+		if code != 503 || !strings.HasPrefix(body, "not alive: liveness check timed out") {
 			t.Errorf("%d %q", code, body)
 		}
 	}
 	if len(checks) != 1 {
-		t.Errorf("%d checks were begun", len(checks))
+		t.Errorf("%d checks were started, want 1", len(checks))
 	}
 	close(hang)
 	if code, body := get(t, s, "/livez", nil); code != 200 || body != "alive\n" {
-		t.Errorf("after it: %d %q", code, body)
+		t.Errorf("/livez after the check returned = %d %q, want 200", code, body)
 	}
 }
 

@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// maxConns is the highest number of connections. A further one evicts another, because it may be a probe: that is not known
-	// before its request is read.
+	// maxConns limits the number of connections. A new one evicts an old one rather than being rejected,
+	// because it may be a probe, which is unknown until its request is read.
 	maxConns = 64
-	// minConnAge is how long a connection is safe from eviction. Without it, clients that reconnect at once would evict a
-	// probe before it is answered.
+	// minConnAge is how long a connection is safe from eviction. Without it, clients that reconnect immediately
+	// would evict a probe before it is answered.
 	minConnAge = 250 * time.Millisecond
-	// maxStreams is the highest number of concurrent requests on an HTTP/2 connection.
+	// maxStreams limits the concurrent requests on an HTTP/2 connection.
 	maxStreams = 16
 )
 
-// The highest numbers of requests in progress. A handler may outlive its connection, so maxConns does not bound them. Each kind
-// has its own limit, so that the console cannot starve scrapes.
+// Limits on concurrent requests. A handler may outlive its connection, so maxConns does not bound them.
+// Separate limits keep the console from starving scrapes.
 const (
 	maxConsoleRequests = 32
 	maxScrapes         = 8
@@ -40,8 +40,8 @@ type trackedConn struct {
 	accepted time.Time
 }
 
-// track is the hook [http.Server.ConnState]. The server accepts no connection while it runs for a new one, so further clients
-// wait in the listen backlog, in order.
+// track is the [http.Server.ConnState] hook. While it blocks on a new connection the server accepts no other,
+// so further clients queue in the listen backlog.
 func (s *connSet) track(c net.Conn, state http.ConnState) {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn() // closing a TLS connection writes to it, which may block
@@ -58,7 +58,7 @@ func (s *connSet) track(c net.Conn, state http.ConnState) {
 	}
 }
 
-// admit adds a connection, or returns how long it takes until another one may be evicted for it.
+// admit adds a connection, or returns how long to wait until another one can be evicted.
 func (s *connSet) admit(c net.Conn) (wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *connSet) admit(c net.Conn) (wait time.Duration) {
 	return 0
 }
 
-// victim returns the index of the oldest connection of the host that has most.
+// victim returns the index of the oldest connection from the host with the most connections.
 func (s *connSet) victim() int {
 	counts, most := map[string]int{}, 0
 	for _, c := range s.open {
@@ -85,7 +85,7 @@ func (s *connSet) victim() int {
 	return slices.IndexFunc(s.open, func(c trackedConn) bool { return counts[c.host] == most })
 }
 
-// limiter bounds the number of requests in progress by its capacity.
+// limiter is a semaphore that bounds concurrent requests.
 type limiter chan struct{}
 
 func (l limiter) wrap(h http.Handler) http.Handler {

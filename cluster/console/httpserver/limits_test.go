@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// pipeListener is a listener in memory. Like a listen backlog, it accepts clients in the order of their arrival.
+// pipeListener is an in-memory listener. Like a listen backlog, it accepts clients in FIFO order.
 type pipeListener struct {
 	backlog chan net.Conn
 	closed  context.Context
@@ -69,7 +69,7 @@ func selfSigned(t *testing.T) *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return conf, nil }}
 }
 
-// TestConnectionFloodDoesNotStarveProbes has many clients hold connections, and reconnect as soon as they lose them.
+// Many clients hold connections and reconnect as soon as they are evicted.
 func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 	const clients = 3 * maxConns
 	for name, test := range map[string]struct {
@@ -121,7 +121,7 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 						}
 					}()
 				}
-				defer time.Sleep(probeTimeout) // for the goroutines to end
+				defer time.Sleep(probeTimeout) // let the goroutines exit
 				defer ln.Close()
 				for _, probe := range []struct {
 					host byte
@@ -133,7 +133,7 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 					if test.tls {
 						c = tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 					}
-					time.Sleep(minConnAge / 2) // the network
+					time.Sleep(minConnAge / 2) // network delay
 					io.WriteString(c, "GET "+probe.path+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 					if reply, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || reply.StatusCode != http.StatusOK {
 						t.Errorf("%s: %v, %v", probe.path, reply, err)

@@ -6,13 +6,13 @@ import (
 	"sync"
 )
 
-// singleFlight runs a check that may hang. All who ask meanwhile wait for the same result, so that a process that hangs does not
-// collect goroutines.
+// singleFlight runs a check that may hang. Concurrent callers share one run, so that a hung process does not
+// accumulate goroutines.
 type singleFlight struct {
 	check func() error
 
 	mu       sync.Mutex
-	inFlight *result // the check that has not ended, or nil
+	inFlight *result // the running check, or nil
 }
 
 type result struct {
@@ -39,6 +39,6 @@ func (s *singleFlight) wait(ctx context.Context) error {
 	case <-r.done:
 		return r.err
 	case <-ctx.Done():
-		return fmt.Errorf("the check did not end: %w", ctx.Err())
+		return fmt.Errorf("liveness check timed out: %w", ctx.Err())
 	}
 }

@@ -53,7 +53,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 			t.Errorf("LOCK.TOP does not find phonon's lock by its owner: %v", v)
 		}
 		for key, offered := range map[string]bool{"data": false, "for-ever": false, "of-redis-py": true, "of-phonon.lock": true, "native": true} {
-			if page, _ := c.browse("us-1", "locker", "/lock?key="+key, nil); strings.Contains(page, secret) || strings.Contains(page, "Take it") != offered {
+			if page, _ := c.browse("us-1", "locker", "/lock?key="+key, nil); strings.Contains(page, secret) || strings.Contains(page, "Force release") != offered {
 				t.Errorf("the page of %s:\n%s", key, page)
 			}
 		}
@@ -99,7 +99,7 @@ func TestOrdinaryStringsDuringUpgrade(t *testing.T) {
 		admin.Do("SET", "data", "s3cret")
 		token := fmt.Sprint(admin.Do("LOCK.ACQUIRE", "next", "worker", "1000").Elems[0].Int - 1)
 		said, _ := c.browse("us-1", "locker", "/lock", url.Values{"key": {"data"}, "token": {token}, "reason": {"why not"}})
-		if !strings.Contains(said, "is not a lock") || admin.Do("EXISTS", "data").Int != 1 {
+		if !strings.Contains(said, "not a lock") || admin.Do("EXISTS", "data").Int != 1 {
 			t.Errorf("the console takes an ordinary key: %s", said)
 		}
 		if v := locker.Do("LOCK.FORCE", "data", token); v.Int != 1 || !shows(admin.Do("LOCK.AUDIT"), "s3cret") {

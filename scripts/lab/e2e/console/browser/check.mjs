@@ -99,14 +99,14 @@ await visit('default', PASSWORD, {}, async (page, open) => {
   check(await page.evaluate(() => document.activeElement.textContent) === before, 'the focus is lost when the page refreshes itself')
 
   await open('/locks')
-  await page.getByRole('link', { name: 'Most wanted' }).click()
+  await page.getByRole('link', { name: 'Most waiters' }).click()
   check((await page.locator('tbody tr, table tr').nth(1).innerText()).startsWith('job:1'), 'the lock with most waiters is not the first one')
   await page.getByLabel('Find a lock').fill('job:3')
   await page.keyboard.press('Enter')
   await page.getByRole('link', { name: 'job:3', exact: true }).click()
   await page.getByLabel('Find a lock').fill('worker-3')
   await page.keyboard.press('Enter')
-  await main.getByText('Held or wanted by worker-3').waitFor()
+  await main.getByText('Held or awaited by worker-3').waitFor()
   await page.getByRole('link', { name: 'worker-3' }).first().click()
   check((await main.innerText()).includes('job:10'), 'the page of a holder does not show all its locks')
 
@@ -116,29 +116,29 @@ await visit('default', PASSWORD, {}, async (page, open) => {
 
   await open('/lock?key=job%3A5')
   await page.getByLabel('Reason').fill('checked by the browser')
-  await page.getByRole('button', { name: 'Take it' }).click()
-  await main.getByText('The lock was taken from its holder.').waitFor()
+  await page.getByRole('button', { name: 'Force release' }).click()
+  await main.getByText('The lock was released by force.').waitFor()
   await main.getByText('checked by the browser').waitFor()
 
   await open('/node?name=east-1')
-  const hand = page.getByRole('button', { name: 'Hand over' })
+  const hand = page.getByRole('button', { name: 'Transfer' })
   if (await hand.count()) {
     await hand.click()
-    await main.getByText('Other nodes lead').waitFor({ timeout: 30000 })
+    await main.getByText('Transferred leadership of').waitFor({ timeout: 30000 })
     await open('/hour')
     await main.getByText('phonon.transfer-leader', { exact: false }).first().waitFor({ timeout: 15000 })
   }
   await open('/hour')
   await main.getByText('the node does not answer').first().waitFor({ timeout: 15000 })
-  await main.getByText('job:5 was taken from worker-5: checked by the browser').first().waitFor({ timeout: 15000 })
+  await main.getByText('job:5 of worker-5 was released by force: checked by the browser').first().waitFor({ timeout: 15000 })
 
   await open('/')
-  await page.getByRole('link', { name: 'Where keys live, and what moves' }).click()
+  await page.getByRole('link', { name: 'Placement and migrations' }).click()
   for (const of of ['keys', 'replicas']) {
-    await page.getByRole('button', { name: `Pause the moves of ${of}` }).click()
-    await main.getByText(`No ${of} move until you go on.`).waitFor()
-    await page.getByRole('button', { name: `Go on with the moves of ${of}` }).click()
-    await main.getByText(`The moves of ${of} go on.`).waitFor()
+    await page.getByRole('button', { name: `Pause moving ${of}` }).click()
+    await main.getByText(`No ${of} move until you resume.`).waitFor()
+    await page.getByRole('button', { name: `Resume moving ${of}` }).click()
+    await main.getByText(`Resumed moving ${of}.`).waitFor()
   }
 })
 
