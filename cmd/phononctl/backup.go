@@ -19,13 +19,13 @@ import (
 )
 
 func (a *app) backup() *cobra.Command {
-	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Short: "write a backup of the whole cluster to a file, or to standard output for -", Args: argCount(1, 1)}
+	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Short: "back up the whole cluster to a file, or to standard output if FILE is -", Args: argCount(1, 1)}
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
 		return a.makeBackup(ctx, args[0])
 	})
-	verify := &cobra.Command{Use: "verify FILE", Short: "read a backup as a restore does, and show what it contains", Args: argCount(1, 1)}
+	verify := &cobra.Command{Use: "verify FILE", Short: "verify a backup and show its contents", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		in, err := openBackup(args[0])
 		if err != nil {
@@ -44,8 +44,8 @@ func (a *app) backup() *cobra.Command {
 	return c
 }
 
-// interruptible returns a context that the first ctrl-C, SIGTERM or closed terminal ends. The second one ends
-// phononctl at once.
+// interruptible returns a context that is canceled by the first SIGINT, SIGTERM or SIGHUP. A second signal
+// kills phononctl.
 func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	context.AfterFunc(ctx, stop)
@@ -59,24 +59,24 @@ func (a *app) job() (j *backup.Job, done func()) {
 }
 
 func openBackup(name string) (*os.File, error) {
-	info, err := os.Stat(name) // before it is opened, because opening a pipe waits for its writer
+	info, err := os.Stat(name) // before Open, which blocks on a FIFO until it has a writer
 	switch {
 	case name == "-" && err != nil:
-		return nil, errors.New("a backup cannot come from standard input, because it is read twice: store it in a file first")
+		return nil, errors.New("cannot read a backup from standard input, because it is read twice: store it in a file first")
 	case err != nil:
 		return nil, err
 	case info.IsDir():
-		return nil, fmt.Errorf("%s is a directory: name a file in it", name)
+		return nil, fmt.Errorf("%s is a directory, not a file", name)
 	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a file: a backup is read twice, so store it in a file first", name)
+		return nil, fmt.Errorf("%s is not a regular file, and a backup is read twice: store it in a file first", name)
 	}
 	return os.Open(name)
 }
 
-// fileError says what to do if a file is not usable.
+// fileError adds the file name to err, and advice if the backup is corrupt.
 func fileError(name string, err error) error {
 	if errors.Is(err, backup.ErrFile) {
-		return fmt.Errorf("%s: %w\nTake another copy of this backup, or an older one", name, err)
+		return fmt.Errorf("%s: %w\nUse another copy of this backup, or an older backup", name, err)
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }
@@ -88,11 +88,11 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 	if name == "-" {
 		if isTerminal(a.stdout) {
 			done()
-			return usageError{errors.New("a backup has no text for a terminal: name a file, or send it to another program")}
+			return usageError{errors.New("will not write a binary backup to a terminal: name a file, or pipe the output")}
 		}
-		signal.Ignore(syscall.SIGPIPE) // it would end phononctl without a word
+		signal.Ignore(syscall.SIGPIPE) // SIGPIPE would kill phononctl without an error message
 		if s, err = j.Create(ctx, a.stdout); errors.Is(err, syscall.EPIPE) {
-			err = errors.New("the program that reads it has ended too early")
+			err = errors.New("write to stdout: broken pipe")
 		}
 	} else {
 		err = replaceFile(name, func(w io.Writer) (err error) {
@@ -103,12 +103,12 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 	done()
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return errors.New("interrupted: there is no new backup")
+		return errors.New("interrupted: no backup was written")
 	case err != nil:
-		return fmt.Errorf("there is no new backup: %w", err)
+		return fmt.Errorf("backup failed: %w", err)
 	}
 	if err := j.Done(context.WithoutCancel(ctx), s); err != nil {
-		fmt.Fprintf(a.stderr, "phononctl: the backup is complete, but the cluster could not note its time: %v\n", err)
+		fmt.Fprintf(a.stderr, "phononctl: the backup is complete, but recording its time in the cluster failed: %v\n", err)
 	}
 	if name == "-" {
 		return printer{a.stderr, a.out.json}.summary(s)
@@ -116,25 +116,25 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 	return a.out.summary(s)
 }
 
-// replaceFile writes a file. An older file of that name is replaced only when all of the new one is on the disk.
+// replaceFile writes a file atomically: an existing file is replaced only after the new one has been synced.
 func replaceFile(name string, write func(io.Writer) error) (err error) {
 	switch info, err := os.Stat(name); {
 	case name == "":
-		return errors.New("the name of the file is empty")
-	case err != nil: // most likely there is none
+		return errors.New("the file name is empty")
+	case err != nil: // most likely it does not exist
 	case info.IsDir():
-		return fmt.Errorf("%s is a directory: name a file in it", name)
-	case !info.Mode().IsRegular(): // the new file would take the place of a device such as /dev/null
-		return fmt.Errorf("%s is not a file: to send a backup there, use - and redirect standard output", name)
+		return fmt.Errorf("%s is a directory, not a file", name)
+	case !info.Mode().IsRegular(): // the rename would replace a device such as /dev/null
+		return fmt.Errorf("%s is not a regular file: to write a backup there, use - and redirect standard output", name)
 	default:
-		if name, err = filepath.EvalSymlinks(name); err != nil { // a link stays a link
+		if name, err = filepath.EvalSymlinks(name); err != nil { // write through the symlink instead of replacing it
 			return err
 		}
 	}
 	dir := filepath.Dir(name)
-	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // only the owner may read it
+	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // mode 0600
 	if err != nil {
-		return fmt.Errorf("no file can be made in the directory %s: %w", dir, errors.Unwrap(err))
+		return fmt.Errorf("cannot create a file in the directory %s: %w", dir, errors.Unwrap(err))
 	}
 	defer func() {
 		if err != nil {
@@ -149,7 +149,7 @@ func replaceFile(name string, write func(io.Writer) error) (err error) {
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// summary writes what a backup contains.
+// summary prints the contents of a backup.
 func (p printer) summary(s backup.Summary) error {
 	return p.view(s, []string{"REGION", "KEYS", "LOCKS", "SEMAPHORES", "REFERENCES", "AS OF"}, func() (rows [][]string) {
 		for _, g := range s.Groups {
@@ -161,17 +161,17 @@ func (p printer) summary(s backup.Summary) error {
 
 func (a *app) restore() *cobra.Command {
 	cancel, inPlace := false, replaceFlags{}
-	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "load a backup into an empty cluster, or in place of the keys", Args: argCount(0, 1), Annotations: mutating}
-	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a restore that is under way, or was interrupted")
-	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "delete the keys that the cluster has, and load those of the backup in their place")
-	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: do that only for keys that begin with this `TEXT`")
-	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: change nothing, only check, and report what would be deleted and stored")
-	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` for a backup of what the cluster has before, or none; default: one in this directory")
+	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "restore a backup into an empty cluster, or replace the existing keys", Args: argCount(0, 1), Annotations: mutating}
+	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a running or interrupted restore")
+	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
+	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: replace only keys that start with `TEXT`")
+	c.Flags().BoolVar(&inPlace.dryRun, "dry-run", false, "with --replace: only validate, and report what would be deleted and stored")
+	c.Flags().StringVar(&inPlace.save, "save", "", "with --replace: new `FILE` in which to back up the existing keys first, or none (default: a file in the current directory)")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
-		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // such as from a variable that is not set
-			return usageError{errors.New("--prefix is empty, and nothing was done: leave it out to restore all keys")}
+		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // probably an unset shell variable
+			return usageError{errors.New("--prefix is empty, so nothing was done: omit it to restore all keys")}
 		}
 		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) {
 			return usageOf(c, args)
@@ -204,15 +204,15 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		case errors.Is(err, backup.ErrFile) || errors.Is(err, backup.ErrVersion):
 			err = fileError(name, err)
 		}
-		if begun { // without %w: main would add its advice for err, such as "Nothing was done", which is wrong here
-			return fmt.Errorf("%v\nThe cluster rejects clients until the backup is restored. Run the same command again, which begins anew, or \"phononctl restore --cancel\"", err)
+		if begun { // no %w: report would add advice such as "Nothing was done", which is wrong here
+			return fmt.Errorf("%v\nThe cluster rejects clients until the restore completes. Run the same command again to start over, or run \"phononctl restore --cancel\"", err)
 		}
 		return err
 	}
 	return a.out.view(r, nil, func() [][]string {
 		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), inMs(r.TookMs).Round(time.Second/10))}}
 		if expired := r.Keys() - r.Restored; expired > 0 {
-			rows = append(rows, []string{"expired since", plural(expired, "key")})
+			rows = append(rows, []string{"expired since the backup", plural(expired, "key")})
 		}
 		for _, g := range r.Groups {
 			rows = append(rows, []string{"as of", formatTime(g.TimeMs) + " in region " + g.Group.Group})

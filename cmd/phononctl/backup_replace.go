@@ -13,7 +13,7 @@ import (
 	"phonond/cmd/phononctl/backup"
 )
 
-// replaceFlags are the flags of a restore in place.
+// replaceFlags holds the flags of an in-place restore.
 type replaceFlags struct {
 	wanted, dryRun bool
 	prefix, save   string
@@ -33,7 +33,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		return err
 	}
 	if err := o.writable(); err != nil {
-		return fmt.Errorf("the cluster is as it was: %w", err)
+		return fmt.Errorf("the cluster is unchanged: %w", err)
 	}
 	if o.save == "" {
 		o.save = "before-restore-" + time.Now().UTC().Format("20060102T150405.000Z") + ".backup"
@@ -44,7 +44,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		if o.save == "none" {
 			return nil
 		}
-		err := o.unused() // again: the look before may have been long ago
+		err := o.unused() // check again: the first check may have been long ago
 		if err == nil {
 			err = replaceFile(o.save, write)
 		}
@@ -54,7 +54,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	done()
 	if saved {
 		r.Saved = o.save
-		fmt.Fprintf(a.stderr, "phononctl: %s has the keys that the cluster had before\n", o.save)
+		fmt.Fprintf(a.stderr, "phononctl: saved the previous keys to %s\n", o.save)
 	}
 	switch {
 	case err == nil:
@@ -62,7 +62,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	case errors.Is(err, backup.ErrRecovered):
 		return err
 	case errors.Is(err, backup.ErrCommitted):
-		return fmt.Errorf("%v\nThe cluster completes it by itself: phononctl status says when it has%s", err, o.undo(saved))
+		return fmt.Errorf("%v\nThe cluster will complete the restore; phononctl status shows when it is done%s", err, o.undo(saved))
 	case errors.Is(err, backup.ErrRolledBack):
 		return fmt.Errorf("%w: this command has changed nothing", err)
 	case ctx.Err() != nil:
@@ -71,12 +71,12 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		err = fileError(name, err)
 	}
 	if pending {
-		return fmt.Errorf("%v\nIt is not known whether the restore is committed. The cluster replaces all of these keys or none by itself: phononctl status says when it has%s", err, o.undo(saved))
+		return fmt.Errorf("%v\nIt is unknown whether the restore committed. The cluster will replace either all of the keys or none; phononctl status shows when it is done%s", err, o.undo(saved))
 	}
 	return unchanged(ctx, j, err)
 }
 
-// undo says how to get the keys from before the restore back.
+// undo returns the command that restores the saved keys, as a suffix for an error message.
 func (o replaceFlags) undo(saved bool) string {
 	if !saved {
 		return ""
@@ -88,40 +88,40 @@ func (o replaceFlags) undo(saved bool) string {
 	return ". To undo it afterwards: " + command + o.save
 }
 
-// checkSaveIsNotSource returns an error if what the cluster has before would take the place of the backup that is restored.
+// checkSaveIsNotSource returns an error if --save names the backup being restored.
 func (o replaceFlags) checkSaveIsNotSource(in *os.File) error {
 	target, err := os.Stat(o.save) // follows links
 	if o.save == "none" || err != nil {
 		return nil
 	}
 	if info, err := in.Stat(); err != nil || os.SameFile(info, target) {
-		return errors.Join(err, fmt.Errorf("--save: %s is the backup that is to be restored, and nothing was done: name a new file", o.save))
+		return errors.Join(err, fmt.Errorf("--save: %s is the backup being restored, so nothing was done: name a new file", o.save))
 	}
 	return nil
 }
 
-// writable returns an error if the file for what the cluster has before cannot be made.
+// writable returns an error if the --save file cannot be created.
 func (o replaceFlags) writable() error {
 	if o.save == "none" {
 		return nil
 	}
 	f, err := os.CreateTemp(filepath.Dir(o.save), ".phononctl-*")
 	if err != nil {
-		return fmt.Errorf("--save: no file can be made in the directory %s: %w", filepath.Dir(o.save), errors.Unwrap(err))
+		return fmt.Errorf("--save: cannot create a file in the directory %s: %w", filepath.Dir(o.save), errors.Unwrap(err))
 	}
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// unused returns an error if the file for what the cluster has before exists: it may be the only good backup.
+// unused returns an error if the --save file exists, because it may be the only good backup.
 func (o replaceFlags) unused() error {
 	if _, err := os.Stat(o.save); err != nil || o.save == "none" {
 		return nil
 	}
-	return fmt.Errorf("--save: %s exists already, and may be a backup that is still needed: name a new file", o.save)
+	return fmt.Errorf("--save: %s already exists, and may be a backup that is still needed: name a new file", o.save)
 }
 
-// checkSaveIsNew does the same as [replaceFlags.unused] before the restore begins. After an interrupted restore of an earlier release
-// the file exists, and is not written again.
+// checkSaveIsNew calls [replaceFlags.unused] before the restore starts. It accepts an existing file after an
+// earlier release's interrupted restore, in which case the file is not rewritten.
 func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 	err := o.unused()
 	if err == nil {
@@ -137,18 +137,18 @@ func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 	return err
 }
 
-// unchanged returns the error of a restore that has changed nothing. It, or another one, may still be under way.
+// unchanged returns the error for a restore that changed nothing, noting any restore that is still in progress.
 func unchanged(ctx context.Context, j *backup.Job, err error) error {
 	switch s, failed := j.StateAfter(ctx); {
 	case failed != nil:
-		return fmt.Errorf("this command has changed nothing: %w", err) // main adds its advice for err
+		return fmt.Errorf("this command has changed nothing: %w", err) // report adds advice for err
 	case s.ID != "":
 		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
-	return fmt.Errorf("the cluster is as it was: %v", err) // without %w: main's advice for an unknown outcome would be wrong
+	return fmt.Errorf("the cluster is unchanged: %v", err) // no %w: report's advice for an unknown outcome would be wrong
 }
 
-// replaced reports a restore in place.
+// replaced prints the result of an in-place restore.
 func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 	deleted, stored := "DELETED", "STORED"
 	if o.dryRun {
@@ -163,10 +163,10 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		return err
 	}
 	if r.Kept > 0 {
-		fmt.Fprintf(a.stderr, "phononctl: locks and resources that clients hold, and that stay as they are: %d\n", r.Kept)
+		fmt.Fprintf(a.stderr, "phononctl: locks and resources left unchanged because clients hold them: %d\n", r.Kept)
 	}
 	if n := len(r.Skipped); n > 0 {
-		fmt.Fprintf(a.stderr, "phononctl: resources that are in use, and do not get the backup's updates: %d, such as %q (-o json names all). To get these too, stop their workers and restore again\n", n, r.Skipped[:min(n, 5)])
+		fmt.Fprintf(a.stderr, "phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again\n", n, r.Skipped[:min(n, 5)])
 	}
 	return nil
 }

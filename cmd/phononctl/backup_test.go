@@ -20,7 +20,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// backupHarness is a cluster of one node that has keys, and a backup of them.
+// backupHarness is a one-node cluster with some keys, and a backup of them.
 type backupHarness struct {
 	*testing.T
 	dir, addr string
@@ -30,7 +30,7 @@ type backupHarness struct {
 
 const backupPassword = "secret"
 
-// TestBackupAndRestoreFailuresLoseNoData: an error says what is wrong and what to do, and neither keys nor files are lost.
+// Each failure must explain itself and lose neither keys nor files.
 func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 	r := &backupHarness{T: t, dir: t.TempDir()}
 	t.Setenv("PHONONCTL_PASSWORD", backupPassword)
@@ -85,7 +85,7 @@ func (r *backupHarness) do(args ...string) (list []string) {
 	return list
 }
 
-// ctl runs phononctl and checks its exit code and what it says on standard error.
+// ctl runs phononctl and checks its exit code and standard error.
 func (r *backupHarness) ctl(code int, wantText string, args ...string) {
 	r.Helper()
 	got, _, stderr := run(append([]string{"--addr", r.addr}, args...)...)
@@ -116,8 +116,8 @@ func (r *backupHarness) filesToRead() {
 	r.write("packed", []byte("\x1f\x8b\x08\x00\x00"))
 	r.socket("socket")
 	for name, wantText := range map[string]string{
-		"empty": "it is empty\nTake another copy", "cut": "it is cut off after", "longer": "something follows its end", "damaged": "it is damaged near byte",
-		"newer": "use the phononctl of a newer release", "other": "it does not start like one", "rdb": "phononctl import", "packed": "unpack it first", ".": "is a directory", "socket": "is not a file",
+		"empty": "it is empty\nUse another copy", "cut": "truncated after", "longer": "trailing data", "damaged": "corrupt near byte",
+		"newer": "use a newer release", "other": "unrecognized file header", "rdb": "phononctl import", "packed": "unpack it first", ".": "is a directory", "socket": "is not a regular file",
 		"missing": "no such file", "-": "store it in a file first", "good": "use \"phononctl restore --replace\": it first saves them",
 	} {
 		r.ctl(exitFailed, wantText, "restore", name)
@@ -129,7 +129,7 @@ func (r *backupHarness) filesToRead() {
 	r.ctl(exitFailed, "no restore is under way", "restore", "--cancel")
 }
 
-// socket makes a file that is not a regular one. Such as /dev/null, it must not be replaced.
+// socket creates a special file, which like /dev/null must not be replaced.
 func (r *backupHarness) socket(name string) {
 	r.Helper()
 	ln, err := net.Listen("unix", name)
@@ -140,7 +140,7 @@ func (r *backupHarness) socket(name string) {
 func (r *backupHarness) filesToWrite() {
 	r.socket("pipe")
 	for name, wantText := range map[string]string{
-		".": "is a directory", "pipe": "is not a file", "": "the name of the file is empty", "missing/file": "in the directory missing: no such file",
+		".": "is a directory", "pipe": "is not a regular file", "": "the file name is empty", "missing/file": "in the directory missing: no such file",
 	} {
 		r.ctl(exitFailed, wantText, "backup", name)
 	}
@@ -161,16 +161,17 @@ func (r *backupHarness) filesToWrite() {
 	mustSucceed(r.T, err)
 	near.Close()
 	defer far.Close()
-	r.program(far, "the program that reads it has ended too early", "exec \"$0\" \"$@\"", "backup", "-")
+	r.program(far, "write to stdout: broken pipe", "exec \"$0\" \"$@\"", "backup", "-")
 }
 
-// full runs phononctl where files have at most some kilobytes, as on a full disk.
+// full runs phononctl with a file size limit of a few KiB, to simulate a full disk.
 func (r *backupHarness) full(args ...string) {
 	r.Helper()
 	r.program(nil, "file too large", "ulimit -f 8; exec \"$0\" \"$@\"", args...)
 }
 
-// program runs phononctl as a process of its own, by a script, and checks that it fails and says something.
+// program runs phononctl as a separate process through a shell script, and checks that it fails with the given
+// text.
 func (r *backupHarness) program(stdout *os.File, wantText, script string, args ...string) {
 	r.Helper()
 	phononctl := linkPhononctl(r.T)
@@ -192,8 +193,8 @@ func (r *backupHarness) passwords() {
 	}
 }
 
-// during runs phononctl, and calls f before the node gets the first request with a word. f may cancel the context, as
-// ctrl-C does.
+// during runs phononctl and calls f just before the first request containing word reaches the node. f may
+// cancel the context, like ctrl-C.
 func (r *backupHarness) during(word string, f func(cancel func()), args ...string) (code int, stderr string) {
 	r.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -214,7 +215,7 @@ func (r *backupHarness) during(word string, f func(cancel func()), args ...strin
 	return a.report(root.ExecuteContext(ctx)), complaints.String()
 }
 
-// proxy passes requests on to the node, after it has called see.
+// proxy starts a proxy to the node that calls see before forwarding each request.
 func (r *backupHarness) proxy(see func(request []byte)) (addr string) {
 	r.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -251,7 +252,7 @@ func (r *backupHarness) proxy(see func(request []byte)) (addr string) {
 func (r *backupHarness) interruptedBackup() {
 	args := []string{"backup", "good"}
 	code, stderr := r.during("READ", func(cancel func()) { cancel() }, args...)
-	r.check(exitFailed, "interrupted: there is no new backup", code, stderr, args)
+	r.check(exitFailed, "interrupted: no backup was written", code, stderr, args)
 	if b, err := os.ReadFile("good"); err != nil || !bytes.Equal(b, r.good) {
 		r.Errorf("the old backup has changed: %v", err)
 	}
@@ -262,15 +263,15 @@ func (r *backupHarness) interruptedRestore() {
 	args := []string{"restore", "good"}
 	code, stderr := r.during("LOAD", func(cancel func()) { cancel() }, args...)
 	r.check(exitFailed, "Run the same command again", code, stderr, args)
-	if strings.Contains(stderr, client.ErrUnknownOutcome.Error()) || strings.Contains(stderr, "before you try again") {
-		r.Errorf("it says other things as well:\n%s", stderr)
+	if strings.Contains(stderr, client.ErrUnknownOutcome.Error()) || strings.Contains(stderr, "before you retry") {
+		r.Errorf("stderr has contradictory advice:\n%s", stderr)
 	}
-	r.ctl(exitFailed, "a backup is being restored", "backup", "good") // it would replace a good backup with a part of it
+	r.ctl(exitFailed, "a backup is being restored", "backup", "good") // a backup of the partial restore would overwrite the good one
 	r.ctl(exitOK, "", "restore", "--cancel")
 	r.ctl(exitOK, "", "restore", "good")
 }
 
-// twoRestores: the one that begins later wins here, and the first one does not advise to begin anew.
+// twoRestores checks that the later of two restores wins, and that the earlier one does not advise a retry.
 func (r *backupHarness) twoRestores() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
@@ -281,20 +282,20 @@ func (r *backupHarness) twoRestores() {
 	}
 }
 
-// restoreInPlace: what the cluster had before is in a file, from which it can be restored.
+// restoreInPlace checks that the previous keys are saved to a file from which they can be restored.
 func (r *backupHarness) restoreInPlace() {
 	r.do("SET", "user:1", "new")
 	r.ctl(exitUsage, "", "restore", "--prefix", "user:", "good")
-	r.ctl(exitFailed, "the cluster is as it was", "restore", "--replace", "--save", "missing/file", "good")
-	r.ctl(exitFailed, "no file can be made", "restore", "--replace", "--dry-run", "--save", "missing/file", "good")
+	r.ctl(exitFailed, "the cluster is unchanged", "restore", "--replace", "--save", "missing/file", "good")
+	r.ctl(exitFailed, "cannot create a file", "restore", "--replace", "--dry-run", "--save", "missing/file", "good")
 	r.ctl(exitOK, "", "restore", "--replace", "--dry-run", "good")
 	args := []string{"restore", "--replace", "--save", "before", "good"}
 	for _, word := range []string{"STAGE", "FENCE"} {
 		code, stderr := r.during(word, func(cancel func()) { cancel() }, args...)
-		r.check(exitFailed, "the cluster is as it was: interrupted", code, stderr, args)
+		r.check(exitFailed, "the cluster is unchanged: interrupted", code, stderr, args)
 	}
 	code, stderr := r.during("COMMIT", func(cancel func()) { cancel() }, args...)
-	r.check(exitFailed, "completes it by itself: phononctl status says when it has. To go back afterwards: phononctl restore --replace before", code, stderr, args)
+	r.check(exitFailed, "will complete the restore; phononctl status shows when it is done. To undo it afterwards: phononctl restore --replace before", code, stderr, args)
 	if err := proctest.Until(r.Context(), func() error {
 		if v, err := r.conn.Must("PHONON.RESTORE", "STATE"); err != nil || v.Elems[1].Str != "" {
 			return fmt.Errorf("the restore is under way: %+v, %v", v, err)
@@ -305,28 +306,28 @@ func (r *backupHarness) restoreInPlace() {
 	}
 	r.ctl(exitOK, "", "restore", "--replace", "before")
 	if v, err := r.conn.Must("GET", "user:1"); err != nil || v.Str != "new" {
-		r.Errorf("the keys from before are not back: %+v, %v", v, err)
+		r.Errorf("GET user:1 after undoing the restore = %+v, %v; want new", v, err)
 	}
-	r.ctl(exitOK, "has the keys that the cluster had before", "restore", "--replace", "--prefix", "user:", "good")
+	r.ctl(exitOK, "saved the previous keys to", "restore", "--replace", "--prefix", "user:", "good")
 	if v, err := r.conn.Must("EXISTS", "user:1"); err != nil || v.Int != 0 {
 		r.Errorf("the key was not deleted: %+v, %v", v, err)
 	}
 	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "good")
 	if files, err := filepath.Glob("before-restore-*.backup"); err != nil || len(files) != 2 {
-		r.Errorf("files with the keys from before: %q, %v", files, err)
+		r.Errorf("saved backups = %q, %v; want 2", files, err)
 	}
 }
 
-// filesToKeep: what the cluster has before a restore in place never takes the place of a backup.
+// filesToKeep checks that --save never overwrites an existing backup.
 func (r *backupHarness) filesToKeep() {
 	r.write("older", []byte("another backup"))
 	r.write("linked", r.good)
 	mustSucceed(r.T, errors.Join(os.Symlink("linked", "soft"), os.Link("linked", "hard")))
 	for _, name := range []string{"linked", "./linked", "soft", "hard"} {
-		r.ctl(exitFailed, "is the backup that is to be restored, and nothing was done", "restore", "--replace", "--save", name, "linked")
+		r.ctl(exitFailed, "is the backup being restored, so nothing was done", "restore", "--replace", "--save", name, "linked")
 	}
-	r.ctl(exitFailed, "exists already", "restore", "--replace", "--save", "older", "linked")
-	for _, replace := range []string{"--replace", "--dry-run"} { // a script whose variable is not set
+	r.ctl(exitFailed, "already exists", "restore", "--replace", "--save", "older", "linked")
+	for _, replace := range []string{"--replace", "--dry-run"} { // as in a script with an unset variable
 		r.ctl(exitUsage, "--prefix is empty", "restore", replace, "--replace", "--save", "none", "--prefix", "", "linked")
 	}
 	for name, want := range map[string][]byte{"older": []byte("another backup"), "linked": r.good, "hard": r.good} {
@@ -336,25 +337,26 @@ func (r *backupHarness) filesToKeep() {
 	}
 }
 
-// twoRestoresInPlace: the one that begins later wins, and the first one does not advise to undo it.
+// twoRestoresInPlace checks that the later of two in-place restores wins, and that the earlier one does not
+// advise undoing it.
 func (r *backupHarness) twoRestoresInPlace() {
 	args := []string{"restore", "--replace", "--save", "none", "good"}
 	for _, word := range []string{"STAGE", "FENCE", "COMMIT"} {
 		code, stderr := r.during(word, func(func()) { r.ctl(exitOK, "", args...) }, args...)
 		r.check(exitFailed, "another restore has taken over", code, stderr, args)
 		if !strings.Contains(stderr, "this command has changed nothing") || strings.Contains(stderr, "again") {
-			r.Errorf("overtaken before %s, it says:\n%s", word, stderr)
+			r.Errorf("superseded before %s: stderr = \n%s", word, stderr)
 		}
 	}
 }
 
-// prefixes: a pattern is no prefix. No key is fenced for it.
+// prefixes checks that a glob pattern given as --prefix is rejected before any key is fenced.
 func (r *backupHarness) prefixes() {
 	args := []string{"restore", "--replace", "--save", "none", "--prefix", "li*", "good"}
 	code, stderr := r.during("FENCE", func(func()) { r.Error("keys were fenced") }, args...)
 	r.check(exitFailed, `neither the backup nor the cluster has a key that begins with "li*"`, code, stderr, args)
 
-	r.do("SET", "user:1", "new") // only the cluster has it
+	r.do("SET", "user:1", "new") // this key is not in the backup
 	code, stdout, stderr := run("--addr", r.addr, "restore", "--replace", "--save", "before-users", "--prefix", "user:", "-o", "json", "good")
 	if code != exitOK || !strings.Contains(stdout, `"saved": "before-users"`) {
 		r.Errorf("exit code %d\n%s%s", code, stdout, stderr)

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) clocks() *cobra.Command {
-	c := &cobra.Command{Use: "clock", Short: "compare the clocks of the nodes, and the time of day in the groups", Args: argCount(0, 0)}
+	c := &cobra.Command{Use: "clock", Short: "compare the wall clocks of the nodes and the cluster wall time of the groups", Args: argCount(0, 0)}
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		clocks, err := a.client.Admin().Clocks(ctx)
 		if err != nil {
@@ -37,7 +37,7 @@ func clockRows(clocks client.Clocks) (rows [][]string) {
 		rows = append(rows, []string{"group " + g.Group, inMs(g.AheadMs).String(), "", wrong[g.Wrong]})
 	}
 	if !clocks.Agreed {
-		rows = append(rows, []string{"No more than half of the clocks agree, so the groups do not follow them."})
+		rows = append(rows, []string{"No majority of the clocks agrees, so the groups do not follow them."})
 	}
 	return rows
 }
@@ -46,9 +46,9 @@ func inMs(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond 
 
 func (a *app) setTime() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "set", Short: "set the time of day in the groups to that of most nodes, if it is wrong", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().BoolVar(&dry, "dry-run", false, "change nothing, only say what changes for keys")
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c := &cobra.Command{Use: "set", Short: "correct the groups' wall time to that of the majority of nodes", Args: argCount(0, 0), Annotations: mutating}
+	c.Flags().BoolVar(&dry, "dry-run", false, "only show the effect on keys")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		wrong, err := a.correct(ctx, true)
 		if err != nil {
@@ -67,12 +67,12 @@ func (a *app) setTime() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.out.message(done, "The time of day is right in all groups.")
+		return a.out.message(done, "The wall time is correct in all groups.")
 	})
 	return c
 }
 
-// correct corrects the time of day, or with dry says what that would change.
+// correct corrects the cluster wall time. If dry is set, it only reports what would change.
 func (a *app) correct(ctx context.Context, dry bool) (changes []client.TimeChange, err error) {
 	err = a.withTimeout(ctx, func(ctx context.Context) error {
 		changes, err = a.client.Admin().SetTime(ctx, dry)
@@ -81,10 +81,10 @@ func (a *app) correct(ctx context.Context, dry bool) (changes []client.TimeChang
 	return changes, err
 }
 
-// timeChanges says what a correction means for keys.
+// timeChanges describes the effect of a time correction on keys.
 func timeChanges(wrong []client.TimeChange) (texts []string) {
 	if len(wrong) == 0 {
-		return []string{"The time of day is right in all groups: there is nothing to set."}
+		return []string{"The wall time is correct in all groups: nothing to do."}
 	}
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
 	for _, g := range wrong {
@@ -94,10 +94,10 @@ func timeChanges(wrong []client.TimeChange) (texts []string) {
 		}
 		say("Group %s: the time is set %s by %v.", g.Group, way, by)
 		if g.Expiring > 0 {
-			say("  %d of its keys have a time to live, which stays as it is. EXPIRETIME then shows their right deadlines.", g.Expiring)
-			say("  Keys that got an absolute deadline (EXPIREAT, SET with EXAT) while the time was wrong end %v too %s: set their deadlines again.", by, ended)
+			say("  %d of its keys have a TTL, which is unchanged. EXPIRETIME will show their correct deadlines.", g.Expiring)
+			say("  Keys given an absolute deadline (EXPIREAT, SET with EXAT) while the time was wrong expire %v too %s: set their deadlines again.", by, ended)
 		}
 	}
-	say("Entries of streams that consumers have not acknowledged seem to be idle for longer or shorter by as much. New ids of streams stay above the last ones.")
+	say("The idle time of pending stream entries shifts by the same amount. New stream ids stay above existing ones.")
 	return texts
 }

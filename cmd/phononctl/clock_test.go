@@ -27,17 +27,17 @@ func TestClockShowsSkewAndSetNeedsConfirmation(t *testing.T) {
 		wantText []string
 		does     bool
 	}{
-		{"", exitOK, []string{"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s", "No more than half of the clocks agree"}, false},
+		{"", exitOK, []string{"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s", "No majority of the clocks agrees"}, false},
 		{"set --dry-run", exitOK, []string{
-			"Group a: the time is set back by 1h0m0s.", "7 of its keys have a time to live, which stays as it is.", "end 1h0m0s too early: set their deadlines again",
+			"Group a: the time is set back by 1h0m0s.", "7 of its keys have a TTL, which is unchanged.", "expire 1h0m0s too early: set their deadlines again",
 			"Group system: the time is set ahead by 2s.",
 		}, false},
-		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes does not ask"}, false}, // standard input is empty
-		{"set --yes", exitOK, []string{"The time of day is right in all groups."}, true},
+		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes skips the prompt"}, false}, // standard input is empty
+		{"set --yes", exitOK, []string{"The wall time is correct in all groups."}, true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "clock"}, strings.Fields(tt.args)...)...)
 		if code != tt.code || changed() != tt.does {
-			t.Errorf("%s: exit code %d, want %d; it changes something: %v", tt.args, code, tt.code, changed())
+			t.Errorf("%s: exit code %d, want %d; change sent = %v", tt.args, code, tt.code, changed())
 		}
 		for _, text := range tt.wantText {
 			if !strings.Contains(stdout+stderr, text) {

@@ -10,18 +10,18 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// commandLine is a command line, taken apart. Cobra alone would refuse what phononctl accepts: flags with one dash
-// (-ttl 3s), flags of a command before its name, and flags of other commands.
+// commandLine is a parsed command line. phononctl has its own parser because cobra rejects forms that it must
+// accept: single-dash long flags (-ttl 3s), flags before the command name, and flags of other commands.
 type commandLine struct {
-	raw         []string       // from a completion script, which needs the words as they are
+	raw         []string       // unparsed arguments of a shell completion request
 	command     *cobra.Command // the root if no command is named
-	positional  []string       // behind the command's name
+	positional  []string       // arguments after the command name
 	flags       []string       // --NAME=VALUE
-	unusedFlags []string       // names of given flags that the command does not have
-	child       []string       // behind --, or behind "lock NAME" if there is no --; nil if there is neither
+	unusedFlags []string       // given flags that this command does not have
+	child       []string       // the command to run: what follows --, or else "lock NAME"; nil if absent
 }
 
-// parseCommandLine takes a command line apart. If it returns an error, the result has what stands before the mistake.
+// parseCommandLine parses args. On error, the result holds what was parsed before it.
 func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err error) {
 	l.command = root
 	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
@@ -64,7 +64,7 @@ type givenFlag struct {
 	value string
 }
 
-// scan separates words from flags, up to the first mistake or request for help.
+// scan separates positional arguments from flags, stopping at the first error or help flag.
 func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given []givenFlag, err error) {
 	for len(args) > 0 {
 		arg := args[0]
@@ -99,20 +99,21 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 	return given, nil
 }
 
-// resolve returns the command that the words name so far.
+// resolve returns a copy of l with the command resolved from the arguments scanned so far.
 func (l *commandLine) resolve() commandLine {
 	so := commandLine{command: l.command, positional: l.positional}
 	so.findCommand()
 	return so
 }
 
-// namesLock reports whether the words so far are "lock NAME". What follows is the command to run, as with flock.
+// namesLock reports whether the arguments so far are "lock NAME". As with flock(1), the rest is the command to
+// run.
 func (l *commandLine) namesLock() bool {
 	so := l.resolve()
 	return so.command.Name() == lockName && len(so.positional) == 1
 }
 
-// flag returns the flag with a name that the command has which is named so far, or else that of any command.
+// flag looks up a flag in the command resolved so far, and then in all other commands.
 func (l *commandLine) flag(name string, all map[string]*pflag.Flag) *pflag.Flag {
 	if f := l.resolve().command.Flag(name); f != nil {
 		return f
@@ -120,11 +121,11 @@ func (l *commandLine) flag(name string, all map[string]*pflag.Flag) *pflag.Flag 
 	return all[name]
 }
 
-// findCommand moves the names of the command from words to command.
+// findCommand consumes leading positional arguments that name subcommands.
 func (l *commandLine) findCommand() {
 	for len(l.positional) > 0 {
 		if l.child != nil && l.command.Name() == lockName {
-			return // "lock info -- CMD" takes a lock that is called info
+			return // "lock info -- CMD" takes a lock named info
 		}
 		i := slices.IndexFunc(l.command.Commands(), func(c *cobra.Command) bool { return c.Name() == l.positional[0] })
 		if i < 0 {
@@ -134,7 +135,7 @@ func (l *commandLine) findCommand() {
 	}
 }
 
-// args returns the command line in the order that cobra reads.
+// args returns the command line in the form that cobra expects.
 func (l commandLine) args() []string {
 	if l.raw != nil {
 		return l.raw
@@ -142,8 +143,8 @@ func (l commandLine) args() []string {
 	return slices.Concat(strings.Fields(pathOf(l.command)), l.flags, []string{"--"}, l.positional)
 }
 
-// usageCode is the exit code for a wrong command line. Where it may be meant to run a command with a lock, the code is
-// one that the command does not use.
+// usageCode returns the exit code for a usage error. If the line may be a "lock NAME -- CMD", that is
+// exitInternal, because 2 could be mistaken for CMD's exit code.
 func (l commandLine) usageCode() int {
 	isLock := l.command.Name() == lockName && (l.child != nil || len(l.positional) > 0)
 	if isLock || !l.command.HasParent() && l.child != nil {
@@ -152,8 +153,8 @@ func (l commandLine) usageCode() int {
 	return exitUsage
 }
 
-// flagsOf returns the flags of a command and of those below it, by their names and letters. If two have the same name, it is
-// the one with a value.
+// flagsOf returns the flags of a command and its subcommands, by name and shorthand. On a name clash, the flag
+// that takes a value wins.
 func flagsOf(c *cobra.Command) map[string]*pflag.Flag {
 	flags := map[string]*pflag.Flag{}
 	add := func(f *pflag.Flag) {
@@ -174,7 +175,7 @@ func flagsOf(c *cobra.Command) map[string]*pflag.Flag {
 	return flags
 }
 
-// commandSuggestions has the commands for words that people know from Consul, etcd, redis-cli and CockroachDB.
+// commandSuggestions maps command names from Consul, etcd, redis-cli and CockroachDB to ours.
 var commandSuggestions = map[string]string{
 	"nodes": "members", "peers": "members", "servers": "members",
 	"cluster": "status", "endpoint": "status", "health": "status", "info": "status", "ping": "status",
@@ -185,7 +186,7 @@ var commandSuggestions = map[string]string{
 	"lease": "sessions", "leases": "sessions", "unlock": "lock force",
 }
 
-// flagSuggestions is the same for flags.
+// flagSuggestions maps flag names from those tools to ours.
 var flagSuggestions = map[string]string{
 	"json": "-o json", "yaml": "-o json", "format": "-o json",
 	"endpoints": "--addr HOST:PORT", "host": "--addr HOST:PORT", "http-addr": "--addr HOST:PORT", "port": "--addr HOST:PORT", "p": "--addr HOST:PORT",
@@ -193,11 +194,11 @@ var flagSuggestions = map[string]string{
 
 func unknownCommandError(root *cobra.Command, name string) error {
 	root.SuggestionsMinimumDistance = 2
-	return withSuggestion(fmt.Sprintf("there is no command %q", name), commandSuggestions[strings.ToLower(name)], root.SuggestionsFor(name))
+	return withSuggestion(fmt.Sprintf("unknown command %q", name), commandSuggestions[strings.ToLower(name)], root.SuggestionsFor(name))
 }
 
 func unknownFlagError(c *cobra.Command, name string) error {
-	// Cobra compares only the names of commands. One wrong letter in three is near.
+	// Cobra suggests only command names, so present the flags as commands. Allow one typo per three letters.
 	flags := &cobra.Command{SuggestionsMinimumDistance: len(name) / 3}
 	add := func(f *pflag.Flag) {
 		flags.AddCommand(&cobra.Command{Use: "--" + f.Name, Run: func(*cobra.Command, []string) {}})
@@ -205,13 +206,13 @@ func unknownFlagError(c *cobra.Command, name string) error {
 	c.NonInheritedFlags().VisitAll(add)
 	c.InheritedFlags().VisitAll(add)
 	var near []string
-	if len(name) > 1 { // else every flag that begins with the letter is near
+	if len(name) > 1 { // a single letter would match every flag that starts with it
 		near = flags.SuggestionsFor("--" + name)
 	}
 	return withSuggestion("flag provided but not defined: -"+name, flagSuggestions[strings.ToLower(name)], near)
 }
 
-// withSuggestion returns an error that says what a person may have meant: known, or else what is near.
+// withSuggestion returns an error with a "did you mean" hint: known if it is set, and near otherwise.
 func withSuggestion(text, known string, near []string) error {
 	if known != "" {
 		near = []string{known}
@@ -222,7 +223,7 @@ func withSuggestion(text, known string, near []string) error {
 	return errors.New(text)
 }
 
-// argCount checks how many words stand behind the name of a command.
+// argCount validates the number of positional arguments.
 func argCount(least, most int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
@@ -232,7 +233,7 @@ func argCount(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// usageOf returns an error that shows how a command, and those beside it below the same name, are used.
+// usageOf returns a usage error that shows the synopsis of c's top-level command.
 func usageOf(c *cobra.Command, _ []string) error {
 	for c.Parent().HasParent() {
 		c = c.Parent()

@@ -9,8 +9,8 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestReleasedCommandLinesStillWork: command lines that are in use go on working, with flags before or after the
-// command, and with one dash or two.
+// Command lines accepted by the first release must keep working, with flags before or after the command, and
+// with one dash or two.
 func TestReleasedCommandLinesStillWork(t *testing.T) {
 	for _, tt := range []struct {
 		args string
@@ -50,7 +50,7 @@ func TestReleasedCommandLinesStillWork(t *testing.T) {
 		{"lock --bogus job -- true", exitInternal, ""},
 		{"--bogus lock job", exitUsage, ""},
 		{"lock info -timeout x job", exitUsage, ""},
-		{"lock info --limit 0 -- true", exitInternal, ""}, // a lock may be called info
+		{"lock info --limit 0 -- true", exitInternal, ""}, // a lock may be named info
 		{"sessions", exitOK, "SESSION.LIST"},
 		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
 		{"sessions end 1f", exitUsage, ""},
@@ -108,7 +108,7 @@ func TestReleasedCommandLinesStillWork(t *testing.T) {
 	}
 }
 
-// TestHelpAndCompletionShowOnlyCommandFlags: help and completion show only the flags of the command.
+// Flags of other commands must not appear in help or completion.
 func TestHelpAndCompletionShowOnlyCommandFlags(t *testing.T) {
 	for _, tt := range []struct{ args, has, lacks string }{
 		{"help", "--addr", "--ttl"},
@@ -134,13 +134,13 @@ func TestHelpAndCompletionShowOnlyCommandFlags(t *testing.T) {
 	}
 }
 
-// TestLockAcceptsCommandWithoutDoubleDash: as with flock, no -- is needed.
+// As with flock(1), no -- is needed between the lock name and the command.
 func TestLockAcceptsCommandWithoutDoubleDash(t *testing.T) {
 	for _, c := range []struct{ args, words, child string }{
 		{"lock nightly ls -l", "nightly", "ls -l"},
 		{"lock --try nightly --ttl 3s ls --ttl 5s", "nightly", "ls --ttl 5s"},
 		{"lock nightly -- ls -l", "nightly", "ls -l"},
-		{"lock nightly git checkout -- file", "nightly git checkout", "file"}, // refused: which -- is meant?
+		{"lock nightly git checkout -- file", "nightly git checkout", "file"}, // rejected later, because the -- is ambiguous
 		{"lock info job", "job", ""},
 		{"lock force job 7", "job 7", ""},
 	} {

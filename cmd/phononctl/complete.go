@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// completionTimeout is how long a shell waits for words from the cluster.
+	// completionTimeout bounds the cluster queries of a shell completion.
 	completionTimeout = time.Second
-	// maxCompletions is how many words a shell offers.
+	// maxCompletions limits the number of completion candidates.
 	maxCompletions = 100
 )
 
-// source returns words from the cluster that may stand behind others. A tab separates a word from its description. It may
-// return words that do not begin with typed.
+// source queries the cluster for completion candidates, given the preceding arguments. A tab separates a
+// candidate from its description. Candidates need not start with typed.
 type source func(ctx context.Context, a *app, before []string, typed string) []string
 
-// registerCompletions has the shell complete the names of nodes, locks and the like.
+// registerCompletions sets up shell completion for node ids, lock names and similar arguments.
 func (a *app) registerCompletions(root *cobra.Command) {
 	for path, sources := range map[string][]source{
 		"node leave": {nodeNames}, "node remove": {nodeNames}, "node may-restart": {nodeNames},
@@ -37,8 +37,8 @@ func (a *app) registerCompletions(root *cobra.Command) {
 	}
 }
 
-// completer completes each word from its source. Without an answer, it offers nothing: an error would disturb the line that
-// the person types.
+// completer completes argument i from sources[i]. On error it returns no candidates, because a message would
+// garble the user's prompt.
 func (a *app) completer(sources []source) cobra.CompletionFunc {
 	return func(c *cobra.Command, before []string, typed string) (offered []string, _ cobra.ShellCompDirective) {
 		a.timeout = completionTimeout
@@ -50,7 +50,7 @@ func (a *app) completer(sources []source) cobra.CompletionFunc {
 		defer cancel()
 		for _, word := range sources[len(before)](ctx, a, before, typed) {
 			name, about, _ := strings.Cut(word, "\t")
-			// Clients choose names, and a shell would run a part of "a;reboot".
+			// Names come from clients, and a shell would execute part of "a;reboot".
 			if name != "" && strings.HasPrefix(name, typed) && isShellSafe(name) && len(offered) < maxCompletions {
 				offered = append(offered, strings.TrimSuffix(name+"\t"+sanitize(about), "\t"))
 			}
@@ -76,7 +76,7 @@ func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	return namesIn(groups, func(g client.Group) string { return g.Group })
 }
 
-// otherVoters returns the nodes that can take over the lead of a group.
+// otherVoters returns the possible leadership transfer targets of a group.
 func otherVoters(ctx context.Context, a *app, before []string, _ string) (names []string) {
 	groups, _ := a.client.Admin().Groups(ctx)
 	for _, g := range groups {
@@ -103,7 +103,7 @@ func places(ctx context.Context, a *app, before []string, typed string) []string
 	return append(regionNames(ctx, a, before, typed), "spread", "default", "everywhere", "home")
 }
 
-// lockNames reads no more locks than are offered, because a cluster may have millions.
+// lockNames fetches at most maxCompletions locks, because a cluster may have millions.
 func lockNames(ctx context.Context, a *app, _ []string, typed string) []string {
 	names, _ := a.client.Admin().LockNames(ctx, typed, maxCompletions)
 	return names
@@ -126,7 +126,7 @@ func sessionIDs(ctx context.Context, a *app, _ []string, _ string) (list []strin
 	return list
 }
 
-// resourceNames looks for the keys that phonon has for references. REF.LIST would read all keys before it answers.
+// resourceNames scans for phonon's node list keys. REF.LIST would read every key before replying.
 func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
 	const prefix, suffix = "phonon_", ".nodelist"
 	for cursor := uint64(0); len(names) < maxCompletions; {

@@ -10,7 +10,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// named has the replies of a cluster to the questions of a shell that completes words.
+// named holds the fake node's replies to completion queries.
 var named = map[string]any{
 	"PHONON.PLACE LIST":                   m{"rules", l{m{"prefix", "eu:", "region", "eu-west-1"}, m{"prefix", "", "region", "primary"}}},
 	"LOCK.LIST 0 COUNT 20000":             l{"0", l{m{"key", "nightly", "native", 1}, m{"key", "a;reboot", "native", 1}, m{"key", "$(reboot)", "native", 1}}},
@@ -64,7 +64,7 @@ func TestShellCompletionQueriesCluster(t *testing.T) {
 	}
 }
 
-// TestShellCompletionTimesOutQuickly: a person waits for the answer, so there is none if the cluster is silent.
+// The user is waiting, so an unresponsive cluster yields no candidates rather than a long delay.
 func TestShellCompletionTimesOutQuickly(t *testing.T) {
 	node := clienttest.Start(t, nil)
 	node.Hang()

@@ -18,7 +18,7 @@ import (
 	"phonond/cluster/config/input"
 )
 
-// connection is how to reach the cluster: the flags that all commands have. Those for TLS have redis-cli's names.
+// connection holds the connection flags shared by all commands. The TLS flags are named as in redis-cli.
 type connection struct {
 	addr, user, password   string
 	passwordFile, defaults string
@@ -26,7 +26,7 @@ type connection struct {
 	tls                    bool
 	cacert, cert, key, sni string
 
-	warnings []string // about the lines of passwordFile
+	warnings []string // about ambiguous lines in passwordFile
 
 	dial dialFunc // nil for TCP; tests dial into a simulated network
 }
@@ -35,31 +35,31 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 
 const defaultAddr = "127.0.0.1:6379"
 
-// defaultTimeout is longer than a node keeps a command while a group elects its leader.
+// defaultTimeout exceeds the time for which a node retries a command during an election.
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, also in PHONONCTL_ADDR; the first that answers is asked. Without it and --config, "+defaultAddr)
-	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"), "`DIRECTORY` that \"phonond init\" has written for clients, or none, also in PHONONCTL_CONFIG. On a node, /etc/phonond")
-	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "`NAME` of the user, if not the default user, also in PHONONCTL_USER")
-	fs.StringVar(&o.password, "password", "", "`PASSWORD` of the user. Other users of this machine can see it; in PHONONCTL_PASSWORD they cannot")
-	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` with the password, read as a node reads it, also in PHONONCTL_PASSWORD_FILE")
-	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "longest time for the command; for lock, mirror, import, export, backup, restore and recover: for each request to the cluster")
+	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, tried in order (env PHONONCTL_ADDR); default: from --config, or "+defaultAddr)
+	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"), "client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: /etc/phonond")
+	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "ACL user `NAME` (env PHONONCTL_USER)")
+	fs.StringVar(&o.password, "password", "", "the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
+	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"), "`FILE` containing the password, in the same format as on a node (env PHONONCTL_PASSWORD_FILE)")
+	timeVar(fs, &o.timeout, "timeout", defaultTimeout, "timeout for the command; for lock, mirror, import, export, backup, restore and recover: for each request")
 	fs.BoolVar(&o.tls, "tls", false, "use TLS")
-	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"), "`FILE` with the authorities to trust, instead of the system's, also in PHONONCTL_CACERT; implies --tls")
-	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"), "`FILE` with the client's certificate, also in PHONONCTL_CERT; implies --tls")
-	fs.StringVar(&o.key, "key", input.Getenv("PHONONCTL_KEY"), "`FILE` with the key of the client's certificate, also in PHONONCTL_KEY; implies --tls")
-	fs.StringVar(&o.sni, "sni", "", "`NAME` in the server's certificate, if not the host's; implies --tls")
+	fs.StringVar(&o.cacert, "cacert", input.Getenv("PHONONCTL_CACERT"), "`FILE` with CA certificates to trust instead of the system roots (env PHONONCTL_CACERT); implies --tls")
+	fs.StringVar(&o.cert, "cert", input.Getenv("PHONONCTL_CERT"), "client certificate `FILE` (env PHONONCTL_CERT); implies --tls")
+	fs.StringVar(&o.key, "key", input.Getenv("PHONONCTL_KEY"), "client key `FILE` (env PHONONCTL_KEY); implies --tls")
+	fs.StringVar(&o.sni, "sni", "", "server `NAME` to verify, if it differs from the host; implies --tls")
 }
 
-// duration is a flag whose errors say how to write a time.
+// duration is a flag value whose parse error explains the syntax.
 type duration time.Duration
 
 func timeVar(fs *pflag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
 	*d = value
 	f := fs.VarPF((*duration)(d), name, "", usage)
 	if value == 0 {
-		f.DefValue = "" // help shows no default then
+		f.DefValue = "" // hides the default in the help
 	}
 }
 
@@ -69,13 +69,14 @@ func (d *duration) Type() string   { return "TIME" }
 func (d *duration) Set(s string) error {
 	v, err := input.Duration(s)
 	if err != nil {
-		return errors.New("a time has a number and a unit, such as 500ms, 30s, 5m or 2h")
+		return errors.New("a duration needs a number and a unit, such as 500ms, 30s, 5m or 2h")
 	}
 	*d = duration(v)
 	return nil
 }
 
-// findPassword returns the password of --password, of PHONONCTL_PASSWORD, or of the file, in this order.
+// findPassword returns the password from --password, PHONONCTL_PASSWORD or the password file, in that order of
+// precedence.
 func (o *connection) findPassword() (string, error) {
 	password := cmp.Or(o.password, input.Getenv("PHONONCTL_PASSWORD"))
 	if password != "" || o.passwordFile == "" {
@@ -93,7 +94,7 @@ func (o *connection) findPassword() (string, error) {
 	return secrets[0].Text, nil
 }
 
-// config returns the client's configuration from the flags, the variables and the file of defaults.
+// config builds the client configuration from flags, environment variables and the defaults file.
 func (o *connection) config() (cfg client.Config, err error) {
 	if err := o.applyDefaults(); err != nil {
 		return cfg, err
@@ -108,7 +109,7 @@ func (o *connection) config() (cfg client.Config, err error) {
 		return cfg, err
 	}
 	if o.timeout <= 0 {
-		return cfg, errors.New("--timeout must be more than 0")
+		return cfg, errors.New("--timeout must be positive")
 	}
 	if !o.tls && o.cacert == "" && o.cert == "" && o.key == "" && o.sni == "" {
 		return cfg, nil

@@ -11,16 +11,16 @@ import (
 	"phonond/cluster/config/input"
 )
 
-// defaultsFile is the name of the file with defaults for the flags of a connection. "phonond init" writes it.
+// defaultsFile is the name of the file with defaults for the connection flags. "phonond init" writes it.
 const defaultsFile = "phononctl.conf"
 
-// nodeDefaults is where a node has that file. It is a variable for tests.
+// nodeDefaults is the path of defaultsFile on a node. Tests override it.
 var nodeDefaults = "/etc/phonond/" + defaultsFile
 
-// applyDefaults takes from a file what no flag or variable has set.
+// applyDefaults fills in, from the defaults file, the options that no flag or variable has set.
 //
-// The file of the node applies only if the command line trusts no authority of its own. So the node's password is sent
-// only to servers with a certificate of the node's cluster.
+// The node's own file is used only without --tls and --cacert, so the node's password is sent only to servers
+// certified by its cluster's CA.
 func (o *connection) applyDefaults() error {
 	path := o.defaults
 	switch info, err := os.Stat(path); {
@@ -50,7 +50,7 @@ func (o *connection) applyDefaults() error {
 		if files[name] != nil {
 			field = files[name]
 		}
-		if field == nil || value == "" { // the line may have a password
+		if field == nil || value == "" { // do not echo the line: it may contain a password
 			return fmt.Errorf("%s:%d: write NAME=VALUE, where NAME is addr, user, password-file, cacert, cert, key or sni", path, i+1)
 		}
 		if files[name] != nil && !filepath.IsAbs(value) {
@@ -63,7 +63,7 @@ func (o *connection) applyDefaults() error {
 	return nil
 }
 
-// defaultsUnreadable reports whether this machine may be a node whose defaults this user cannot read.
+// defaultsUnreadable reports whether access to the node's defaults file is denied.
 func defaultsUnreadable() bool {
 	_, err := os.ReadFile(nodeDefaults)
 	return errors.Is(err, fs.ErrPermission)

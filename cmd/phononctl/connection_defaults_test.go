@@ -22,11 +22,11 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 		want   string // addr, cacert and passwordFile
 	}{
 		"on a node":            {true, connection{}, "a:1,b:1 /ca.crt " + password},
-		"a flag goes first":    {true, connection{addr: "c:1"}, "c:1 /ca.crt " + password},
+		"flag overrides file":  {true, connection{addr: "c:1"}, "c:1 /ca.crt " + password},
 		"another authority":    {true, connection{cacert: "other.crt"}, " other.crt "},
-		"the system's":         {true, connection{tls: true}, "  "},
+		"system roots":         {true, connection{tls: true}, "  "},
 		"none":                 {true, connection{defaults: "none"}, "  "},
-		"elsewhere":            {false, connection{}, "  "},
+		"not on a node":        {false, connection{}, "  "},
 		"a client's directory": {false, connection{defaults: dir}, "a:1,b:1 /ca.crt " + password},
 	} {
 		if nodeDefaults = path; !tt.onNode {
@@ -39,7 +39,7 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 		}
 	}
 	if err := (&connection{defaults: t.TempDir()}).applyDefaults(); err == nil {
-		t.Error("a directory without the file is accepted")
+		t.Error("applyDefaults accepted a directory without phononctl.conf")
 	}
 	write("addr=a:1\npassword=hunter2\n")
 	if err := (&connection{defaults: path}).applyDefaults(); err == nil || !strings.Contains(err.Error(), path+":2: ") || strings.Contains(err.Error(), "hunter2") {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestPasswordFileUsesFirstPassword: a node's file of passwords begins with the present one.
+// During a rotation, a node's password file lists the current password first.
 func TestPasswordFileUsesFirstPassword(t *testing.T) {
 	for text, want := range map[string]string{
 		"sesame\n": "sesame", "new\r\nold\n": "new", "sesame": "sesame", "\xef\xbb\xbfsesame\r\n": "sesame", "\xff\xfeo\x00n\x00e\x00\n\x00": "one", "": "", "\nold\n": "old",

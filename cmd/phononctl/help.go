@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// helpWidth is the number of columns of the flags' descriptions.
+// helpWidth is the width at which flag descriptions wrap.
 const helpWidth = 110
 
-// help describes a command, the commands below it, and its flags.
+// help prints the help of a command, with its subcommands and flags.
 func help(w io.Writer, c *cobra.Command) {
 	root := c.Root()
 	if c == root {
@@ -42,7 +42,7 @@ func help(w io.Writer, c *cobra.Command) {
 	if c != root {
 		describe(w, "Flags of "+pathOf(c), c.LocalNonPersistentFlags())
 	}
-	describe(w, "Flags of all commands", root.PersistentFlags())
+	describe(w, "Global flags", root.PersistentFlags())
 	if c == root {
 		fmt.Fprint(w, "\n\"phononctl help COMMAND\" describes a command and its flags.\n")
 	}
@@ -54,7 +54,7 @@ func describe(w io.Writer, title string, flags *pflag.FlagSet) {
 	}
 }
 
-// addHelpers adds the commands help and completion, and what completion offers for words: names of files only behind
+// addHelpers adds the help and completion commands. It disables file name completion everywhere except after
 // "lock NAME --".
 func addHelpers(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
@@ -64,7 +64,7 @@ func addHelpers(root *cobra.Command) {
 		case "help":
 			c.Use, c.Short = "help [COMMAND]", "describe a command and its flags"
 		case "completion":
-			c.Use, c.Short, c.Long = "completion bash|zsh|fish|powershell", "print a script that completes commands and flags in a shell", ""
+			c.Use, c.Short, c.Long = "completion bash|zsh|fish|powershell", "print a shell completion script", ""
 			c.Args, c.RunE = nil, usageOf
 		case lockName:
 			c.ValidArgsFunction = func(_ *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {

@@ -14,22 +14,22 @@ import (
 	"phonond/cmd/phononctl/transfer"
 )
 
-// redisPassword is the environment variable with the password of the Redis that keys are copied from or to.
+// redisPassword is the environment variable that holds the Redis password for import and export.
 const redisPassword = "PHONONCTL_REDIS_PASSWORD"
 
-// errRedisPassword is returned when the Redis does not accept the password, or needs one.
-var errRedisPassword = errors.New("the Redis asks for its password")
+// errRedisPassword is returned when the Redis password is missing or wrong.
+var errRedisPassword = errors.New("Redis authentication failed")
 
-// errRedisDenied is returned when the Redis does not let the user run a command that copying needs.
-var errRedisDenied = errors.New("the Redis refuses a command")
+// errRedisDenied is returned when the Redis denies a command that the copy needs.
+var errRedisDenied = errors.New("the Redis denied a command")
 
-// copyFlags are the flags of import and export.
+// copyFlags holds the flags of import and export.
 type copyFlags struct {
 	url, match, state string
 	exclude, dbs      []string
 	replace, skip     bool
 	dryRun, trust     bool
-	force             bool // of import only
+	force             bool // import only
 	parallel          int
 }
 
@@ -37,23 +37,23 @@ const defaultParallel = 8
 
 func (m *copyFlags) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&m.match, "match", "", "copy only keys that match a `PATTERN`")
-	fs.StringArrayVar(&m.exclude, "exclude", nil, "do not copy keys that match a `PATTERN`; may be given several times")
-	fs.StringArrayVar(&m.dbs, "db", nil, "a `DATABASE` to copy, or 1:0 to copy database 1 into 0; may be given several times; default: all")
-	fs.BoolVar(&m.replace, "replace", false, "overwrite keys and libraries of functions that exist with other values, instead of stopping at the first")
-	fs.BoolVar(&m.skip, "skip", false, "leave keys and libraries of functions that exist with other values as they are")
-	fs.BoolVar(&m.dryRun, "dry-run", false, "write nothing, only report what would be copied and what would not")
-	fs.BoolVar(&m.trust, "no-verify", false, "do not compare all keys afterwards")
-	fs.IntVar(&m.parallel, "parallel", defaultParallel, "`NUMBER` of batches to copy at the same time; fewer disturb other clients less")
-	fs.StringVar(&m.state, "state", "", "`FILE` with the progress, from which an interrupted copy continues; default: a file in this directory, named after the Redis")
+	fs.StringArrayVar(&m.exclude, "exclude", nil, "skip keys that match a `PATTERN`; may be repeated")
+	fs.StringArrayVar(&m.dbs, "db", nil, "`DATABASE` to copy, or 1:0 to copy database 1 into 0; may be repeated (default: all)")
+	fs.BoolVar(&m.replace, "replace", false, "overwrite conflicting keys and function libraries, instead of stopping at the first")
+	fs.BoolVar(&m.skip, "skip", false, "keep conflicting keys and function libraries in the target")
+	fs.BoolVar(&m.dryRun, "dry-run", false, "write nothing; only report what would and would not be copied")
+	fs.BoolVar(&m.trust, "no-verify", false, "skip the comparison after the copy")
+	fs.IntVar(&m.parallel, "parallel", defaultParallel, "`NUMBER` of concurrent batches; lower it to reduce the impact on other clients")
+	fs.StringVar(&m.state, "state", "", "checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named after the Redis)")
 }
 
 func (a *app) importKeys() *cobra.Command {
 	var m copyFlags
 	c := &cobra.Command{Use: "import --from URL", Short: "copy the keys and functions of a Redis into the cluster", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "from", "", "`URL` of the Redis: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password also in "+redisPassword)
+	c.Flags().StringVar(&m.url, "from", "", "Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
-	c.Flags().BoolVar(&m.force, "force", false, "import although the nodes seem to lack memory or disk space for the keys")
-	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports that status lists; the keys that were copied stay")
+	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
+	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {
 		case !*cancel:
@@ -69,13 +69,13 @@ func (a *app) importKeys() *cobra.Command {
 func (a *app) exportKeys() *cobra.Command {
 	var m copyFlags
 	c := &cobra.Command{Use: "export --to URL", Short: "copy the keys and functions of the cluster to a Redis", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "to", "", "`URL` of the Redis: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; the password also in "+redisPassword)
+	c.Flags().StringVar(&m.url, "to", "", "Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.copyKeys(ctx, "export", &m) })
 	return c
 }
 
-// copyKeys copies keys between the cluster and a Redis.
+// copyKeys runs an import or export, as selected by verb.
 func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
@@ -129,14 +129,14 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return fmt.Errorf("%w; --replace overwrites such keys, and --skip leaves them as they are; use --replace if clients write to the source during the copy%s", err, resume(o, r))
 	case errors.Is(err, transfer.ErrLibrary):
 		return fmt.Errorf("%w; --replace overwrites such libraries, and --skip leaves them as they are", err)
-	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // of the Redis, since the cluster has answered already
+	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // from the Redis: the cluster has already accepted our credentials
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
 	case errors.Is(err, transfer.ErrTimeout):
 		return fmt.Errorf("%w: check that it is running; the URL of a Redis begins with rediss:// if its port uses TLS, else with redis://", err)
 	case errors.Is(err, transfer.ErrRestarted):
-		return fmt.Errorf("%w: run the same command again, which starts from the beginning", err)
+		return fmt.Errorf("%w: run the same command again to start over", err)
 	case err != nil:
 		return fmt.Errorf("%w%s", err, resume(o, r))
 	}
@@ -146,22 +146,22 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	return reportError(r, o)
 }
 
-// resume says how to continue an interrupted copy.
+// resume returns a hint on how to resume an interrupted copy.
 func resume(o transfer.Options, r transfer.Report) string {
 	if o.DryRun || r.Keys == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (%d of %d keys are done; the same command goes on from there, with the state file %s)", r.Keys, r.Total, o.State)
+	return fmt.Sprintf(" (%d of %d keys are done; rerun the same command to resume from the state file %s)", r.Keys, r.Total, o.State)
 }
 
-// options returns the options of the copy that the flags ask for.
+// options converts the flags to transfer options.
 func (m *copyFlags) options() (o transfer.Options, err error) {
 	o = transfer.Options{Exclude: m.exclude, DryRun: m.dryRun, NoVerify: m.trust, State: m.state, Workers: m.parallel}
 	switch {
 	case m.parallel < 1 || m.parallel > 100:
-		return o, errors.New("--parallel is a number from 1 to 100")
+		return o, errors.New("--parallel must be from 1 to 100")
 	case m.replace && m.skip:
-		return o, errors.New("--replace or --skip, not both")
+		return o, errors.New("use --replace or --skip, not both")
 	case m.replace:
 		o.Existing = transfer.Replace
 	case m.skip:
@@ -185,7 +185,7 @@ func databases(list []string) (map[int]int, error) {
 		n, err := strconv.ParseUint(from, 10, 31)
 		m, err2 := strconv.ParseUint(to, 10, 31)
 		if err != nil || err2 != nil {
-			return nil, fmt.Errorf("--db %s: it is a number, or two as in 1:0", s)
+			return nil, fmt.Errorf("--db %s: want a database number, or FROM:TO as in 1:0", s)
 		}
 		dbs[int(n)] = int(m)
 	}

@@ -14,8 +14,9 @@ import (
 	"phonond/cmd/phononctl/transfer"
 )
 
-// importRecord checks the preconditions of an import, and has the cluster record it until it is complete, so that status can
-// print the command that continues it. Older releases can do neither, and a user may lack the right: the import runs all the same.
+// importRecord checks the cluster's capacity for an import, and registers the import there until it completes,
+// so that status can print the command that resumes it. Both are best effort: older releases support neither,
+// and the user may lack permission.
 type importRecord struct {
 	a      *app
 	flags  copyFlags
@@ -45,18 +46,18 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 	}
 	switch err := r.do(ctx, args...); {
 	case redis.HasErrorPrefix(err, "OOM "):
-		why := strings.TrimPrefix(replyOf(err), "OOM ") + ". The sizes are estimated from a sample of the keys; --force imports all the same"
+		why := strings.TrimPrefix(replyOf(err), "OOM ") + ". The sizes are estimated from a sample of the keys; --force imports anyway"
 		if !r.flags.dryRun {
 			return errors.New("nothing was copied: " + why)
 		}
-		r.say("The import would be refused: " + why + ".")
+		r.say("The import would be rejected: " + why + ".")
 	case err != nil && !redis.HasErrorPrefix(err, "unknown command"):
 		r.say("The capacity of the cluster was not checked: " + err.Error())
 	}
 	return nil
 }
 
-// replyOf returns the text of the error reply in err.
+// replyOf returns the text of the RESP error reply wrapped in err.
 func replyOf(err error) string {
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		return reply.Error()
@@ -72,16 +73,16 @@ func (r *importRecord) store(ctx context.Context) {
 	}
 }
 
-// finish updates the record after the import has ended with err.
+// finish updates the record after the import has finished with err.
 func (r *importRecord) finish(ctx context.Context, err error) {
 	switch {
 	case r.flags.dryRun:
-	case err == nil: // even if this run has stored no record: an earlier one may have
+	case err == nil: // an earlier run may have stored a record even if this one did not
 		if err := r.do(ctx, "END", r.source); err != nil && r.stored {
 			r.say("The import is complete, but \"phononctl status\" may still list it until \"phononctl import --cancel\": " + err.Error())
 		}
 	case r.stored && (errors.Is(err, transfer.ErrExists) || errors.Is(err, transfer.ErrLibrary)):
-		r.flags.skip = true // the same command would stop again; this way forward overwrites nothing
+		r.flags.skip = true // the same command would stop again, and --skip overwrites nothing
 		r.store(ctx)
 	}
 }
@@ -93,9 +94,9 @@ func (r *importRecord) do(ctx context.Context, args ...any) error {
 	})
 }
 
-// importArgs returns the arguments that repeat an import, for a shell. They have no password.
+// importArgs returns the shell-quoted arguments that repeat the import, without the password.
 func (m *copyFlags) importArgs() string {
-	from, _ := url.Parse(m.url) // redisServer has accepted it
+	from, _ := url.Parse(m.url) // validated by redisServer
 	if user := from.User.Username(); user != "" {
 		from.User = url.User(user)
 	} else {
@@ -134,6 +135,6 @@ func (a *app) cancelImports(ctx context.Context) error {
 	if err := (&importRecord{a: a}).do(ctx, "END"); err != nil {
 		return err
 	}
-	fmt.Fprintln(a.stderr, "No import is recorded any more. The keys that were copied stay, and a phononctl import that still runs continues.")
+	fmt.Fprintln(a.stderr, "All import records were deleted. Keys already copied stay, and a running phononctl import continues.")
 	return nil
 }

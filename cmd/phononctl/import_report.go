@@ -22,13 +22,13 @@ func reportRows(r transfer.Report) (rows [][]string) {
 		if l.Reason == "" {
 			rows = append(rows, []string{"functions", "library " + l.Name})
 		} else {
-			rows = append(rows, []string{"not copied", "library " + l.Name + " of functions: " + l.Reason})
+			rows = append(rows, []string{"not copied", "library " + l.Name + ": " + l.Reason})
 		}
 	}
 	for _, row := range []struct {
 		name string
 		keys int64
-	}{{"there already", r.Equal}, {"expired or deleted", r.Gone}, {"excluded", r.Excluded}} {
+	}{{"already present", r.Equal}, {"expired or deleted", r.Gone}, {"excluded", r.Excluded}} {
 		if row.keys > 0 {
 			rows = append(rows, []string{row.name, plural(row.keys, "key")})
 		}
@@ -60,7 +60,7 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %s", f, unit)
 }
 
-// reportError returns an error if functions or keys were not copied that should have been, or if they differ.
+// reportError returns an error if any requested key or function was not copied, or differs.
 func reportError(r transfer.Report, o transfer.Options) error {
 	left, differ := int64(0), int64(0)
 	for _, k := range r.Skipped {

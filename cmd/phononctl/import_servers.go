@@ -19,7 +19,7 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// clusterServer returns the cluster that the flags name.
+// clusterServer returns the cluster as a transfer endpoint.
 func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server, err error) {
 	asked, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
@@ -47,17 +47,17 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 	}, nil
 }
 
-// redisDial is the longest time for connecting to a Redis.
+// redisDial is the dial timeout for a Redis.
 const redisDial = 5 * time.Second
 
-// redisServer returns the server of a URL, and the database that the URL names. The errors do not show the URL, because
-// it may have a password.
+// redisServer returns the transfer endpoint and the database named by a Redis URL. Errors omit the URL, which
+// may contain a password.
 func redisServer(address string, workers int, dial dialFunc) (s transfer.Server, db string, err error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Hostname() == "" || u.Scheme != "redis" && u.Scheme != "rediss" || u.Fragment != "" {
-		return s, "", errors.New("name the Redis as redis://HOST:PORT, or rediss://HOST:PORT for TLS; characters such as / and # of a password are written %2F and %23 there")
+		return s, "", errors.New("name the Redis as redis://HOST:PORT, or rediss://HOST:PORT for TLS; percent-encode special characters in a password, such as / (%2F) and # (%23)")
 	}
-	parameters, err := url.ParseQuery(u.RawQuery) // u.Query() leaves out what it cannot read
+	parameters, err := url.ParseQuery(u.RawQuery) // u.Query() would silently drop malformed parameters
 	db = cmp.Or(strings.Trim(u.Path, "/"), parameters.Get("db"))
 	for name, values := range parameters {
 		if !slices.Contains([]string{"db", "client_name", "skip_verify"}, name) || len(values) > 1 || values[0] == "" || name == "db" && values[0] != db {
@@ -71,7 +71,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 	u.Path, u.RawQuery = "", parameters.Encode()
 	o, err := redis.ParseURL(u.String())
 	if err != nil {
-		return s, "", errors.New("the URL of the Redis has a parameter with a wrong value")
+		return s, "", errors.New("the Redis URL has a parameter with an invalid value")
 	}
 	if o.Password == "" {
 		o.Password = input.Getenv(redisPassword)

@@ -20,25 +20,25 @@ import (
 )
 
 const (
-	// killMargin is the time between killing the command and the moment at which another holder may get the lock.
+	// killMargin is how long before the lock can expire the command is killed.
 	killMargin = 50 * time.Millisecond
-	// killPause is the time that killed processes have to end before phononctl looks for the rest.
+	// killPause is how long to wait after SIGKILL before looking for surviving processes.
 	killPause = 50 * time.Millisecond
 )
 
-// child is the command that runs while the lock is held, with the processes that it has started.
+// child is the command that runs under the lock, along with its descendants.
 type child struct {
 	pid int
-	// group is the command's process group. With a terminal it is the group of phononctl, so that the command may read
-	// from the terminal, and ctrl-C and ctrl-Z reach all that the shell has started there. Without a terminal the
-	// command has its own group.
+	// group is the command's process group. With a terminal it is phononctl's group, so that the command can
+	// read the terminal, and ctrl-C and ctrl-Z reach the whole shell job. Otherwise the command has its own
+	// group.
 	group  int
-	shared bool     // the group is that of phononctl
+	shared bool     // group is phononctl's process group
 	tty    *os.File // nil without a terminal
 }
 
-// startChild starts the command in the process group of phononctl, if there is a terminal, and moves the keeper out of
-// it.
+// startChild starts the command, in phononctl's process group if there is a terminal, and moves the supervisor
+// out of that group.
 func (j *lockJob) startChild(l grant) (*child, error) {
 	c := &child{group: syscall.Getpgrp()}
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0); err == nil {
@@ -51,7 +51,7 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 	if c.shared {
 		cmd.SysProcAttr.Pgid = c.group
 	}
-	syscall.Setpgid(0, 0) // ctrl-Z stops the command, not the keeper: the lock stays held
+	syscall.Setpgid(0, 0) // ctrl-Z must stop the command but not the supervisor, so that the lock stays held
 	adoptOrphans()
 	dieWithParent(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
@@ -71,15 +71,15 @@ func foreground(tty *os.File) int {
 	return group
 }
 
-// wait sends the status of the command when it ends, and closes the channel when all of its descendants have ended, as
-// far as the system reports them.
+// wait sends the command's exit status to ended, and closes ended once all descendants known to wait(2) have
+// exited.
 func (c *child) wait(ended chan<- syscall.WaitStatus) {
 	defer close(ended)
 	for {
 		var status syscall.WaitStatus
 		switch pid, err := syscall.Wait4(-1, &status, 0, nil); {
 		case err == syscall.EINTR:
-		case err != nil: // no process is left
+		case err != nil: // no children are left
 			return
 		case pid == c.pid:
 			ended <- status
@@ -87,7 +87,7 @@ func (c *child) wait(ended chan<- syscall.WaitStatus) {
 	}
 }
 
-// forward forwards a signal that phononctl has received.
+// forward forwards a signal received by phononctl to the command.
 func (c *child) forward(s syscall.Signal) {
 	switch typed := s == syscall.SIGINT || s == syscall.SIGQUIT; {
 	case !c.shared:
@@ -100,8 +100,8 @@ func (c *child) forward(s syscall.Signal) {
 	}
 }
 
-// signal sends a signal to the command and its descendants: to those in a process group, or to all if group is 0. It
-// returns false if no process was left.
+// signal signals the command and its descendants in a process group, or all of them if group is 0. It reports
+// whether any process was left.
 func (c *child) signal(s syscall.Signal, group int) bool {
 	if tracksOrphans {
 		return signalDescendants(s, group)
@@ -113,13 +113,13 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 	return syscall.Kill(to, s) == nil
 }
 
-// runChild runs the command until it ends, and ends it when the lock is lost or in doubt.
+// runChild runs the command to completion, or terminates it if the lock is lost or its session is in jeopardy.
 func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
 	if l.Context().Err() != nil {
-		return exitCode{exitLost, fmt.Sprintf("the lock was lost before the command began: %v", context.Cause(l.Context()))}
+		return exitCode{exitLost, fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context()))}
 	}
 	began := time.Now()
-	runtime.LockOSThread() // the kernel kills the command when the thread that started it ends
+	runtime.LockOSThread() // Pdeathsig fires when the thread that started the command exits
 	defer runtime.UnlockOSThread()
 	c, err := j.startChild(l)
 	if err != nil {
@@ -129,8 +129,8 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 	go c.wait(ended)
 	var (
 		status     syscall.WaitStatus
-		over       bool   // the command has ended
-		why        string // the reason to end the command, "" if there is none
+		over       bool   // the command has exited
+		why        string // why the command is being terminated, or ""
 		term, kill <-chan time.Time
 	)
 	end := func(reason string) {
@@ -156,12 +156,12 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 				term = time.After(time.Until(at) - killMargin - j.killAfter)
 			}
 		case <-term:
-			end("no node has confirmed the lock for too long: the command was ended before another holder may get the lock")
+			end("the session could not be renewed: the command was terminated before the lock could pass to another holder")
 		case <-lost:
 			lost = nil
 			cause := context.Cause(l.Context())
 			end(fmt.Sprintf("the lock was lost while the command ran: %v", cause))
-			if !forciblyReleased(cause) { // the session has expired: another holder may have the lock already
+			if !forciblyReleased(cause) { // the session has expired, so the lock may already have a new holder
 				kill = time.After(0)
 			}
 		case <-kill:
@@ -189,12 +189,13 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 	return exitError(status)
 }
 
-// forciblyReleased reports whether somebody took the lock or closed the session, rather than that no node confirmed it in time.
+// forciblyReleased reports whether the lock was force-released or its session closed, as opposed to having
+// timed out.
 func forciblyReleased(cause error) bool {
 	return errors.Is(cause, client.ErrLost) || redis.HasErrorPrefix(cause, "NOSESSION")
 }
 
-// unlock releases the lock. If the lock was lost before, it returns the reason.
+// unlock releases the lock. It returns an error only if the lock had already been lost.
 func unlock(l grant) error {
 	var err error
 	switch l := l.(type) {
@@ -206,24 +207,24 @@ func unlock(l grant) error {
 	if errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrSessionLost) {
 		return err
 	}
-	return nil // after another error, closing the session releases the lock
+	return nil // after any other error, closing the session releases the lock
 }
 
-// extendHold keeps the lock held for the time left, without this process. One transaction releases the lock and acquires it
-// again, with an expiry time and without a session, so that no waiter gets the lock in between. SET NX acquires it
-// because LOCK.ACQUIRE would queue behind the waiters. LOCK.ACQUIRE by the same owner then adds the META text for
+// extendHold keeps the lock held for the duration left, even after this process exits. One transaction releases
+// the lock and reacquires it with a TTL and no session, so that no waiter gets in between. It reacquires with
+// SET NX because LOCK.ACQUIRE would queue behind the waiters; LOCK.ACQUIRE by the same owner then adds META for
 // operators.
 func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) error {
 	until := time.Now().Add(left)
 	ctx, cancel := context.WithTimeout(context.Background(), min(left, j.timeout))
 	defer cancel()
-	owner := fmt.Sprintf("%s/%d", p.Name(), l.Token()) // the same in each try
+	owner := fmt.Sprintf("%s/%d", p.Name(), l.Token()) // stable across retries
 	for tries := 1; ; tries++ {
 		ms := max(time.Until(until).Milliseconds(), 1)
 		tx := j.client.Redis().TxPipeline()
 		released := tx.Do(ctx, "LOCK.RELEASE", j.name, l.Token())
 		tx.Do(ctx, "SET", j.name, owner, "PX", ms, "NX")
-		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", fmt.Sprintf("the command has ended: --hold-at-least %v", j.holdAtLeast))
+		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", fmt.Sprintf("the command has exited: --hold-at-least %v", j.holdAtLeast))
 		_, err := tx.Exec(ctx)
 		switch err = client.Classify(err); {
 		case tries == 1 && errors.Is(released.Err(), redis.Nil):

@@ -9,24 +9,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tracksOrphans is true where all descendants can be found. On Linux a process whose parent has ended becomes a child of
-// the nearest ancestor that adopts orphans.
+// tracksOrphans reports whether all descendants can be found. On Linux, orphans are reparented to the nearest
+// subreaper.
 const tracksOrphans = true
 
-// adoptOrphans makes this process the new parent of orphaned descendants.
+// adoptOrphans makes this process a subreaper.
 func adoptOrphans() { unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// dieWithParent has the kernel kill the command when its parent is killed.
+// dieWithParent makes the kernel kill the command when its parent dies.
 func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
-// rename changes the name of this process that ps and killall use.
+// rename sets the process name shown by ps and matched by killall.
 func rename(name string) { os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
-// killOrphans kills all descendants. It returns false if there were none.
+// killOrphans kills all descendants and reports whether there were any.
 func killOrphans() bool { return signalDescendants(syscall.SIGKILL, 0) }
 
-// signalDescendants sends a signal to the descendants of this process: to those in a process group, or to all if group
-// is 0. It returns false if there was no living descendant.
+// signalDescendants signals this process's descendants in a process group, or all of them if group is 0. It
+// reports whether any was alive.
 func signalDescendants(s syscall.Signal, group int) (sent bool) {
 	type process struct {
 		pid, group int
@@ -43,7 +43,7 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		if len(fields) < 3 {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		parent, _ := strconv.Atoi(string(fields[1]))
 		in, _ := strconv.Atoi(string(fields[2]))

@@ -4,8 +4,8 @@ package main
 
 import "syscall"
 
-// tracksOrphans is false here: only the command itself, or its process group, can be signalled. Descendants with another
-// process group run on after the lock is lost, so the resource that they write to must check the fencing token.
+// tracksOrphans is false here: only the command and its process group can be signaled. Descendants in other
+// process groups keep running after the lock is lost, so the protected resource must check the fencing token.
 const tracksOrphans = false
 
 func adoptOrphans()                              {}

@@ -18,7 +18,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// tcpProxy forwards connections to a node until it is cut.
+// tcpProxy forwards connections to a node until cut is closed.
 type tcpProxy struct {
 	net.Listener
 	cut chan struct{}
@@ -49,8 +49,8 @@ func newTCPProxy(t *testing.T, node string) *tcpProxy {
 	return w
 }
 
-// TestPartitionedCommandExitsBeforeNextHolderStarts: if phononctl is cut off from the cluster, the command gets TERM early enough
-// to end before another holder gets the lock.
+// If phononctl is partitioned from the cluster, the command gets SIGTERM early enough to exit before the lock
+// has a new holder.
 func TestPartitionedCommandExitsBeforeNextHolderStarts(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
@@ -70,11 +70,11 @@ func TestPartitionedCommandExitsBeforeNextHolderStarts(t *testing.T) {
 		t.Errorf("the next holder: exit code %d", got)
 	}
 	if got := r.readWords("log"); got != "first told clean next" {
-		t.Errorf("they said: %s", got)
+		t.Errorf("log = %q, want \"first told clean next\"", got)
 	}
 }
 
-// TestHoldAtLeastKeepsLockAfterCommandExits: --hold-at-least keeps the lock after a short command, even if others wait for the lock.
+// --hold-at-least keeps the lock after a short command, even if there are waiters.
 func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
@@ -95,19 +95,19 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	another := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--try", "--", "true")
 	another.Stderr = &wantText
 	mustSucceed(t, another.Start())
-	if got := code(another); got != exitTimeout || !strings.Contains(wantText.String(), "the command has ended: --hold-at-least 1h") {
-		t.Errorf("another, a moment later: exit code %d, want %d; it says %q", got, exitTimeout, wantText.String())
+	if got := code(another); got != exitTimeout || !strings.Contains(wantText.String(), "the command has exited: --hold-at-least 1h") {
+		t.Errorf("lock --try during the hold: exit code %d, want %d; stderr %q", got, exitTimeout, wantText.String())
 	}
 	r.force("job")
 	if got := code(next); got != 128+9 {
 		t.Errorf("the next: exit code %d", got)
 	}
-	if l := r.info("job"); len(l.Holders) != 0 { // the command was killed, so that another holder may do the work at once
+	if l := r.info("job"); len(l.Holders) != 0 { // a killed command releases the lock, so that another holder can redo the work immediately
 		t.Errorf("after a command that was killed: %+v", l)
 	}
 }
 
-// TestLockErrorsExitWith125AndExplain: with an exit code that is not the command's, the reason, and what to do.
+// The exit code must be distinct from the command's, and the message must give the reason.
 func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{
@@ -116,22 +116,22 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	})
 	program := linkPhononctl(t)
 	for _, tt := range []struct {
-		args     string // ~ stands for an empty word
+		args     string // ~ stands for an empty argument
 		wantText string
 	}{
-		{"job --limit 0 -- true", "--limit 0: it is a number from 1"},
-		{"job --limit 2 --shared -- true", "--limit goes with none of --shared"},
-		{"job --ttl 0 -- true", "--ttl 0s: it is from 1s to 24h"},
-		{"job --ttl 30 -- true", "a time has a number and a unit"},
-		{"job --wait -5s -- true", "--wait -5s: it cannot be less than 0"},
+		{"job --limit 0 -- true", "--limit 0: must be at least 1"},
+		{"job --limit 2 --shared -- true", "--limit cannot be combined with --shared"},
+		{"job --ttl 0 -- true", "--ttl 0s: must be from 1s to 24h"},
+		{"job --ttl 30 -- true", "a duration needs a number and a unit"},
+		{"job --wait -5s -- true", "--wait -5s: must not be negative"},
 		{"job --wait 5s --try -- true", "--try does not wait"},
 		{"job --kill-after 1000h -- true", "--kill-after 1000h0m0s is too long"},
-		{"~ -- true", `the name of the lock is ""`},
-		{"job --", "which command?"},
-		{"job", "which command?"},
-		{"job job -- true", "one name stands before --, not 2"},
+		{"~ -- true", `invalid lock name ""`},
+		{"job --", "missing command"},
+		{"job", "missing command"},
+		{"job job -- true", "want one lock name before --, got 2"},
 		{"job --colour -- true", "-colour"},
-		{"job --try -- true", "the command was not run: the cluster has not answered within 5s; region a has no leader"},
+		{"job --try -- true", "the command was not run: the cluster did not reply within 5s; region a has no leader"},
 	} {
 		args := append([]string{"--addr", leaderless.Addr, "lock"}, strings.Fields(tt.args)...)
 		for i := range args {
@@ -147,18 +147,17 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	}
 }
 
-// TestSessionJeopardyKeepsOnlyLatestState: the session may have been in doubt and confirmed again before the command began.
+// The session may have entered and left jeopardy before the command started.
 func TestSessionJeopardyKeepsOnlyLatestState(t *testing.T) {
 	d := make(jeopardyChan, 1)
 	d.set(time.Now())
 	d.set(time.Time{})
 	if end := <-d; !end.IsZero() {
-		t.Errorf("the session is in doubt until %v", end)
+		t.Errorf("jeopardy deadline = %v, want zero", end)
 	}
 }
 
-// TestLockDerivesTTLAndKillAfterFromEachOther: if only --ttl or only --kill-after is given, phononctl
-// derives the missing time from the given one.
+// If only one of --ttl and --kill-after is given, the other is derived from it.
 func TestLockDerivesTTLAndKillAfterFromEachOther(t *testing.T) {
 	for args, want := range map[string][2]time.Duration{
 		"":                         {15 * time.Second, 5 * time.Second},

@@ -21,17 +21,17 @@ import (
 	"phonond/client"
 )
 
-// The command of "lock NAME -- CMD" runs below two processes. The first process is the phononctl that the user started;
-// it only forwards signals and the exit code. Its child, the keeper, has the session and runs the command. If the first
-// process is killed, the keeper ends the command and releases the lock. If the keeper is killed, the first process ends
+// "lock NAME -- CMD" uses two processes. The parent, started by the user, only forwards signals and the exit
+// code. Its child, the supervisor, holds the session and runs the command. If the parent is killed, the
+// supervisor terminates the command and releases the lock. If the supervisor is killed, the parent terminates
 // the command.
 
-// supervisorName is the keeper's name in ps and killall. It differs from phononctl, so that "killall phononctl" leaves the
-// keeper alive to end the command.
+// supervisorName is the supervisor's process name. It differs from phononctl so that "killall phononctl" leaves
+// the supervisor alive to terminate the command.
 const supervisorName = "lock-keeper"
 
-// forwarded returns the signals that are forwarded to the command: all but those that phononctl was started to ignore,
-// for example by nohup.
+// forwarded returns the signals to forward to the command. It omits those that were ignored at startup, for
+// example under nohup.
 func forwarded() (list []os.Signal) {
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2} {
 		if !signal.Ignored(s) {
@@ -41,10 +41,11 @@ func forwarded() (list []os.Signal) {
 	return list
 }
 
-// tryTimeout limits how long --try waits for an answer. It is longer than a cluster takes to elect a new leader.
+// tryTimeout bounds how long --try waits for a reply. It is longer than a leader election.
 const tryTimeout = 5 * time.Second
 
-// runLocked runs the command while the lock is held: in the first process through the keeper, in the keeper itself.
+// runLocked runs the command under the lock. In the parent it starts the supervisor; in the supervisor it does
+// the work.
 func runLocked(ctx context.Context, j *lockJob) error {
 	fd, err := strconv.Atoi(os.Getenv(supervisorPipeEnv))
 	if err != nil {
@@ -55,7 +56,7 @@ func runLocked(ctx context.Context, j *lockJob) error {
 	return j.supervise(ctx, receive(os.NewFile(uintptr(fd), "pipe")))
 }
 
-// runSupervisor starts this program again as the keeper, and waits until the keeper ends.
+// runSupervisor re-executes this binary as the supervisor and waits for it to exit.
 func runSupervisor() error {
 	program, err := os.Executable()
 	if err != nil {
@@ -91,7 +92,7 @@ func runSupervisor() error {
 	supervisor.Wait()
 	status := supervisor.ProcessState.Sys().(syscall.WaitStatus)
 	if interrupted.Load() && status.ExitStatus() == 128+int(syscall.SIGINT) {
-		signal.Reset(syscall.SIGINT) // end by the signal itself: only then does a shell end its loop, too
+		signal.Reset(syscall.SIGINT) // die by the signal itself, or a calling shell loop would continue
 		syscall.Kill(os.Getpid(), syscall.SIGINT)
 		time.Sleep(time.Second)
 	}
@@ -101,10 +102,10 @@ func runSupervisor() error {
 	for killOrphans() {
 		time.Sleep(killPause)
 	}
-	return exitCode{exitLost, fmt.Sprintf("the process that keeps the lock was killed (%v), and the command was ended", status.Signal())}
+	return exitCode{exitLost, fmt.Sprintf("the lock supervisor was killed (%v), so the command was terminated", status.Signal())}
 }
 
-// receive returns the signals from the pipe. The channel is closed when the first process has ended.
+// receive returns the signals sent through the pipe. The channel is closed when the parent exits.
 func receive(pipe *os.File) <-chan os.Signal {
 	signals := make(chan os.Signal)
 	go func() {
@@ -119,11 +120,12 @@ func receive(pipe *os.File) <-chan os.Signal {
 	return signals
 }
 
-// supervise does the work of the keeper: it waits for the lock and then runs the command. A signal ends the waiting.
+// supervise is the supervisor's main function: it waits for the lock and runs the command. A signal aborts the
+// wait.
 func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error {
-	signal.Notify(make(chan os.Signal, 1), forwarded()...) // ignore them here: they come through the pipe, and a terminal would send them a second time
+	signal.Notify(make(chan os.Signal, 1), forwarded()...) // ignore direct delivery: signals arrive through the pipe, and a terminal would duplicate them
 	rename(supervisorName)
-	debug.SetTraceback("crash")          // a panic then ends the keeper by a signal, at which the first process ends the command
+	debug.SetTraceback("crash")          // a panic then kills the supervisor with a signal, which makes the parent terminate the command
 	defer signal.Ignore(syscall.SIGTTOU) // so that the keeper can print an error from the background
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -145,7 +147,7 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 	for by := os.Signal(nil); ; {
 		select {
 		case s, more := <-signals:
-			if by = s; !more { // the first process has ended
+			if by = s; !more { // the parent has exited
 				by, signals = syscall.SIGKILL, nil
 			}
 			cancel()
@@ -164,8 +166,9 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 	}
 }
 
-// jeopardyChan holds only the latest state of the session: the time at which it ends unless a node confirms it, or zero after a
-// node has confirmed it. An older state, from the time of waiting for the lock, must not end a command that began later.
+// jeopardyChan holds the session's latest state: the time at which it expires unless a keep-alive succeeds, or
+// zero once one has. Only the latest counts, so that jeopardy during the wait for the lock cannot terminate a
+// command started later.
 type jeopardyChan chan time.Time
 
 func (d jeopardyChan) set(end time.Time) {
@@ -189,7 +192,7 @@ func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, er
 		TTL: j.ttl, Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()), Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
 		OnJeopardy: func(inJeopardy bool) {
 			var end time.Time
-			if inJeopardy { // half of the session's time is left
+			if inJeopardy { // half of the TTL is left
 				end = time.Now().Add(j.ttl / 2)
 			}
 			d.set(end)
@@ -224,8 +227,8 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 	return l, nil
 }
 
-// requestError returns the error for a request that failed. If the cluster did not answer, the error names the regions
-// without a leader.
+// requestError converts the error of a failed request. After a timeout, it names the regions that have no
+// leader.
 func (j *lockJob) requestError(err error, within time.Duration) error {
 	if !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, context.DeadlineExceeded) {
 		return exitCode{exitInternal, explain(err)}
@@ -236,7 +239,7 @@ func (j *lockJob) requestError(err error, within time.Duration) error {
 	if failed != nil {
 		return exitCode{exitInternal, explain(failed)}
 	}
-	text := fmt.Sprintf("the command was not run: the cluster has not answered within %v", within)
+	text := fmt.Sprintf("the command was not run: the cluster did not reply within %v", within)
 	for _, r := range regions {
 		if r.Leader == "" {
 			text += "; region " + sanitize(r.Name) + " has no leader"
@@ -245,7 +248,7 @@ func (j *lockJob) requestError(err error, within time.Duration) error {
 	return exitCode{exitInternal, text}
 }
 
-// exitError returns the exit code of a process that has ended as an error, nil for 0.
+// exitError converts a wait status to an exitCode error, or nil for success.
 func exitError(status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():

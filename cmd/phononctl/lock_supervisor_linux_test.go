@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// processTree is a shell command that starts three others: one in its process group, one in its own session, and one that
-// ignores TERM. Each of the four writes its process id.
+// processTree is a shell script that starts three children: one in its process group, one in a new session, and
+// one that ignores SIGTERM. All four write their pids.
 const processTree = `
 up() { echo $$ >> "$DIR/pids"; while :; do sleep 0.05; done; }
 case $1 in
@@ -25,7 +25,7 @@ deaf) trap '' TERM; up ;;
 esac
 `
 
-// startProcessTree runs the family with a lock, by a function that starts a shell command, and returns the process ids.
+// startProcessTree runs processTree under a lock, through start, and returns the pids.
 func (r *lockHarness) startProcessTree(start func(script string)) (pids []int) {
 	r.t.Helper()
 	script, list := filepath.Join(r.dir, "family.sh"), filepath.Join(r.dir, "pids")
@@ -55,7 +55,7 @@ func (r *lockHarness) shell(script string) {
 	r.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
 }
 
-// kill kills the process with the given name that runs the family.
+// kill kills the named process that runs processTree.
 func (r *lockHarness) kill(name string) {
 	r.t.Helper()
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -72,7 +72,7 @@ func (r *lockHarness) kill(name string) {
 	r.t.Fatal("there is no ", name)
 }
 
-// alive reports whether a process exists and is no zombie.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && len(line) > 0
@@ -97,21 +97,21 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 				}
 				pids := r.startProcessTree(start)
 				end(&r)
-				if name == "the lock taken" { // without waiting for the next holder, but after --kill-after
+				if name == "the lock taken" { // they must exit after --kill-after, even without a next holder
 					r.until("all to end", func() bool { return !slices.ContainsFunc(pids, alive) })
 				}
 				if got := code(r.start("lock", "family", "--", "true")); got != 0 {
 					t.Errorf("the next holder: exit code %d", got)
 				}
 				if slices.ContainsFunc(pids, alive) {
-					t.Error("some of the command runs on beside the next holder")
+					t.Error("a descendant of the command is still running under the next holder")
 				}
 			})
 		}
 	}
 }
 
-// TestLockedCommandGetsTerminalInputAndSignals: the command reads from the terminal, and ctrl-C and ctrl-Z work.
+// The command can read from the terminal, and ctrl-C and ctrl-Z reach it.
 func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
@@ -127,7 +127,7 @@ func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 	term.types("\x1a") // ctrl-Z
 	term.sees(`Stopped[^\n]*\n`)
 	term.sees("ready> ")
-	r.until("a stopped job to have been silent for longer than its time", func() bool {
+	r.until("the lock to outlive its TTL while the job is stopped", func() bool {
 		l, err := r.client.Admin().Lock(context.Background(), "job")
 		return err == nil && len(l.Holders) == 1 && l.Holders[0].HeldMs > (6*time.Second).Milliseconds()
 	})

@@ -19,7 +19,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestMain makes the test program behave like phononctl if it is started under that name.
+// TestMain makes the test binary act as phononctl when it is started under that name.
 func TestMain(m *testing.M) {
 	switch filepath.Base(os.Args[0]) {
 	case "phononctl", supervisorName:
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// built is the directory with phonond.
+// built is the directory that holds the phonond binary.
 var built string
 
 // server returns the path of phonond, which is built once for all tests.
@@ -42,7 +42,7 @@ var server = sync.OnceValues(func() (program string, err error) {
 	return proctest.Build(context.Background(), built)
 })
 
-// lockHarness is a cluster with phononctl as a program.
+// lockHarness is a cluster and a phononctl binary.
 type lockHarness struct {
 	t       *testing.T
 	program string
@@ -72,7 +72,7 @@ func (r *lockHarness) start(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// force takes a lock from its holder by LOCK.FORCE.
+// force releases a lock with LOCK.FORCE.
 func (r *lockHarness) force(name string) {
 	r.t.Helper()
 	l, err := r.client.Admin().Lock(context.Background(), name)
@@ -84,7 +84,7 @@ func (r *lockHarness) force(name string) {
 	}
 }
 
-// code waits for the end of a program and returns its exit code.
+// code waits for a process to exit and returns its exit code.
 func code(cmd *exec.Cmd) int {
 	var exit *exec.ExitError
 	if err := cmd.Wait(); errors.As(err, &exit) {
@@ -99,12 +99,12 @@ func (r *lockHarness) until(what string, ok func() bool) {
 	r.t.Helper()
 	for end := time.Now().Add(proctest.Timeout); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			r.t.Fatal("waited in vain for ", what)
+			r.t.Fatal("timed out waiting for ", what)
 		}
 	}
 }
 
-// readWords returns the words that the commands have written to a file.
+// readWords returns the contents of a file written by the commands, with whitespace collapsed.
 func (r *lockHarness) readWords(file string) string {
 	text, _ := os.ReadFile(filepath.Join(r.dir, file))
 	return strings.Join(strings.Fields(string(text)), " ")
@@ -141,18 +141,18 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 		t.Errorf("with the lock: %s", r.readWords("log"))
 	}
 
-	// phononctl is killed, and its command with it: the next holder gets the lock when the TTL is over. Then its lock
-	// is taken by force: the command ends.
+	// Killing phononctl kills its command, and the next waiter gets the lock. A forced release then terminates
+	// that waiter's command.
 	began := filepath.Join(r.dir, "began")
 	dead := r.start("lock", "job", "--ttl", "5s", "--", "sh", "-c", "echo $$ > "+filepath.Join(r.dir, "pid")+"; echo dead >> "+began+"; exec sleep 60")
 	r.until("the first child", func() bool { return r.readWords("began") == "dead" })
 	for _, args := range [][]string{{"--wait", "100ms"}, {"--try"}, {"--limit", "2"}} {
 		want := exitTimeout
 		if args[0] == "--limit" {
-			want = exitInternal // the key is a lock, no semaphore
+			want = exitInternal // the key is a lock, not a semaphore
 		}
 		if got := code(r.start(append(append([]string{"lock", "job"}, args...), "--", "true")...)); got != want {
-			t.Errorf("%s, not to be had: exit code %d", args, got)
+			t.Errorf("%s on a held lock: exit code %d", args, got)
 		}
 	}
 	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+began+"; exec sleep 60")
@@ -179,7 +179,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	r.until("the second child", func() bool { return r.readWords("began") == "dead next" })
 	r.force("job")
 	if got := code(next); got != exitLost {
-		t.Errorf("taken by force: exit code %d", got)
+		t.Errorf("after LOCK.FORCE: exit code %d", got)
 	}
 	if list, err := c.Admin().Audits(ctx); err != nil || len(list) != 1 || list[0].Reason != "test" {
 		t.Errorf("audits: %+v, %v", list, err)
@@ -188,7 +188,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	one := r.start("lock", "permits", "--limit", "2", "--", "sh", "-c", "trap 'exit 5' USR1; echo up > "+filepath.Join(r.dir, "up")+"; while :; do sleep 0.05; done")
 	r.until("the one with a permit", func() bool { return r.readWords("up") == "up" })
 	if got := code(r.start("lock", "permits", "--limit", "2", "--try", "--", r.program, "--addr", r.addr, "lock", "permits", "--limit", "2", "--try", "--", "true")); got != exitTimeout {
-		t.Errorf("the third of two: exit code %d", got)
+		t.Errorf("third holder of a 2-permit semaphore: exit code %d", got)
 	}
 	one.Process.Signal(syscall.SIGUSR1)
 	if got := code(one); got != 5 {

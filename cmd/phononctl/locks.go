@@ -18,13 +18,13 @@ import (
 func (a *app) locks() *cobra.Command {
 	var filter client.LockFilter
 	c := &cobra.Command{Use: "locks", Short: "list the locks and semaphores", Args: argCount(0, 0)}
-	c.Flags().StringVar(&filter.Match, "match", "", "only keys that match a `PATTERN`; default: those of LOCK commands, and *.lock")
+	c.Flags().StringVar(&filter.Match, "match", "", "only keys that match a `PATTERN` (default: keys of LOCK commands, and *.lock)")
 	timeVar(c.Flags(), &filter.Older, "older", 0, "only locks that have been held for this long")
 	c.Flags().BoolVar(&filter.NoTTL, "no-ttl", false, "only locks that never expire")
-	c.Flags().StringVar(&filter.Client, "client", "", "only what a client holds or waits for; `TEXT` is in its owner, address, name or session")
+	c.Flags().StringVar(&filter.Client, "client", "", "only locks held or awaited by a client whose owner, address, name or session contains `TEXT`")
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		if filter.Older < 0 {
-			return exitCode{exitUsage, fmt.Sprintf("--older %v: it cannot be less than 0", filter.Older)}
+			return exitCode{exitUsage, fmt.Sprintf("--older %v: must not be negative", filter.Older)}
 		}
 		locks, err := a.client.Admin().Locks(ctx, filter)
 		if err != nil {
@@ -36,14 +36,14 @@ func (a *app) locks() *cobra.Command {
 		header := []string{"KEY", "MODE", "OWNER", "TOKEN", "HELD", "EXPIRES", "SESSION", "CLIENT", "WAITING"}
 		return a.out.view(locks, header, func() (rows [][]string) {
 			for _, l := range locks {
-				waiting := "" // nobody waits, or that is not known: with --client, the queue has only some clients
+				waiting := "" // no waiters, or unknown: --client filters the queue
 				if filter.Client == "" && len(l.Queue) > 0 {
 					waiting = strconv.Itoa(len(l.Queue))
 				}
 				if filter.Client == "" || len(l.Holders) > 0 {
 					rows = append(rows, holders(l, waiting)...)
 				}
-				if filter.Client != "" { // otherwise, a lock that many clients wait for would fill the list
+				if filter.Client != "" { // without --client, a contended lock's waiters would flood the list
 					rows = append(rows, waiters(l)...)
 				}
 			}
@@ -53,7 +53,7 @@ func (a *app) locks() *cobra.Command {
 	return c
 }
 
-// heldFor returns for how many ms a lock has been held by the holder that has had it longest, -1 if that is unknown.
+// heldFor returns how many ms the oldest holder has held a lock, or -1 if unknown.
 func heldFor(l client.LockInfo) int64 {
 	longest := int64(-1)
 	for _, h := range l.Holders {
@@ -62,12 +62,12 @@ func heldFor(l client.LockInfo) int64 {
 	return longest
 }
 
-// holders returns the rows of a lock, one for each holder. The argument waiting is how many clients wait.
+// holders returns one table row per holder of a lock. waiting is the cell with the number of waiters.
 func holders(l client.LockInfo, waiting string) (rows [][]string) {
 	for _, h := range l.Holders {
 		rows = append(rows, []string{l.Key, mode(l, h), h.Owner, strconv.FormatUint(h.Token, 10), ago(h.HeldMs), until(h.ExpiresMs, h.Session), h.Session, h.Client, waiting})
 	}
-	if rows == nil { // nobody holds the lock, but it is not free yet
+	if rows == nil { // the lock has no holder, but its lock delay has not expired
 		rows = append(rows, []string{l.Key, l.Mode, "", "", "", until(l.FreeMs, ""), "", "", waiting})
 	}
 	return rows
@@ -81,7 +81,7 @@ func waiters(l client.LockInfo) (rows [][]string) {
 	return rows
 }
 
-// mode returns the mode of a lock; for a semaphore also how many permits a holder has.
+// mode formats the mode of a lock, and for a semaphore the holder's number of permits.
 func mode(l client.LockInfo, h client.Holder) string {
 	if l.Limit > 0 {
 		return fmt.Sprintf("%s, %d of %d", l.Mode, h.Holds, l.Limit)
@@ -89,7 +89,7 @@ func mode(l client.LockInfo, h client.Holder) string {
 	return l.Mode
 }
 
-// ago formats a time that has passed; a negative time is unknown.
+// ago formats a duration in ms. A negative one is unknown and yields "".
 func ago(ms int64) string {
 	if ms < 0 {
 		return ""
@@ -97,7 +97,7 @@ func ago(ms int64) string {
 	return inMs(ms).String()
 }
 
-// until formats the time after which a holder loses the lock.
+// until formats the time until a holder's grant expires.
 func until(ms int64, session string) string {
 	switch {
 	case ms >= 0:
@@ -112,7 +112,7 @@ func until(ms int64, session string) string {
 func lockInfo(ctx context.Context, a *app, key string) error {
 	l, err := a.client.Admin().Lock(ctx, key)
 	if errors.Is(err, redis.Nil) {
-		return fmt.Errorf("nobody has %s", key)
+		return fmt.Errorf("%s is not held", key)
 	}
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 		for _, h := range l.Holders {
 			rows = append(rows, []string{mode(l, h), h.Owner, strconv.FormatUint(h.Token, 10), ago(h.HeldMs), until(h.ExpiresMs, h.Session), strconv.FormatInt(h.Renewals, 10), h.Session, h.Client, h.Meta})
 		}
-		if rows == nil { // nobody holds the lock, but it is not free yet
+		if rows == nil { // the lock has no holder, but its lock delay has not expired
 			rows = append(rows, []string{l.Mode, "", "", "", until(l.FreeMs, ""), "", "", "", ""})
 		}
 		for _, w := range l.Queue {
@@ -131,20 +131,20 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 	})
 }
 
-// lockForce takes a lock from the holder that has this token.
+// lockForce forcibly releases the grant with the given token.
 func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 	n, err := strconv.ParseUint(token, 10, 64)
 	if err != nil {
-		return fmt.Errorf("%q is no token: \"phononctl lock info %s\" shows the token", token, key)
+		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, key)
 	}
 	done, err := a.client.Admin().ForceLock(ctx, key, n, reason)
 	if err != nil {
 		return err
 	}
 	if !done {
-		return fmt.Errorf("nobody has %s with that token", key)
+		return fmt.Errorf("%s is not held with that token", key)
 	}
-	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" is taken from its holder.")
+	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" was released by force.")
 }
 
 func lockAudit(ctx context.Context, a *app) error {
@@ -152,7 +152,7 @@ func lockAudit(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) }) // each group has sorted its own
+	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) }) // the entries are sorted only within each group
 	return a.out.view(list, []string{"TIME", "KEY", "OWNER", "TOKEN", "HOLDER", "REASON", "BY"}, func() (rows [][]string) {
 		for _, e := range list {
 			rows = append(rows, []string{
@@ -166,7 +166,7 @@ func lockAudit(ctx context.Context, a *app) error {
 func (a *app) sessions() *cobra.Command {
 	c := &cobra.Command{Use: "sessions [close ID]", Short: "list the sessions, or close one", Args: argCount(0, 0)}
 	c.AddCommand(&cobra.Command{
-		Use: "close ID", Short: "close a session: all that it holds is released at once", Args: argCount(1, 1), Annotations: mutating,
+		Use: "close ID", Short: "close a session, immediately releasing everything it holds", Args: argCount(1, 1), Annotations: mutating,
 		RunE: a.timed(func(ctx context.Context, args []string) error {
 			done, err := a.client.Admin().CloseSession(ctx, args[0])
 			if err == nil && !done {
@@ -194,7 +194,7 @@ func (a *app) sessions() *cobra.Command {
 }
 
 func (a *app) refs() *cobra.Command {
-	short := "list the processes that have references to a resource, or the resources to be completed"
+	short := "list the processes that reference a resource, or the resources with unclaimed completions"
 	return &cobra.Command{Use: "refs [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		if len(args) == 0 {
 			list, err := a.client.Admin().Pending(ctx)
@@ -214,7 +214,7 @@ func (a *app) refs() *cobra.Command {
 }
 
 func (a *app) references() *cobra.Command {
-	short := "list the resources that processes have references to, or these processes"
+	short := "list the referenced resources, or the processes that reference one"
 	return &cobra.Command{Use: "references [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			return a.showReferences(ctx, args[0])
@@ -235,7 +235,7 @@ func (a *app) references() *cobra.Command {
 	})}
 }
 
-// maxResources is how many resources are listed, those with most references first.
+// maxResources limits the resource list, which starts with the most referenced.
 const maxResources = 1000
 
 func (a *app) showReferences(ctx context.Context, resource string) error {
@@ -251,9 +251,9 @@ func (a *app) showReferences(ctx context.Context, resource string) error {
 			rows = append(rows, []string{"reference", p.Process, strconv.FormatUint(r.Generation, 10), ago(p.HeldMs), p.Session, p.Client})
 		}
 		for _, c := range r.Completions {
-			state := "to complete"
+			state := "unclaimed completion"
 			if c.Executor != "" {
-				state = "completing"
+				state = "running completion"
 			}
 			rows = append(rows, []string{state, c.Executor, strconv.FormatUint(c.Generation, 10), "", "", ""})
 		}

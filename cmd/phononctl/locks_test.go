@@ -9,8 +9,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestListsAreSortedOldestOrLargestFirst: what is oldest or largest comes first, in tables and in JSON. Nodes list
-// themselves as they joined, and keys in the order of their hashes.
+// Tables and JSON must both be sorted, although the server lists nodes in join order and keys in hash order.
 func TestListsAreSortedOldestOrLargestFirst(t *testing.T) {
 	held := func(key string, ms ...int) m {
 		var holders l
@@ -40,10 +39,10 @@ func TestListsAreSortedOldestOrLargestFirst(t *testing.T) {
 		}
 	}
 	if _, stdout, _ := run("--addr", node.Addr, "locks"); strings.Count(stdout, "  2\n") != 6 {
-		t.Errorf("two clients wait for each lock:\n%s", stdout)
+		t.Errorf("want WAITING = 2 for each lock:\n%s", stdout)
 	}
 	if _, stdout, _ := run("--addr", node.Addr, "locks", "--client", "o"); strings.Count(stdout, "  -\n") != 5 {
-		t.Errorf("the waiting clients do not match, so nobody knows how many there are:\n%s", stdout)
+		t.Errorf("want WAITING = - with --client, which filters the queue:\n%s", stdout)
 	}
 }
 

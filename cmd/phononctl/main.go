@@ -1,6 +1,5 @@
-// Command phononctl shows operators the state of a phonond cluster, and changes it. It speaks the Redis protocol like
-// any client: redis-cli can do the same with the PHONON.* commands. Each command has a file here, and a line in
-// [app.commands].
+// Command phononctl inspects and administers a phonond cluster. It is an ordinary RESP client: redis-cli can do
+// the same with the PHONON.* commands. [app.commands] lists its commands.
 package main
 
 import (
@@ -26,7 +25,7 @@ import (
 // Exit codes.
 const (
 	exitOK     = 0
-	exitFailed = 1 // the cluster did not answer, refused, or is not healthy
+	exitFailed = 1 // the cluster is unreachable or unhealthy, or rejected the command
 	exitUsage  = 2
 )
 
@@ -38,18 +37,18 @@ type exitCode struct {
 
 func (e exitCode) Error() string { return e.text }
 
-// usageError is a mistake in the command line.
+// usageError is an invalid command line.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// app is what the commands share.
+// app is the state shared by all commands.
 type app struct {
 	connection
 	format string // the value of -o
 
 	line           commandLine
-	client         *client.Client // connects when it is first used
+	client         *client.Client // connects lazily
 	out            printer
 	stdin          io.Reader
 	stdout, stderr io.Writer
@@ -74,7 +73,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	return a.report(err)
 }
 
-// commands returns phononctl with all its commands.
+// commands builds the command tree.
 func (a *app) commands() *cobra.Command {
 	root := &cobra.Command{
 		Use: "phononctl", SilenceErrors: true, SilenceUsage: true,
@@ -100,60 +99,60 @@ func (a *app) commands() *cobra.Command {
 	return root
 }
 
-// action is what a command does with the words behind its name.
+// action is the body of a command. It receives the positional arguments.
 type action func(ctx context.Context, words []string) error
 
-// timed makes a command that has to end within --timeout.
+// timed wraps an action that must finish within --timeout.
 func (a *app) timed(do action) func(*cobra.Command, []string) error {
 	return a.untimed(func(ctx context.Context, words []string) error {
 		return a.withTimeout(ctx, func(ctx context.Context) error { return do(ctx, words) })
 	})
 }
 
-// untimed makes a command that may take longer than --timeout.
+// untimed wraps an action that may take longer than --timeout.
 func (a *app) untimed(do action) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, words []string) error {
 		if err := a.connect(c); err != nil {
 			return usageError{err}
 		}
-		defer func() { a.client.Close() }() // the command may have replaced it
+		defer func() { a.client.Close() }() // the action may have replaced the client
 		return do(c.Context(), words)
 	}
 }
 
-// withTimeout calls ask with a context that ends after --timeout.
+// withTimeout calls ask with a context that expires after --timeout.
 func (a *app) withTimeout(ctx context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	return ask(ctx)
 }
 
-// connect makes the client, and warns of flags that the command does not have.
+// connect creates the client, and warns about flags that the command ignores.
 func (a *app) connect(c *cobra.Command) error {
 	if len(a.line.child) > 0 && c.Name() != lockName {
-		return errors.New("only lock runs a command: remove -- and the words behind it")
+		return errors.New("only lock runs a command: remove -- and the arguments after it")
 	}
 	cfg, err := a.config()
 	if err != nil {
 		return err
 	}
 	if a.format != "table" && a.format != "json" {
-		return fmt.Errorf("-o %s: the output is table or json", a.format)
+		return fmt.Errorf("-o %s: must be table or json", a.format)
 	}
 	a.out = printer{a.stdout, a.format == "json"}
-	logging.Disable() // go-redis would write errors to standard error that report prints
+	logging.Disable() // go-redis would log errors that report prints anyway
 	if a.client, err = client.New(cfg); err != nil {
 		return err
 	}
-	if os.Getenv(supervisorPipeEnv) == "" { // the first process has printed the warnings already
+	if os.Getenv(supervisorPipeEnv) == "" { // in the lock supervisor, the parent has already printed the warnings
 		for _, w := range a.connection.warnings {
 			fmt.Fprintln(a.stderr, "phononctl: warning:", w)
 		}
 		for _, name := range a.line.unusedFlags {
 			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
-				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // it would do more than was meant
+				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // ignoring the flag would do more than the user intended
 			}
-			fmt.Fprintf(a.stderr, "phononctl: --%s means nothing to %s\n", name, pathOf(c))
+			fmt.Fprintf(a.stderr, "phononctl: %s ignores --%s\n", pathOf(c), name)
 		}
 	}
 	return nil
@@ -179,7 +178,7 @@ func (a *app) report(err error) int {
 	fmt.Fprintf(a.stderr, "phononctl: %s: %v\n", name, err)
 	hint := advice(err)
 	if errors.Is(err, client.ErrUnknownOutcome) && a.line.command.Annotations[mutatesAnnotation] == "" {
-		hint = "Nothing was to be changed: try again, or name other nodes with --addr."
+		hint = "This command changes nothing, so it is safe to retry, or to try other nodes with --addr."
 	}
 	if hint != "" {
 		fmt.Fprintln(a.stderr, hint)
@@ -187,41 +186,41 @@ func (a *app) report(err error) int {
 	return exitFailed
 }
 
-// mutatesAnnotation is the annotation of commands that change something in a cluster or a Redis.
+// mutatesAnnotation marks commands that modify a cluster or a Redis.
 const mutatesAnnotation = "changes"
 
 var mutating = map[string]string{mutatesAnnotation: "yes"}
 
-const dialAdvice = "Is phonond running there? Name other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if the port speaks TLS, and only then."
+const dialAdvice = "Is phonond running there? Try other nodes with --addr HOST:PORT,HOST:PORT. Use --cacert FILE or --tls if and only if the port uses TLS."
 
-// advice returns what to do about an error.
+// advice returns a hint on how to fix err, or "".
 func advice(err error) string {
 	var dial *client.DialError
 	var authority x509.UnknownAuthorityError
 	var host x509.HostnameError
 	switch {
 	case errors.As(err, &dial) && errors.As(err, &authority):
-		return "Name the authority that has signed the node's certificate with --cacert FILE: \"phonond cert\" calls it clients-ca.crt."
+		return "Pass the CA that signed the node's certificate with --cacert FILE; \"phonond cert\" names it clients-ca.crt."
 	case errors.As(err, &dial) && errors.As(err, &host):
-		return "Ask the node by a name in its certificate, or give such a name with --sni."
+		return "Connect by a name in the node's certificate, or pass such a name with --sni."
 	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
-		return "The node serves only its own machine until it has a password: run phononctl there, or set resp.password."
+		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
 	case errors.As(err, &dial) && defaultsUnreadable():
-		return dialAdvice + "\nOn a node of \"phonond init\", phononctl needs no flags if it runs as root or in the group phonond."
+		return dialAdvice + "\nOn a node set up by \"phonond init\", phononctl needs no flags when run as root or in the group phonond."
 	case errors.As(err, &dial):
 		return dialAdvice
 	case errors.Is(err, errRedisPassword):
 		return "Give the password of the Redis in the URL, or in " + redisPassword + "."
 	case errors.Is(err, errRedisDenied):
-		return "The user needs INFO, TIME, SCAN, TYPE, and the commands that read or write values, for all keys: look at ACL and rename-command in the Redis."
+		return "The Redis user needs INFO, TIME, SCAN, TYPE and the commands that read or write values, on all keys: check its ACL and rename-command."
 	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"):
 		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
 	case redis.HasErrorPrefix(err, "NOPERM"):
-		return "Name a user who may run administrative commands with --user."
+		return "Use --user to select a user with permission for administrative commands."
 	case redis.HasErrorPrefix(err, "unknown command"): // go-redis removes "ERR "
-		return "The server at this address is no phonond, or an older version."
+		return "The server at this address is not phonond, or runs an older version."
 	case errors.Is(err, client.ErrUnknownOutcome):
-		return "The change may have been made or not: look at \"phononctl groups\" before you try again."
+		return "The change may or may not have been applied: check \"phononctl groups\" before you retry."
 	case errors.Is(err, client.ErrNotApplied):
 		return "Nothing was done: try again."
 	}
@@ -234,11 +233,11 @@ func pathOf(c *cobra.Command) string {
 	return path
 }
 
-// version is set by the linker. If it is not, [release.Version] finds another one.
+// version is set by the linker. If it is empty, [release.Version] derives one from the build info.
 var version string
 
 func (a *app) version() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows those of the nodes", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
+	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows the nodes' versions", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
 		v := struct {
 			Version string `json:"version"`
 			Commit  string `json:"commit"`

@@ -22,7 +22,7 @@ var update = flag.Bool("update", false, "rewrite testdata")
 type m = clienttest.Map
 type l = []any
 
-// cluster has the replies of the fake node.
+// cluster holds the replies of the fake node.
 var cluster = map[string]any{
 	"PHONON.MEMBERS": l{
 		m{"id", "use1-a", "region", "us-east-1", "status", "alive", "cluster_addr", "10.0.0.1:7379", "resp_addr", "10.0.0.1:6379",
@@ -81,8 +81,7 @@ func run(args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), err.String()
 }
 
-// TestOutputMatchesGoldenFiles compares the output of the commands with testdata, as a table and as JSON, in both versions of the
-// protocol. -update rewrites testdata.
+// Each command is checked as a table and as JSON, over RESP2 and RESP3. -update rewrites testdata.
 func TestOutputMatchesGoldenFiles(t *testing.T) {
 	nodes := []*clienttest.Node{clienttest.Start(t, cluster), clienttest.Start(t, cluster, clienttest.RESP2())}
 	for name, args := range map[string]string{
@@ -147,7 +146,7 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 	noAdmin := clienttest.Start(t, map[string]any{"PHONON.STATUS": clienttest.Error("NOPERM User app has no permissions")}).Addr
 	hangs := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": clienttest.Error("TIMEOUT outcome unknown")}).Addr
 	secured := httptest.NewUnstartedServer(nil)
-	secured.Config.ErrorLog = log.New(io.Discard, "", 0) // of refused handshakes
+	secured.Config.ErrorLog = log.New(io.Discard, "", 0) // silence the handshake errors
 	secured.StartTLS()
 	defer secured.Close()
 	tls := secured.Listener.Addr().String()
@@ -163,13 +162,13 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 		{"--addr " + tls + " --sni elsewhere --cacert " + ca + " status", "not elsewhere", "with --sni"},
 		{"--addr " + locked + " status", "NOAUTH Authentication required.", "PHONONCTL_PASSWORD"},
 		{"--addr " + locked + " --password guess status", "WRONGPASS", "PHONONCTL_PASSWORD"},
-		{"--addr " + redis + " status", "ERR unknown command", "is no phonond"},
+		{"--addr " + redis + " status", "ERR unknown command", "is not phonond"},
 		{"--addr " + noAdmin + " status", "NOPERM", "--user"},
-		{"--addr " + node + " import --from redis://" + narrow, "the Redis refuses a command", "rename-command"},
+		{"--addr " + node + " import --from redis://" + narrow, "the Redis denied a command", "rename-command"},
 		{"--addr " + node + " transfer-leader system learner", "transfer-leader: ERR learner is no voter of system", ""},
 		{"--addr " + node + " transfer-leader us-west-1", "not applied: CLUSTERDOWN no leader", "Nothing was done: try again."},
-		{"--addr " + node + " transfer-leader us-west-1 usw1-b", "outcome unknown: TIMEOUT", "look at \"phononctl groups\""},
-		{"--addr " + hangs + " members", "outcome unknown: TIMEOUT", "Nothing was to be changed"},
+		{"--addr " + node + " transfer-leader us-west-1 usw1-b", "outcome unknown: TIMEOUT", "check \"phononctl groups\""},
+		{"--addr " + hangs + " members", "outcome unknown: TIMEOUT", "safe to retry"},
 	} {
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
 		if code != exitFailed || stdout != "" || !strings.Contains(stderr, tt.wantText) || !strings.Contains(stderr, tt.advice) {
@@ -187,16 +186,16 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 func TestUsageErrorsAndHelpOutput(t *testing.T) {
 	for args, wantText := range map[string]string{
 		"":                                   "Usage: phononctl [flags] COMMAND",
-		"unlock":                             `there is no command "unlock"`,
+		"unlock":                             `unknown command "unlock"`,
 		"members a":                          "usage: phononctl members",
-		"help unlock":                        `there is no command "unlock"`,
+		"help unlock":                        `unknown command "unlock"`,
 		"sessions close":                     "usage: phononctl sessions [close ID]",
-		"locks --older 5":                    "a time has a number and a unit",
-		"locks --older -5s":                  "--older -5s: it cannot be less than 0",
+		"locks --older 5":                    "a duration needs a number and a unit",
+		"locks --older -5s":                  "--older -5s: must not be negative",
 		"digest a b":                         "usage: phononctl digest [GROUP]",
 		"transfer-leader":                    "usage: phononctl transfer-leader GROUP [NODE]",
 		"transfer-leader a b c":              "usage: phononctl transfer-leader GROUP [NODE]",
-		"-o yaml members":                    "-o yaml: the output is table or json",
+		"-o yaml members":                    "-o yaml: must be table or json",
 		"members --colour":                   "flag provided but not defined: -colour\n",
 		"locks --json":                       "flag provided but not defined: -json; did you mean -o json?\n",
 		"-json locks":                        "did you mean -o json?\n",
@@ -207,7 +206,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"--adr a:1 members":                  "did you mean --addr?\n",
 		"help nodes":                         "did you mean members?\n",
 		"--addr localhost members":           `the address "localhost" is not host:port`,
-		"--timeout 0s members":               "--timeout must be more than 0",
+		"--timeout 0s members":               "--timeout must be positive",
 		"--cacert /nowhere members":          "--cacert: open /nowhere",
 		"--cacert main_test.go members":      "main_test.go holds no certificate",
 		"--cert a members":                   "--cert, --key: open a",
@@ -220,8 +219,8 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"import --from redis://a?db=":        "each once and with a value",
 		"import --from redis://a?db=1;x=2":   "each once and with a value",
 		"import --from redis://a?db=1&x=%zz": "each once and with a value",
-		"import --db 1: --from a":            "--db 1:: it is a number",
-		"import --parallel 0":                "--parallel is a number from 1",
+		"import --db 1: --from a":            "--db 1:: want a database number",
+		"import --parallel 0":                "--parallel must be from 1",
 		"import --skip --replace":            "--replace or --skip, not both",
 	} {
 		code, stdout, stderr := run(strings.Fields(args)...)
@@ -259,7 +258,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		}
 	}
 	if _, stdout, _ := run("help", "members"); strings.Contains(stdout, "--ttl") {
-		t.Errorf("flags of others:\n%s", stdout)
+		t.Errorf("help for members shows flags of other commands:\n%s", stdout)
 	}
 }
 
@@ -271,7 +270,7 @@ func TestRedisURLSelectsDatabase(t *testing.T) {
 	}
 }
 
-// TestInvalidURLErrorHidesPassword: the error for an invalid URL does not show it.
+// The error for an invalid URL must not echo the URL.
 func TestInvalidURLErrorHidesPassword(t *testing.T) {
 	for _, url := range []string{"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port", "redis://:password@host?word=1", "password"} {
 		if code, _, stderr := run("import", "--from", url); code != exitUsage || strings.Contains(stderr, "pass/") || strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
@@ -280,11 +279,11 @@ func TestInvalidURLErrorHidesPassword(t *testing.T) {
 	}
 }
 
-// TestFlagOfAnotherCommandWarns: they have no effect, so phononctl prints a warning.
+// A flag of another command has no effect, so phononctl prints a warning.
 func TestFlagOfAnotherCommandWarns(t *testing.T) {
 	node := clienttest.Start(t, cluster)
 	code, stdout, stderr := run("--addr", node.Addr+", "+node.Addr, "members", "--limit", "3")
-	if code != exitOK || stdout == "" || stderr != "phononctl: --limit means nothing to members\n" {
+	if code != exitOK || stdout == "" || stderr != "phononctl: members ignores --limit\n" {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
 }

@@ -17,7 +17,7 @@ const (
 	partition
 )
 
-// fault is a column of the table.
+// fault is a failure to inject, and a column of the test matrix.
 type fault struct {
 	name    string
 	kind    faultKind
@@ -35,10 +35,10 @@ var faults = []fault{
 	{"other-region-partitioned", partition, func(s *matrixHarness) []string { return s.nodesIn(s.op.otherRegion) }},
 }
 
-// The disks and the memory of the nodes.
+// Simulated disk and memory sizes.
 const (
 	diskSize   = 100 << 30
-	diskLowMax = 200 << 20 // free bytes of a low disk
+	diskLowMax = 200 << 20 // free bytes on a low disk
 	maxMemory  = 1 << 30
 	memoryIdle = 1 << 20
 )
@@ -52,7 +52,7 @@ func (s *matrixHarness) nodesIn(region string) []string {
 	return slices.DeleteFunc(s.c.Names(), func(node string) bool { return regionOf(node) != region })
 }
 
-// space is the Space of the cluster.
+// space reports a node's simulated disk space.
 func (s *matrixHarness) space(node string) (free, total uint64, err error) {
 	if s.faultOn(node) == diskLow {
 		return diskLowMax, diskSize, nil
@@ -60,14 +60,14 @@ func (s *matrixHarness) space(node string) (free, total uint64, err error) {
 	return diskSize / 2, diskSize, nil
 }
 
-// faultOn returns the fault that is in force on a node.
+// faultOn returns the fault that is active on a node.
 func (s *matrixHarness) faultOn(node string) faultKind {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.faulty[node]
 }
 
-// anyFault reports whether any node suffers one of these faults.
+// anyFault reports whether any of these faults is active on any node.
 func (s *matrixHarness) anyFault(kinds ...faultKind) bool {
 	return slices.ContainsFunc(s.c.Names(), func(node string) bool { return slices.Contains(kinds, s.faultOn(node)) })
 }
@@ -91,7 +91,7 @@ func (s *matrixHarness) inject(kind faultKind, nodes ...string) {
 	}
 }
 
-// repair ends all faults. Dead nodes are started again, unless they were removed from the cluster.
+// repair clears all faults. It restarts dead nodes that are still members.
 func (s *matrixHarness) repair() {
 	members := s.members()
 	s.mu.Lock()
@@ -119,7 +119,8 @@ func (s *matrixHarness) answers(node string) bool {
 	return err == nil && !v.IsError()
 }
 
-// exclusively runs f, which starts or stops a node. A mutex would not do: virtual time stands still while one is awaited.
+// exclusively serializes f with other node starts and stops. It uses a channel, because virtual time does not
+// advance while a goroutine waits for a mutex.
 func (s *matrixHarness) exclusively(f func()) {
 	s.lifecycle <- struct{}{}
 	defer func() { <-s.lifecycle }()

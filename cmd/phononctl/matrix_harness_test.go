@@ -27,20 +27,20 @@ import (
 	"phonond/scripts/harness/clustertest"
 )
 
-// matrixHarness is the cluster of one case, and the phononctl processes that run against it.
+// matrixHarness is the cluster of one test case, and the phononctl processes that run against it.
 type matrixHarness struct {
 	t      *testing.T
 	op     operation
 	c      *clustertest.Cluster
-	source *clustertest.Cluster // what an import reads, else nil
+	source *clustertest.Cluster // source of an import, or nil
 	dir    string
 	began  time.Time
 
-	before, after keySet // the keys without and with the operation
+	before, after keySet // the keys before and after the operation
 
-	lifecycle chan struct{} // see exclusively
-	reached   chan struct{} // closed at the step of the case
-	injected  chan struct{} // closed when the fault is in force
+	lifecycle chan struct{} // mutex of exclusively
+	reached   chan struct{} // closed when step stopAt is reached
+	injected  chan struct{} // closed when the fault is active
 	exiting   sync.WaitGroup
 
 	mu         sync.Mutex
@@ -51,7 +51,7 @@ type matrixHarness struct {
 	steps      []string
 	stepAt     time.Time // of the last step
 	changed    bool      // an entry was stored since the last command that counted as a step
-	stopAt     int       // the step of the case
+	stopAt     int       // the step at which to inject the fault
 	kill       func()    // called at that step, if not nil
 	transcript []string
 }
@@ -59,7 +59,7 @@ type matrixHarness struct {
 // operatorHost is the machine on which phononctl runs.
 const operatorHost = "operator"
 
-// withMatrixHarness starts the cluster of an operation in a bubble.
+// withMatrixHarness starts the operation's cluster in a synctest bubble, and runs test.
 func withMatrixHarness(t *testing.T, op operation, test func(*matrixHarness)) {
 	// The first signal.Notify of a process starts goroutines that never end, which must not belong to a bubble.
 	signals := make(chan os.Signal, 1)
@@ -92,14 +92,15 @@ func withMatrixHarness(t *testing.T, op operation, test func(*matrixHarness)) {
 	})
 }
 
-// startHeld starts a cluster whose upgrade is held open. One node is down until then, so that the upgrade cannot end first.
+// startHeld starts a cluster with "upgrade hold" in effect. One node stays down until then, so that the upgrade
+// cannot finish first.
 func (s *matrixHarness) startHeld() {
 	nodes := s.c.Names()
 	for _, node := range nodes {
 		s.c.Start(node)
 	}
 	last := nodes[len(nodes)-1]
-	s.c.Wait("the cluster is made", func() bool { return s.answers(last) })
+	s.c.Wait("the cluster is bootstrapped", func() bool { return s.answers(last) })
 	s.c.Crash(last)
 	s.c.WaitReady(nodes[:len(nodes)-1]...)
 	s.must("upgrade", "hold")
@@ -113,20 +114,20 @@ func (s *matrixHarness) close() {
 		s.t.Logf("what happened:\n%s", strings.Join(s.transcript, "\n"))
 	}
 	if s.source != nil {
-		s.source.Crash(sourceNode) // else it would run through the minutes that Close waits
+		s.source.Crash(sourceNode) // otherwise it would keep running through the virtual minutes that Close waits
 	}
 	s.c.Close()
 }
 
-// exit ends a node that ends itself. Only one that has left the cluster may.
+// exit handles a node's fatal error. Only a node that has left the cluster may exit.
 func (s *matrixHarness) exit(node string, err error) {
 	if !errors.Is(err, membership.ErrLeft) && !errors.Is(err, membership.ErrReplaced) {
-		s.t.Errorf("node %s ends itself: %v", node, err)
+		s.t.Errorf("node %s hit a fatal error: %v", node, err)
 	}
 	s.exiting.Go(func() { s.crash(node) })
 }
 
-// note adds a line to what a failed case prints.
+// note adds a line to the transcript that a failed case prints.
 func (s *matrixHarness) note(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +162,7 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 	return l.LogStore.StoreLogs(entries)
 }
 
-// storage is the Storage of the cluster.
+// storage returns a replica's in-memory storage, whose log counts steps.
 func (s *matrixHarness) storage(node, dir string) (*storage.Storage, error) {
 	group, _, err := placement.ParseReplicaDir(dir)
 	s.mu.Lock()
@@ -194,7 +195,7 @@ func (c countedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// step counts a step, and reports whether it is that of the case. The caller holds mu.
+// step counts a step and reports whether it is step stopAt. The caller holds mu.
 func (s *matrixHarness) step(what string) bool {
 	if !s.recording {
 		return false
@@ -211,7 +212,7 @@ func (s *matrixHarness) step(what string) bool {
 	return true
 }
 
-// phononctl runs the program. It knows the addresses of all nodes, and its user answers yes.
+// phononctl runs phononctl in this process, with all node addresses, and answers yes to prompts.
 func (s *matrixHarness) phononctl(ctx context.Context, args ...string) (code int, stdout, stderr string) {
 	addrs := []string{s.c.Addr(s.op.first)}
 	for _, node := range s.c.Names() {
@@ -225,7 +226,7 @@ func (s *matrixHarness) phononctl(ctx context.Context, args ...string) (code int
 func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	a := &app{stdin: strings.NewReader("yes\n"), stdout: &out, stderr: &errs}
-	host := s.c.Net.Host(operatorHost, "") // a killed process keeps the crashed host, and so cannot clean up
+	host := s.c.Net.Host(operatorHost, "") // a killed phononctl keeps the crashed host, so it cannot clean up
 	a.dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if s.source != nil && addr == s.source.Addr(sourceNode) {
 			return s.source.Net.Host(operatorHost, "").Dial(ctx, addr)
@@ -236,17 +237,17 @@ func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...s
 		}
 		return countedConn{conn, s}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // virtual time would run on for ever
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // a hang would otherwise advance virtual time forever
 	defer cancel()
 	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
-	*a = app{} // cobra keeps the flags of every command in a global map, and through the dialer the whole cluster
+	*a = app{} // avoid a leak: cobra keeps all flags in a global map, and through a.dial the whole cluster
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.t.Errorf("phononctl %s hangs", strings.Join(args, " "))
 	}
 	return code, out.String(), errs.String()
 }
 
-// try runs a command of the operator, and reports whether it has succeeded.
+// try runs a phononctl command and reports whether it succeeded.
 func (s *matrixHarness) try(ctx context.Context, args ...string) bool {
 	if ctx.Err() != nil {
 		return false
@@ -276,7 +277,7 @@ func (s *matrixHarness) reachable() string {
 	return ""
 }
 
-// show runs a command that shows something, and decodes its output.
+// show runs a read-only command and decodes its JSON output into v.
 func (s *matrixHarness) show(v any, args ...string) {
 	s.t.Helper()
 	_, stdout, stderr := s.phononctlAt(s.t.Context(), s.c.Addr(s.reachable()), append(args, "-o", "json")...)

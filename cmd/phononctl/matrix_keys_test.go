@@ -10,10 +10,11 @@ import (
 	"phonond/scripts/harness/clustertest"
 )
 
-// keySet has the dumps of keys, by "DATABASE KEY".
+// keySet maps "DATABASE KEY" to the key's DUMP.
 type keySet map[string]string
 
-// Operations concern the keys that begin with "app:". The letter behind the colon is the region: east or west.
+// otherKeys are unaffected by the operations, which act on the prefix "app:". The letter after the colon is the
+// region: east or west.
 var otherKeys = []string{"other:e", "other:w"}
 
 // fill writes the keys app:eN and app:wN for N from first to last, in two databases. Some values are so long that backups and
@@ -39,7 +40,7 @@ func fill(c *clustertest.Cluster, node, version string, first, last int) {
 	conn.Pipeline(commands...)
 }
 
-// fillAll writes the keys that the operation concerns, and the others.
+// fillAll writes both the "app:" keys and otherKeys.
 func (s *matrixHarness) fillAll() {
 	fill(s.c, s.reachable(), "a", 1, 6)
 	for _, key := range otherKeys {
@@ -47,7 +48,7 @@ func (s *matrixHarness) fillAll() {
 	}
 }
 
-// do runs a command as an application would. It returns the text of the reply, and whether that is no error.
+// do runs a command as an application would. It returns the reply text and whether the command succeeded.
 func (s *matrixHarness) do(args ...string) (string, bool) {
 	conn := s.c.Client(s.reachable())
 	defer conn.Close()
@@ -85,7 +86,7 @@ func (s *matrixHarness) keys() keySet {
 	return keys
 }
 
-// differing returns the keys that are in neither of two sets as they are in this one, or that only this one lacks.
+// differing returns the keys whose value or absence in k matches neither a nor b.
 func (k keySet) differing(a, b keySet) (names []string) {
 	all := maps.Clone(k)
 	maps.Copy(all, a)
@@ -98,7 +99,7 @@ func (k keySet) differing(a, b keySet) (names []string) {
 	return names
 }
 
-// checkKeys compares the keys with those that an outcome promises.
+// checkKeys checks that the cluster's keys match the outcome o.
 func (s *matrixHarness) checkKeys(o outcome) {
 	s.t.Helper()
 	a, b := s.before, s.after
@@ -109,7 +110,7 @@ func (s *matrixHarness) checkKeys(o outcome) {
 		b = s.before
 	}
 	if names := s.keys().differing(a, b); len(names) > 0 {
-		s.t.Fatalf("the operation went %s, but these keys are missing, wrong or left over: %q", o, names)
+		s.t.Fatalf("outcome is %s, but these keys are missing, wrong or left over: %q", o, names)
 	}
 }
 
@@ -128,7 +129,7 @@ func (s *matrixHarness) checkWrites(prefixes ...string) {
 	}
 }
 
-// checkOthers checks that the keys which the operation does not concern are available.
+// checkOthers checks that otherKeys are still readable and writable.
 func (s *matrixHarness) checkOthers() {
 	s.t.Helper()
 	for _, key := range otherKeys {
@@ -142,7 +143,7 @@ func (s *matrixHarness) checkOthers() {
 	}
 }
 
-// checkOpen checks that the cluster serves all keys, and has the right ones.
+// checkOpen checks that the cluster has the expected keys and accepts writes for all of them.
 func (s *matrixHarness) checkOpen(o outcome) {
 	s.t.Helper()
 	s.checkKeys(o)

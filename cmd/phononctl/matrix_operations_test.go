@@ -13,23 +13,24 @@ import (
 	"phonond/scripts/harness/clustertest"
 )
 
-// operation is a row of the table.
+// operation is a long-running administrative operation, and a row of the test matrix.
 type operation struct {
 	name    string
 	regions []clustertest.Region
 	goal    placement.Goal
 	level   int // if not 0, the cluster is held at this feature level
 
-	// The victims of faults.
+	// The targets of faults.
 	first       string // the node that phononctl talks to
 	target      string // a node that gets data
-	otherRegion string // besides that of first
+	otherRegion string // a region other than first's
 
 	leaving    []string // the nodes that the operation takes out of the cluster
 	background bool     // the cluster continues the operation without phononctl
 	losesNodes bool     // nodes are lost before the operation, so the operator may recover groups
 
-	// The faults whose repair the operation may wait for although all groups have a quorum, and the warning that asks for it.
+	// waitsFor lists the faults that may block the operation even though all groups have a quorum. waitsWith is
+	// the warning that status must then show.
 	waitsFor  []faultKind
 	waitsWith string
 
@@ -128,7 +129,7 @@ var operations = []operation{
 	},
 }
 
-// tableRows returns the rows of the table: the operations, and three of them again in a cluster of two regions, where a partition
+// tableRows returns the operations, plus three of them repeated in a two-region cluster, where a partition
 // costs some groups their quorum.
 func tableRows() []operation {
 	rows := slices.Clone(operations)
@@ -171,7 +172,8 @@ func (s *matrixHarness) backUp() {
 	s.must("backup", s.backupFile())
 }
 
-// prepareReplace changes, adds and deletes keys after the backup. One of the new keys lacks the prefix, and has to stay.
+// prepareReplace changes, adds and deletes keys after the backup. One new key is outside the prefix and must
+// survive the restore.
 func prepareReplace(s *matrixHarness) {
 	s.backUp()
 	fill(s.c, s.reachable(), "b", 4, 9)
@@ -197,10 +199,10 @@ func prepareImport(s *matrixHarness) {
 	mustSucceed(s.t, err)
 	s.after = maps.Clone(s.before)
 	maps.Copy(s.after, imported)
-	s.t.Setenv(redisPassword, clustertest.Password) // the advice of status has no password
+	s.t.Setenv(redisPassword, clustertest.Password) // the command suggested by status omits the password
 }
 
-// prepareLoss loses the first region and one more node, and with them the quorum of the groups system and east.
+// prepareLoss kills the first region and one more node, so that the groups system and east lose their quorum.
 func prepareLoss(s *matrixHarness) {
 	prepareKeys(s)
 	s.c.CheckDigests() // all replicas have all keys, so the recovery may lose none
@@ -208,7 +210,8 @@ func prepareLoss(s *matrixHarness) {
 	s.c.Wait("the quorum is lost", func() bool { return s.c.Leader("system") == "" && s.c.Leader("east") == "" })
 }
 
-// byKeys tells the outcome of an operation that changes keys. While status has a warning that matches pending, it is under way.
+// byKeys derives an operation's outcome from the keys. It is in progress while a status warning matches
+// pending.
 func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
 	return func(s *matrixHarness, status client.Status) outcome {
 		if warns(status, pending) {
@@ -226,7 +229,7 @@ func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
 	}
 }
 
-// byMembers tells the outcome of an operation that takes nodes out of the cluster.
+// byMembers derives the outcome of a node removal from the member list.
 func byMembers(s *matrixHarness, status client.Status) outcome {
 	switch {
 	case warns(status, "is leaving"):

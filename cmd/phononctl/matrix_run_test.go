@@ -12,21 +12,21 @@ import (
 	shell "phonond/redisproto/splitargs"
 )
 
-// outcome says how an operation has ended.
+// outcome is how an operation ended: completed, rolled back or abandoned.
 type outcome string
 
 const (
 	inProgress outcome = ""
 	forward    outcome = "forward"
 	back       outcome = "back"
-	abandoned  outcome = "half way" // an import that the operator has given up: each key is as before, or imported
+	abandoned  outcome = "abandoned" // a canceled import: each key is either unchanged or imported
 )
 
 type result struct {
 	steps        []string
 	outcome      outcome
-	alternatives int  // how many ways status offered at first
-	repaired     bool // the operation could not end until the fault was repaired
+	alternatives int  // number of alternatives that status first suggested
+	repaired     bool // the operation was blocked until the fault was repaired
 }
 
 func runMatrixCase(t *testing.T, op operation, c tableCase) (r result) {
@@ -34,10 +34,11 @@ func runMatrixCase(t *testing.T, op operation, c tableCase) (r result) {
 	return r
 }
 
-// runCase runs an operation, injects the fault, and follows the advice of status with the fault in force. The case fails if
-//   - advice is refused, or status has none while the operation does not end;
-//   - keys that the operation does not concern are unavailable while their groups have a quorum;
-//   - the cluster is not open at the end, or its keys are neither those before the operation nor those after it;
+// runCase runs an operation, injects the fault, and follows the advice of status while the fault is active. The
+// case fails if
+//   - a suggested command fails, or the operation is stuck and status suggests nothing;
+//   - unrelated keys are unavailable while their groups have a quorum;
+//   - the cluster ends up rejecting clients, or its keys match neither the state before nor after the operation;
 //   - the cluster does not become healthy once the fault is repaired.
 func (s *matrixHarness) runCase(c tableCase) (r result) {
 	s.op.prepare(s)
@@ -59,11 +60,11 @@ func (s *matrixHarness) runCase(c tableCase) (r result) {
 	return r
 }
 
-// quiet is how long no step may have happened for an operation to count as complete.
+// quiet is the time without a step after which an operation counts as complete.
 const quiet = 5 * time.Second
 
-// runUntil runs the operation, and injects the fault at the step of the case. The number of steps varies with the elections of a
-// run: if there are too few, the fault follows the last one.
+// runUntil runs the operation and injects the fault at step c.step. The number of steps varies with elections;
+// if there are fewer, the fault follows the last one.
 func (s *matrixHarness) runUntil(c tableCase) (steps []string) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
@@ -105,7 +106,7 @@ func (s *matrixHarness) runUntil(c tableCase) (steps []string) {
 	return steps
 }
 
-// awaitQuiet returns at the step of the case, or when the cluster takes no more steps.
+// awaitQuiet waits until the fault's step is reached, or the cluster takes no more steps.
 func (s *matrixHarness) awaitQuiet() {
 	for {
 		s.mu.Lock()
@@ -122,14 +123,14 @@ func (s *matrixHarness) awaitQuiet() {
 	}
 }
 
-// The operator reads status at this interval, and gives up after so many rounds.
+// The simulated operator polls status every adviceEvery, at most adviceRounds times.
 const (
 	adviceEvery  = 2 * time.Second
 	adviceRounds = 30
-	idleRounds   = 4 // how many rounds an operation gets to end by itself before the operator intervenes
+	idleRounds   = 4 // polls to wait for the operation to finish unaided
 )
 
-// followAdvice plays the operator until the operation has ended.
+// followAdvice simulates an operator who runs the commands that status suggests, until the operation ends.
 func (s *matrixHarness) followAdvice(choice int, r *result) {
 	var status client.Status
 	var suggestions [][]string
@@ -145,7 +146,7 @@ func (s *matrixHarness) followAdvice(choice int, r *result) {
 		}
 		if suggestions = s.advice(status); r.alternatives == 0 && len(suggestions) > 0 {
 			if r.alternatives = len(suggestions); s.op.background {
-				r.alternatives++ // to let it continue
+				r.alternatives++ // doing nothing is an alternative, too
 			}
 			if choice %= r.alternatives; choice == len(suggestions) {
 				choice, wait = 0, idleRounds
@@ -157,7 +158,7 @@ func (s *matrixHarness) followAdvice(choice int, r *result) {
 			choice, idle = 0, 0
 		case idle >= idleRounds && s.mayWaitForRepair(status):
 			if hasQuorum(status) {
-				s.checkOpen(abandoned) // the operation waits, but has locked nothing
+				s.checkOpen(abandoned) // the blocked operation must not make any key unavailable
 			}
 			s.repair()
 			r.repaired = true
@@ -169,7 +170,8 @@ func (s *matrixHarness) followAdvice(choice int, r *result) {
 	s.t.Fatalf("the operation does not end; status advises %q", suggestions)
 }
 
-// follow runs advice. It may be refused only if it was overtaken: status does not print it any more.
+// follow runs a suggested command. It may fail only if it has become obsolete, so that status has stopped
+// suggesting it.
 func (s *matrixHarness) follow(command []string) {
 	ok := s.try(s.t.Context(), command...)
 	time.Sleep(1500 * time.Millisecond) // status may ask another node, which takes up to a second to learn of a change
@@ -183,8 +185,8 @@ var (
 	showsOnly     = regexp.MustCompile(`^(status|members|groups|regions|place --list)$`)
 )
 
-// advice returns the commands in the warnings that change something, and whose conditions hold. It runs those that only show
-// something.
+// advice returns the mutating commands suggested in the warnings whose conditions hold. It runs the read-only
+// ones to check that they work.
 func (s *matrixHarness) advice(status client.Status) (suggestions [][]string) {
 	for _, warning := range status.Warnings {
 		for _, match := range quotedCommand.FindAllStringSubmatchIndex(warning, -1) {
@@ -213,7 +215,7 @@ func (s *matrixHarness) split(line string) (args []string) {
 	return args
 }
 
-// conditionHolds reports whether the condition is true that a warning states before a command.
+// conditionHolds reports whether the condition that a warning states before a command is true.
 func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	switch {
 	case strings.Contains(clause, "only if it will never come back"): // node remove NODE
@@ -232,8 +234,8 @@ func warns(status client.Status, pattern string) bool {
 	return slices.ContainsFunc(status.Warnings, regexp.MustCompile(pattern).MatchString)
 }
 
-// mayWaitForRepair reports whether status asks for the repair of the fault, and has a right to: the fault itself has cost a group
-// its quorum, or the operation is one that cannot do without what has failed. The death of one node must never cost the quorum.
+// mayWaitForRepair reports whether status legitimately asks for the fault to be repaired: the fault has cost a
+// group its quorum, or the operation depends on what failed. A single node's death must never cost a quorum.
 func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 	if !hasQuorum(status) {
 		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.anyFault(nodeDies) || s.anyFault(partition))
@@ -241,7 +243,7 @@ func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 	return s.anyFault(s.op.waitsFor...) && warns(status, s.op.waitsWith)
 }
 
-// awaitHealth waits until status has nothing to say about any operation or fault.
+// awaitHealth waits until status shows no warning about any operation or fault.
 func (s *matrixHarness) awaitHealth() {
 	const trouble = `restore|move of keys|phononctl (import|place|recover|upgrade)|is leaving|^group \S+: |does not answer|were recovered`
 	var status client.Status

@@ -13,11 +13,11 @@ var (
 	tableSeed   = flag.Uint64("table.seed", 1, "TestOperationTable: chooses the sample, and the cases in which phononctl is killed")
 )
 
-// tableCase is one cell of the table.
+// tableCase is one cell of the test matrix.
 type tableCase struct {
 	step  int // from 1; 0 for the undisturbed run
 	fault fault
-	kill  bool // phononctl is killed at the step, else it continues under the fault
+	kill  bool // kill phononctl at the step, rather than let it continue under the fault
 	// choice selects the first advice to follow, modulo the number of alternatives that status offers.
 	choice int
 }
@@ -63,7 +63,7 @@ func TestOperationTable(t *testing.T) {
 	}
 }
 
-// runCase runs and counts a case. It returns the number of alternatives that status offered at first.
+// runCase runs and counts a case. It returns the number of alternatives that status first suggested.
 func (n *tally) runCase(t *testing.T, op operation, c tableCase) (alternatives int) {
 	t.Run(fmt.Sprint("choice-", c.choice), func(t *testing.T) {
 		var r result
@@ -87,7 +87,8 @@ func (n *tally) runCase(t *testing.T, op operation, c tableCase) (alternatives i
 	return alternatives
 }
 
-// allCases returns the cells of an operation. phononctl is killed in every second one, so each step and each fault has both.
+// allCases returns all cases of an operation. phononctl is killed in every other one, so each step and each
+// fault is tested both ways.
 func allCases(steps int) (cases []tableCase) {
 	for step := 1; step <= steps; step++ {
 		for i, f := range faults {

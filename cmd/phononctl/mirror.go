@@ -20,13 +20,13 @@ var (
 )
 
 func (a *app) mirror() *cobra.Command {
-	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", Short: "show, refresh or check the copies in the regions' Redis", RunE: usageOf}
+	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", Short: "show, resync or verify the regions' Redis mirrors", RunE: usageOf}
 	region := func(do func(ctx context.Context, a *app, region string) error) action {
 		return func(ctx context.Context, words []string) error { return do(ctx, a, strings.Join(words, "")) }
 	}
 	c.AddCommand(
-		&cobra.Command{Use: "status [REGION]", Short: "show how each node copies each group", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
-		&cobra.Command{Use: "resync [REGION]", Short: "compare all keys and send them again", Args: argCount(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: mutating},
+		&cobra.Command{Use: "status [REGION]", Short: "show the mirror state of each group on each node", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
+		&cobra.Command{Use: "resync [REGION]", Short: "compare all keys and resend them", Args: argCount(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: mutating},
 		&cobra.Command{Use: "verify [REGION]", Short: "compare key by key; fails if any differs", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
 	)
 	return c
@@ -40,7 +40,7 @@ func mirrorStatus(ctx context.Context, a *app, region string) error {
 	header := []string{"REGION", "GROUP", "NODE", "STATE", "TARGET", "LAG", "ENTRIES", "WAITING", "COPIED", "DELETED", "LAST ERROR"}
 	return a.out.view(list, header, func() (rows [][]string) {
 		for _, s := range list {
-			if s.Group == "" { // the node does not answer
+			if s.Group == "" { // the node is unreachable
 				rows = append(rows, []string{s.Region, "", s.Node, s.State, "", "", "", "", "", "", s.Error})
 				continue
 			}
@@ -65,18 +65,18 @@ func mirrorResync(ctx context.Context, a *app, region string) error {
 	if err := a.client.Admin().ResyncMirror(ctx, region); err != nil {
 		return err
 	}
-	return a.out.message(map[string]string{"region": region, "result": "started"}, "All is compared and sent anew; \"phononctl mirror status\" shows the state resync until that is done.")
+	return a.out.message(map[string]string{"region": region, "result": "started"}, "Resync started. \"phononctl mirror status\" shows the state resync until it is done.")
 }
 
-// The pace of mirror verify.
+// Timing of mirror verify.
 const (
 	verifyPollInterval = 200 * time.Millisecond
-	// maxMirrorLag is the greatest lag of a mirror that keeps up with the writes.
+	// maxMirrorLag is the largest lag at which a mirror counts as caught up.
 	maxMirrorLag = time.Second
 )
 
-// mirrorVerify waits until the mirror has caught up, and then compares: keys that still wait to be copied are no
-// difference.
+// mirrorVerify compares the mirror with the cluster. It first waits for the mirror to catch up, so that queued
+// keys are not reported as differences.
 func mirrorVerify(ctx context.Context, a *app, region string) error {
 	if err := waitForMirror(ctx, a, region); err != nil {
 		return err
@@ -109,8 +109,8 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	}
 }
 
-// waitForMirror waits until the mirrors of a region, or of all regions, keep up. After --timeout it returns an error
-// with the reasons why they do not.
+// waitForMirror waits until the mirrors of a region, or of all regions, have caught up. After --timeout it
+// returns an error with the reasons.
 func waitForMirror(ctx context.Context, a *app, region string) error {
 	defer a.progress("")
 	for began := time.Now(); ; time.Sleep(verifyPollInterval) {
@@ -132,7 +132,7 @@ func waitForMirror(ctx context.Context, a *app, region string) error {
 	}
 }
 
-// behind describes the groups whose mirror does not keep up, with the reason.
+// behind describes each group whose mirror lags, with the reason.
 func behind(list []client.MirrorStatus) (late []string) {
 	type place struct{ region, group string }
 	written := map[place]bool{}
@@ -144,10 +144,10 @@ func behind(list []client.MirrorStatus) (late []string) {
 		switch {
 		case s.Group == "":
 		case s.Role == "writer" && (s.State != "ok" && s.State != "incomplete" || s.LagMs > maxMirrorLag.Milliseconds()):
-			late = append(late, fmt.Sprintf("%s: %d keys of group %s wait, for %s; state %s", s.Region, s.Waiting, s.Group, ago(s.LagMs), s.State)+reason(s))
+			late = append(late, fmt.Sprintf("%s: %d keys of group %s are queued, lag %s; state %s", s.Region, s.Waiting, s.Group, ago(s.LagMs), s.State)+reason(s))
 		case !written[at]:
 			written[at] = true // report each group once
-			late = append(late, fmt.Sprintf("%s: no node copies group %s", s.Region, s.Group)+reason(s))
+			late = append(late, fmt.Sprintf("%s: no node mirrors group %s", s.Region, s.Group)+reason(s))
 		}
 	}
 	return late
@@ -189,8 +189,8 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 	return a.out.table([]string{"REGION", "FOR EXAMPLE"}, examples)
 }
 
-// warnUncovered lists payloads that the settings leave out. That may be intended, so it affects neither the exit code nor
-// the standard output, which scripts read.
+// warnUncovered lists payloads that the mirror settings do not match. That may be intended, so it affects
+// neither the exit code nor standard output, which scripts parse.
 func warnUncovered(a *app, list []client.MirrorComparison) error {
 	var total uint64
 	var examples [][]string
@@ -207,7 +207,7 @@ func warnUncovered(a *app, list []client.MirrorComparison) error {
 	return printer{a.stderr, false}.table([]string{"REGION", "NOT COPIED"}, examples)
 }
 
-// comparisonError returns an error unless all keys were compared and are equal.
+// comparisonError returns an error unless all keys were compared and found equal.
 func comparisonError(list []client.MirrorComparison) error {
 	if len(list) == 0 {
 		return errors.New("nothing was compared")
@@ -217,11 +217,11 @@ func comparisonError(list []client.MirrorComparison) error {
 	for _, c := range list {
 		differ += c.Missing + c.Extra + c.Different + c.TTL
 		if c.Error != "" {
-			found = append(found, fmt.Errorf("%s, group %s was not compared to the end: %s", c.Region, c.Group, sanitize(c.Error)))
+			found = append(found, fmt.Errorf("%s, group %s: comparison incomplete: %s", c.Region, c.Group, sanitize(c.Error)))
 		}
 	}
 	if differ > 0 {
-		found = append(found, fmt.Errorf("%w: %d keys; \"phononctl mirror resync\" sends them anew", errDiffers, differ))
+		found = append(found, fmt.Errorf("%w: %d keys; \"phononctl mirror resync\" resends them", errDiffers, differ))
 	}
 	return errors.Join(found...)
 }

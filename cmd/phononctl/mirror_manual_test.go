@@ -16,17 +16,17 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// payloads has a resource for each way in which clients name them.
+// payloads lists one resource for each key naming scheme that clients use.
 var payloads = []struct {
 	db           int
-	prefix, name string // the prefix is that of a Go cache; "" for its default
+	prefix, name string // prefix of a Go cache; "" for its default
 	key          string
 }{
 	{0, "", "alice", "phonon_alice"},
 	{0, "", "0f8fad5b-d9cb-469f-a165-70867728950e", "phonon_0f8fad5b-d9cb-469f-a165-70867728950e"},
 	{0, "views_", "alice", "views_alice"},
 	{0, "views.", "alice", "views.alice"},
-	// The names and the database of phonon and of the Python package.
+	// The key names and database used by phonon and the Python package.
 	{1, "phonon_Update.receipt.", "1", "phonon_Update.receipt.1"},
 	{1, "User.", "1", "User.1"},
 }
@@ -75,7 +75,8 @@ func TestMirrorVerifyFindsPayloadsExcludedBySettings(t *testing.T) {
 	}
 }
 
-// startWithPayloads starts a node, has Go caches merge 7 into each of the payloads, and returns the node's address.
+// startWithPayloads starts a node, merges the value 7 into each of payloads through a Go cache, and returns the
+// node's address.
 func startWithPayloads(t *testing.T, settings string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)

@@ -8,7 +8,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// mirrors has the replies of a node whose cluster has a mirror in one region.
+// mirrors holds the replies of a fake node whose cluster has a mirror in one region.
 var mirrors = map[string]any{
 	"PHONON.MIRROR STATUS": l{
 		m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "writer", "state", "ok", "writer", "use1-a",
@@ -34,7 +34,7 @@ func TestMirrorOutputMatchesGoldenFiles(t *testing.T) {
 	}
 }
 
-// TestMirrorVerifyFailsOnDifferencesOrLag: if keys differ, if the comparison is incomplete, or if the mirror lags.
+// verify fails if keys differ, if the comparison is incomplete, or if the mirror lags.
 func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 	east := func(pairs ...any) l {
 		return l{append(m{"region", "us-east-1", "node", "use1-a", "group", "us-west-1"}, pairs...)}
@@ -45,13 +45,13 @@ func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 		args, out, err   string
 	}{
 		{name: "differs", verified: east("different", 1, "ttl", 2, "examples", l{"db 1 User.1: the value differs"}), out: "User.1", err: "the mirror differs from the cluster: 3 keys"},
-		{name: "given up", verified: east("error", "use1-a has lost its\nconnection"), out: "us-west-1", err: "was not compared to the end: use1-a has lost its?connection"},
+		{name: "aborted", verified: east("error", "use1-a has lost its\nconnection"), out: "us-west-1", err: "comparison incomplete: use1-a has lost its?connection"},
 		{name: "nothing", verified: l{}, out: "REGION", err: "nothing was compared"},
-		{name: "behind", status: east("role", "writer", "state", "ok", "waiting", 7, "lag_ms", 3000), err: "us-east-1: 7 keys of group us-west-1 wait, for 3s"},
+		{name: "behind", status: east("role", "writer", "state", "ok", "waiting", 7, "lag_ms", 3000), err: "us-east-1: 7 keys of group us-west-1 are queued, lag 3s"},
 		{name: "incomplete", status: east("role", "writer", "state", "incomplete"), verified: east("missing", 1), out: "us-west-1", err: "differs from the cluster: 1 keys"},
-		{name: "sent anew", status: east("role", "writer", "state", "resync", "error", "an old one"), err: "state resync\n"},
+		{name: "resyncing", status: east("role", "writer", "state", "resync", "error", "an old one"), err: "state resync\n"},
 		{name: "full", status: east("role", "writer", "state", "full", "error", "no memory"), err: "state full: no memory"},
-		{name: "no writer", status: east("role", "standby", "state", "refused", "error", "read-only"), err: "no node copies group us-west-1: read-only"},
+		{name: "no writer", status: east("role", "standby", "state", "refused", "error", "read-only"), err: "no node mirrors group us-west-1: read-only"},
 		{name: "no mirror", args: "us-west-1", err: "region us-west-1 has no mirror, only us-east-1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

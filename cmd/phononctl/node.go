@@ -9,7 +9,7 @@ import (
 )
 
 func (a *app) node() *cobra.Command {
-	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "take a node out of the cluster, ask whether it may be restarted, or pause all changes of members", RunE: usageOf}
+	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "remove a node, check whether it can be restarted, or pause membership changes", RunE: usageOf}
 	var cancel bool
 	m := &placementChange{a: a}
 	sub := func(name, short string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
@@ -22,24 +22,24 @@ func (a *app) node() *cobra.Command {
 			did := "Node " + args[0] + " is removed."
 			switch {
 			case cancel && (m.dry || m.force):
-				return usageError{errors.New("--cancel lets the node stay: use it without --dry-run and --force")}
+				return usageError{errors.New("--cancel cannot be combined with --dry-run or --force")}
 			case cancel:
 				verb, did = "STAY", "Node "+args[0]+" stays."
 			case verb == "LEAVE":
-				did = "Node " + args[0] + " leaves. It can be switched off when \"phononctl members\" does not list it any more; \"phononctl status\" shows what it waits for."
+				did = "Node " + args[0] + " is leaving. Shut it down once \"phononctl members\" stops listing it; \"phononctl status\" shows the progress."
 			}
 			return m.do(ctx, changeResult{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
 		}
 	}
 	leave := sub("leave NODE", "move the replicas of a node to other nodes, then remove it", 1, 1, change("LEAVE"))
-	leave.Flags().BoolVar(&cancel, "cancel", false, "let the node stay")
-	remove := sub("remove NODE", "remove a node that is down for good", 1, 1, change("REMOVE"))
+	leave.Flags().BoolVar(&cancel, "cancel", false, "cancel the removal")
+	remove := sub("remove NODE", "remove a node that is permanently down", 1, 1, change("REMOVE"))
 	for _, s := range []*cobra.Command{leave, remove} {
 		m.addFlags(s)
 	}
 	for _, s := range []struct{ name, short, done string }{
-		{"pause", "stop all changes of the groups' members", "No replica moves until you type \"phononctl node resume\"."},
-		{"resume", "go on with the changes of the groups' members", "Replicas move again; \"phononctl status\" shows what they wait for."},
+		{"pause", "pause all Raft membership changes", "Replica changes are paused until you run \"phononctl node resume\"."},
+		{"resume", "resume Raft membership changes", "Replica changes are resumed; \"phononctl status\" shows the progress."},
 	} {
 		sub(s.name, s.short, 0, 0, func(ctx context.Context, _ []string) error {
 			return a.setPaused(ctx, "PHONON.NODE", s.name, s.done)
@@ -50,7 +50,7 @@ func (a *app) node() *cobra.Command {
 }
 
 func (a *app) transferLeader() *cobra.Command {
-	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "make another voter the leader of a group", Args: argCount(1, 2), Annotations: mutating}
+	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "transfer a group's leadership to another voter", Args: argCount(1, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		result := struct {
 			Group  string `json:"group"`
@@ -72,7 +72,7 @@ func (a *app) transferLeader() *cobra.Command {
 	return c
 }
 
-// leader returns the node that leads a group, "" if that is not known.
+// leader returns the leader of a group, or "" if unknown.
 func (a *app) leader(ctx context.Context, group string) string {
 	groups, _ := a.client.Admin().Groups(ctx)
 	for _, g := range groups {

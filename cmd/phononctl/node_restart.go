@@ -14,27 +14,27 @@ import (
 )
 
 const (
-	// exitUnknown is the exit code of may-restart if the cluster did not say whether the node may be restarted.
+	// exitUnknown is the exit code of may-restart when the cluster gave no verdict.
 	exitUnknown = 3
-	// restartPollInterval is the pause between two questions of may-restart --wait.
+	// restartPollInterval is the polling interval of may-restart --wait.
 	restartPollInterval = time.Second
 )
 
-// restartResult says whether a node may be restarted.
+// restartResult is the result of may-restart.
 type restartResult struct {
 	Node string   `json:"node"`
 	May  bool     `json:"may_restart"`
-	Why  []string `json:"why"` // why not
+	Why  []string `json:"why"` // reasons against a restart
 }
 
 func (a *app) mayRestart() *cobra.Command {
 	wait := false
 	c := &cobra.Command{
-		Use: "may-restart NODE", Short: "say whether a node may be restarted without harm", Args: argCount(1, 1),
-		Long: "Says whether a node may be stopped or restarted now, and if not, which group would stop and why. " +
-			"The exit code is 0 for yes, 1 for no, and 3 if the cluster did not say.",
+		Use: "may-restart NODE", Short: "check whether a node can be restarted safely", Args: argCount(1, 1),
+		Long: "Check whether a node can be stopped or restarted safely, and if not, which group would become unavailable and why.\n" +
+			"The exit code is 0 for yes, 1 for no, and 3 if the cluster gave no verdict.",
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until the node may be restarted, for --timeout at most if that is given")
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the restart is safe, for at most --timeout if that is given")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.untimed(func(ctx context.Context, args []string) error {
 			if wait && c.Flag("timeout").Changed {
@@ -61,17 +61,18 @@ func (a *app) mayRestart() *cobra.Command {
 }
 
 var (
-	// errNoNode is returned for a node that the cluster does not have. Waiting would not help.
-	errNoNode = errors.New("there is no such node")
-	// errOldRelease is returned if the node that was asked does not judge the groups. During an upgrade, others do.
-	errOldRelease = errors.New("it runs an older release, which cannot tell; name a node that is upgraded with --addr")
-	// errMinority is returned if the node that was asked may be on the smaller side of a partition. The nodes that do not
-	// answer it may be the majority of a group then.
-	errMinority = errors.New("it reaches neither that node nor a majority of its group, so it cannot tell; name another node with --addr")
+	// errNoNode is returned for an unknown node. It ends --wait.
+	errNoNode = errors.New("unknown node")
+	// errOldRelease is returned if the queried node is too old to report group health. During an upgrade, other
+	// nodes may report it.
+	errOldRelease = errors.New("it runs an older release that does not report group health; use --addr to query an upgraded node")
+	// errMinority is returned if the queried node may be on the minority side of a partition, so that the nodes
+	// it cannot reach may form a quorum.
+	errMinority = errors.New("it reaches neither that node nor a quorum of its group; use --addr to query another node")
 )
 
-// pollRestart asks once, or until the answer is yes or ctx ends. The node that is asked may be the one that was restarted last,
-// so a wait goes on after errors.
+// pollRestart checks once, or with wait until the restart is safe or ctx is done. Errors do not end the wait,
+// because the queried node may itself just have been restarted.
 func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer restartResult, err error) {
 	said := ""
 	for first := true; ; first = false {
@@ -87,7 +88,7 @@ func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer r
 			}
 			return err
 		})
-		// Once the time is over, the last answer counts. The connection may notice that before the context does.
+		// After the deadline, keep the previous result. The connection may time out before the context does.
 		end, ends := ctx.Deadline()
 		if first || ctx.Err() == nil && (!ends || time.Now().Before(end)) {
 			answer, err = next, asked
@@ -111,7 +112,7 @@ func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer r
 	}
 }
 
-// rotateAddrs has the client begin with the next address.
+// rotateAddrs reconnects, starting with the next address.
 func (a *app) rotateAddrs() error {
 	first, others, more := strings.Cut(a.addr, ",")
 	if !more {
@@ -138,25 +139,25 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartRe
 		for _, m := range members {
 			names = append(names, m.ID)
 		}
-		return answer, fmt.Errorf("%w: %q, only %s", errNoNode, node, strings.Join(names, ", "))
+		return answer, fmt.Errorf("%w %q: the nodes are %s", errNoNode, node, strings.Join(names, ", "))
 	}
 	status, err := admin.Status(ctx)
 	switch {
 	case err != nil:
 		return answer, err
 	case len(status.Health) == 0:
-		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errOldRelease)
+		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errOldRelease)
 	}
 	answer.Why = append(answer.Why, status.Needs(node)...)
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return mayBeMajority(g, node) }) {
-		return answer, fmt.Errorf("node %s was asked: %w", status.Node, errMinority)
+		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}
 	answer.May = len(answer.Why) == 0
 	return answer, nil
 }
 
-// mayBeMajority reports whether a node may serve a group beyond a partition: so many voters are unreachable, it among them,
-// that they are a majority.
+// mayBeMajority reports whether node is one of a quorum of unreachable voters, which could be serving the group
+// on the other side of a partition.
 func mayBeMajority(g client.GroupHealth, node string) bool {
 	var voters, unreachable []string
 	for _, r := range g.Replicas {

@@ -7,7 +7,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// nodeChanges has what a fake node replies to changes of the nodes.
+// nodeChanges holds a fake node's replies to membership changes.
 var nodeChanges = map[string]any{
 	"PHONON.NODE LEAVE use1-a":              l{"group system: use1-a leaves, use1-d becomes a voter", "group us-east-1: use1-d leaves"},
 	"PHONON.NODE LEAVE use1-a FORCE DRYRUN": l{"group system: use1-a leaves"},
@@ -30,7 +30,7 @@ func TestNodeCommandsPrintReplicaChanges(t *testing.T) {
 	}{
 		{"leave use1-a", exitOK, `group system: use1-a leaves, use1-d becomes a voter
 group us-east-1: use1-d leaves
-Node use1-a leaves. It can be switched off when "phononctl members" does not list it any more; "phononctl status" shows what it waits for.
+Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; "phononctl status" shows the progress.
 `},
 		{"leave use1-a --dry-run --force", exitOK, "group system: use1-a leaves\nNothing was changed.\n"},
 		{"leave use1-a --cancel", exitOK, "Node use1-a stays.\n"},
@@ -45,14 +45,14 @@ Node use1-a leaves. It can be switched off when "phononctl members" does not lis
 		{"remove use1-d", exitOK, "group us-east-1: use1-d leaves\nNode use1-d is removed.\n"},
 		{"remove use1-d --dry-run", exitOK, "No replica would move. Nothing was changed.\n"},
 		{"remove use1-d --dry-run -o json", exitOK, "{\n  \"node\": \"use1-d\",\n  \"dry_run\": true,\n  \"moves\": []\n}\n"},
-		{"pause", exitOK, "No replica moves until you type \"phononctl node resume\".\n"},
+		{"pause", exitOK, "Replica changes are paused until you run \"phononctl node resume\".\n"},
 		{"pause -o json", exitOK, "{\n  \"paused\": true\n}\n"},
 		{"pause --dry-run", exitUsage, "node pause has no --dry-run, and nothing was done"},
-		{"resume", exitOK, "Replicas move again; \"phononctl status\" shows what they wait for.\n"},
+		{"resume", exitOK, "Replica changes are resumed; \"phononctl status\" shows the progress.\n"},
 		{"leave use1-b", exitFailed, "Use --force to proceed anyway"},
 		{"leave use1-x", exitFailed, `there is no node "use1-x", only use1-a, use1-b`},
 		{"leave use1-c", exitFailed, "Nothing was done: try again."},
-		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel lets the node stay"},
+		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel cannot be combined"},
 		{"leave", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
 		{"leav use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
 		{"pause use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
@@ -61,7 +61,7 @@ Node use1-a leaves. It can be switched off when "phononctl members" does not lis
 	}
 }
 
-// restartable has what a fake node says of a cluster in which use1-b is needed.
+// restartable holds the replies of a fake cluster that would lose quorum without use1-b.
 var restartable = map[string]any{
 	"PHONON.MEMBERS": l{m{"id", "use1-a"}, m{"id", "use1-b"}},
 	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c does not answer"}}}}},
@@ -76,7 +76,7 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		args           string
 		node           map[string]any
 		code           int
-		stdout, stderr string // a part of each
+		stdout, stderr string // expected substrings
 	}{
 		{"use1-a", restartable, exitOK, "yes: node use1-a may be restarted\n", ""},
 		{"use1-a --wait", restartable, exitOK, "yes: ", ""},
@@ -84,8 +84,8 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c does not answer\n", ""},
 		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
 		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
-		{"use1-x --wait", restartable, exitUnknown, "", `there is no such node: "use1-x", only use1-a, use1-b`},
-		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a majority"},
+		{"use1-x --wait", restartable, exitUnknown, "", `unknown node "use1-x": the nodes are use1-a, use1-b`},
+		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a quorum"},
 		{"use1-a", older, exitUnknown, "", "it runs an older release"},
 		{"use1-a --wait --timeout 10ms", nil, exitUnknown, "", "node: "},
 		{"", restartable, exitUsage, "", "usage: phononctl node "},
@@ -98,7 +98,7 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 	}
 }
 
-// TestMayRestartSkipsNodeWithOlderRelease: the first node runs an older release, so the next one is asked.
+// The first address runs an older release, so the second one is queried.
 func TestMayRestartSkipsNodeWithOlderRelease(t *testing.T) {
 	older := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}})
 	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart", "use1-b")
@@ -107,7 +107,7 @@ func TestMayRestartSkipsNodeWithOlderRelease(t *testing.T) {
 	}
 }
 
-// expectRun runs phononctl. text is all of standard output, or a part of the error.
+// expectRun runs phononctl. text is the whole expected stdout on success, or a substring of stderr on failure.
 func expectRun(t *testing.T, addr, args string, want int, text string) {
 	t.Helper()
 	code, stdout, stderr := run(append([]string{"--addr", addr}, strings.Fields(args)...)...)
@@ -129,7 +129,7 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 		code int
 		want string // on standard output, or in the error
 	}{
-		{"region add eu", exitOK, "group eu begins on the nodes use1-a, use1-b\nThere is a region eu, and nodes can join there. If one is leaving it, \"phononctl node leave NODE --cancel\" lets it stay.\n"},
+		{"region add eu", exitOK, "group eu begins on the nodes use1-a, use1-b\nRegion eu exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node.\n"},
 		{"region remove us-west-1 --force -o json", exitOK, `{
   "region": "us-west-1",
   "dry_run": false,

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// printer writes results, as tables for people or as JSON for programs.
+// printer writes results as tables or as JSON.
 type printer struct {
 	w    io.Writer
 	json bool
@@ -31,8 +31,8 @@ func (p printer) message(v any, texts ...string) error {
 // gap is the number of spaces between columns.
 const gap = 2
 
-// table writes aligned columns, without spaces at the ends of lines. An empty cell is a dash, so that programs can
-// split a line into fields. A row with one cell is a sentence. A table with a header is made to fit a terminal.
+// table writes aligned columns without trailing spaces. An empty cell is printed as a dash, so that scripts can
+// split lines into fields. A single-cell row is free text. A table with a header is fitted to the terminal.
 func (p printer) table(header []string, rows [][]string) error {
 	var all [][]string
 	if header != nil {
@@ -63,7 +63,7 @@ func (p printer) table(header []string, rows [][]string) error {
 	return err
 }
 
-// sanitize replaces control characters, so that text from the network cannot move the cursor or the columns.
+// sanitize replaces control characters, so that untrusted text cannot move the cursor or break the alignment.
 func sanitize(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 {

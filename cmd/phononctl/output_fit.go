@@ -10,14 +10,15 @@ import (
 	"golang.org/x/text/width"
 )
 
-// minColumnWidth is the width below which a column is not cut: less would not tell two names apart.
+// minColumnWidth is the narrowest that a column is truncated to. Anything less would make names
+// indistinguishable.
 const minColumnWidth = 8
 
-// truncateLast has the columns that are cut last: a person copies them into another command, or would take a part of a time for all
-// of it.
+// truncateLast lists the columns to truncate last: users copy them into other commands, or would misread a
+// partial time.
 var truncateLast = []string{"TOKEN", "SESSION", "NODE", "GROUP", "REGION", "HELD", "EXPIRES", "TIME", "OPEN", "TTL"}
 
-// columnsOf returns the width of a terminal, 0 for anything else.
+// columnsOf returns the terminal width of w, or 0 if w is not a terminal.
 func columnsOf(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -30,8 +31,8 @@ func columnsOf(w io.Writer) int {
 	return columns
 }
 
-// fit makes a table as narrow as a terminal: it leaves out empty columns, and then cuts the widest ones. A table that would still
-// be too wide stays as it is. The first row is the header.
+// fit narrows a table to the available width by dropping empty columns and then truncating the widest ones. If
+// that is not enough, it returns the table unchanged. The first row is the header.
 func fit(rows [][]string, available int) [][]string {
 	if available == 0 || len(rows) == 1 || tableWidth(widthsOf(rows)) <= available {
 		return rows
@@ -65,7 +66,7 @@ func fit(rows [][]string, available int) [][]string {
 	return fitted
 }
 
-// withoutEmpty returns a copy of a table without the columns in which all cells are empty.
+// withoutEmpty returns a copy of a table without its empty columns.
 func withoutEmpty(rows [][]string) [][]string {
 	full := make([]bool, len(rows[0]))
 	for _, row := range rows[1:] {
@@ -84,7 +85,7 @@ func withoutEmpty(rows [][]string) [][]string {
 	return copied
 }
 
-// widthsOf returns the widths of the columns. Sentences do not count.
+// widthsOf returns the column widths, ignoring single-cell rows.
 func widthsOf(rows [][]string) []int {
 	var widths []int
 	for _, row := range rows {
@@ -108,7 +109,7 @@ func tableWidth(widths []int) int {
 	return sum
 }
 
-// shorten replaces the middle of a text, because the ends of names are often what differs.
+// shorten elides the middle of s, because names often differ only at their ends.
 func shorten(s string, most int) string {
 	if widthOf(s) <= most {
 		return s
@@ -123,13 +124,13 @@ func shorten(s string, most int) string {
 		tail--
 		available -= runeWidth(runes[tail])
 	}
-	for runeWidth(runes[tail]) == 0 { // an accent whose letter is cut off
+	for runeWidth(runes[tail]) == 0 { // a combining mark whose base letter was elided
 		tail++
 	}
 	return string(runes[:head]) + "…" + string(runes[tail:])
 }
 
-// widthOf returns how many columns of a terminal a text has.
+// widthOf returns the display width of s in terminal columns.
 func widthOf(s string) (sum int) {
 	for _, r := range s {
 		sum += runeWidth(r)
@@ -138,7 +139,7 @@ func widthOf(s string) (sum int) {
 }
 
 func runeWidth(r rune) int {
-	if r < 0x300 { // most are, and the tables of Unicode are slow
+	if r < 0x300 { // fast path: the Unicode tables are slow
 		return 1
 	}
 	switch kind := width.LookupRune(r).Kind(); {

@@ -10,7 +10,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// TestTablesAreTruncatedToTerminalWidth: only there, and only if that leaves enough of each column.
+// Tables are truncated only on a terminal, and only if every column stays readable.
 func TestTablesAreTruncatedToTerminalWidth(t *testing.T) {
 	holder := m{"owner", "worker-7", "token", 281474976710658, "held-ms", 4264, "expires-in-ms", 25736, "client", "127.0.0.1:35494"}
 	node := clienttest.Start(t, map[string]any{"LOCK.LIST": l{"0", l{
@@ -48,7 +48,7 @@ tenan…ghtly  exclusive  worker-7  281474976710658  4.264s  25.736s  127.0…:3
 夜の仕事     exclusive  worker-7  281474976710658  4.264s  25.736s  127.0…:35494
 `},
 		{60, "locks", whole},
-		{0, "locks", whole}, // a terminal that does not tell its size
+		{0, "locks", whole}, // a terminal of unknown size
 		{80, "locks -o json", asJSON},
 	} {
 		if got := show(tt.columns, strings.Fields(tt.args)...); got != tt.want {

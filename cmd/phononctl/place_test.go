@@ -22,12 +22,12 @@ func TestPlaceCommandOutputAndUsageErrors(t *testing.T) {
 		code int
 		want string // on standard output, or in the error
 	}{
-		{"place eu: eu-west-1", exitOK, "commands can use keys of one region only\nThe keys that begin with \"eu:\" move. \"phononctl place --list\" says how far they are.\n"},
+		{"place eu: eu-west-1", exitOK, "commands can use keys of one region only\nMigrating keys that start with \"eu:\". \"phononctl place --list\" shows the progress.\n"},
 		{"place eu: default --dry-run", exitOK, "Nothing was changed.\n"},
 		{"place --default spread", exitFailed, "keys are being moved already"},
-		{"place --list", exitOK, "PREFIX  REGION\neu:     eu-west-1\n-       us-east-1\n42 % have moved; phononctl place --resume goes on\n"},
-		{"place --pause", exitOK, "No key moves until you type \"phononctl place --resume\". Until then, commands that need moved keys together with others fail.\n"},
-		{"place --cancel", exitOK, "the keys go back\nThe move is cancelled. \"phononctl place --list\" says how far the keys are on their way back.\n"},
+		{"place --list", exitOK, "PREFIX  REGION\neu:     eu-west-1\n-       us-east-1\n42 % have moved; paused until phononctl place --resume\n"},
+		{"place --pause", exitOK, "Migration is paused until you run \"phononctl place --resume\". Until then, commands that combine moved and unmoved keys fail.\n"},
+		{"place --cancel", exitOK, "the keys go back\nThe migration is cancelled, and its keys are moving back. \"phononctl place --list\" shows the progress.\n"},
 		{"place --cancel --dry-run", exitOK, "the keys go back\nNothing was changed.\n"},
 		{"place --cancel eu: eu-west-1", exitUsage, "usage: phononctl place PREFIX"},
 		{"place --pause --resume", exitUsage, "usage: phononctl place PREFIX"},
@@ -42,8 +42,8 @@ func TestPlaceCommandOutputAndUsageErrors(t *testing.T) {
 
 func TestPlaceListShowsMigrationProgress(t *testing.T) {
 	for want, fields := range map[string]l{
-		"progress unknown: no answer from group us-east-1": {"moved_percent", 0, "unreachable", l{"us-east-1"}},
-		"the move is cancelled; 42 % have moved back":      {"moved_percent", 42, "cancelled", 1},
+		"progress unknown: no reply from group us-east-1":  {"moved_percent", 0, "unreachable", l{"us-east-1"}},
+		"the migration is cancelled; 42 % have moved back": {"moved_percent", 42, "cancelled", 1},
 	} {
 		node := clienttest.Start(t, map[string]any{"PHONON.PLACE LIST": append(l{"rules", l{l{"prefix", "", "region", "us-east-1"}}}, fields...)}).Addr
 		expectRun(t, node, "place --list", exitOK, "PREFIX  REGION\n-       us-east-1\n"+want+"\n")

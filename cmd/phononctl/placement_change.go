@@ -9,19 +9,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// placementChange sends commands that move replicas.
+// placementChange runs a command that moves replicas or keys, with optional --dry-run and --force.
 type placementChange struct {
 	a          *app
 	dry, force bool
-	announce   bool // show what changes before it is done, too
+	announce   bool // print the effects before applying them
 }
 
 func (m *placementChange) addFlags(c *cobra.Command) {
-	c.Flags().BoolVar(&m.dry, "dry-run", false, "change nothing, only show which replicas would move")
-	c.Flags().BoolVar(&m.force, "force", false, "do it although the cluster will survive fewer failures")
+	c.Flags().BoolVar(&m.dry, "dry-run", false, "only show which replicas would move")
+	c.Flags().BoolVar(&m.force, "force", false, "proceed even if the cluster will tolerate fewer failures")
 }
 
-// changeResult is the result of such a command. It names what was changed.
+// changeResult is the JSON output of a placementChange.
 type changeResult struct {
 	Node   string   `json:"node,omitempty"`
 	Prefix string   `json:"prefix,omitempty"`
@@ -31,7 +31,7 @@ type changeResult struct {
 	Moves  []string `json:"moves"`
 }
 
-// do sends a command and shows what moves. did is said after a change.
+// do sends a command and prints the resulting moves, followed by did if anything was changed.
 func (m *placementChange) do(ctx context.Context, result changeResult, did string, command ...any) error {
 	if m.force {
 		command = append(command, "FORCE")
@@ -68,7 +68,7 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 	})
 }
 
-// changes sends a command whose reply is a list of what changes.
+// changes sends a command that replies with a list of changes.
 func (m *placementChange) changes(ctx context.Context, command ...any) ([]string, error) {
 	v, err := m.a.client.Do(ctx, command...)
 	list, _ := v.([]any)
@@ -79,7 +79,7 @@ func (m *placementChange) changes(ctx context.Context, command ...any) ([]string
 	return changes, err
 }
 
-// lines returns rows with one column.
+// lines converts texts to single-cell rows.
 func lines(texts []string) (rows [][]string) {
 	for _, text := range texts {
 		rows = append(rows, []string{text})
@@ -88,12 +88,12 @@ func lines(texts []string) (rows [][]string) {
 }
 
 func (a *app) region() *cobra.Command {
-	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", Short: "add or remove a region, or change what it is for", RunE: usageOf}
+	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", Short: "add or remove a region, or change its role", RunE: usageOf}
 	for _, s := range []struct{ name, short, did string }{
-		{"add", "add a region, so that nodes can join there", "There is a region %s, and nodes can join there. If one is leaving it, \"phononctl node leave NODE --cancel\" lets it stay."},
-		{"remove", "have the nodes of a region leave, and give its keys another home", "Region %s is removed. If it has nodes, they end themselves when they have left; \"phononctl status\" shows what they wait for."},
-		{"primary", "make a region the home of the group system, and of the keys that no rule places", "Region %s is the primary region."},
-		{"witness", "have a region vote, without being the home of any key", "Region %s is a witness region."},
+		{"add", "add a region, so that nodes can join there", "Region %s exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
+		{"remove", "remove a region's nodes, and give its keys another home region", "Region %s is removed. Its nodes exit once they have left; \"phononctl status\" shows the progress."},
+		{"primary", "make a region the home of the system group and of keys without a rule", "Region %s is the primary region."},
+		{"witness", "make a region a witness, which votes but owns no keys", "Region %s is a witness region."},
 	} {
 		m := &placementChange{a: a}
 		sub := &cobra.Command{Use: s.name + " REGION", Short: s.short, Args: argCount(1, 1), Annotations: mutating, RunE: a.timed(func(ctx context.Context, args []string) error {
@@ -107,10 +107,10 @@ func (a *app) region() *cobra.Command {
 
 func (a *app) survive() *cobra.Command {
 	m := &placementChange{a: a}
-	c := &cobra.Command{Use: "survive node|region", Short: "change what may fail without stopping any group: any node, or any region", Args: argCount(1, 1), Annotations: mutating}
+	c := &cobra.Command{Use: "survive node|region", Short: "set the survival goal: the loss of any one node, or of any one region", Args: argCount(1, 1), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		goal := strings.ToLower(args[0])
-		return m.do(ctx, changeResult{Goal: goal}, "When its replicas have moved, the cluster survives the loss of any "+goal+". \"phononctl status\" shows what they wait for.", "PHONON.REGION", "SURVIVE", goal)
+		return m.do(ctx, changeResult{Goal: goal}, "When its replicas have moved, the cluster survives the loss of any "+goal+". \"phononctl status\" shows the progress.", "PHONON.REGION", "SURVIVE", goal)
 	})
 	m.addFlags(c)
 	return c

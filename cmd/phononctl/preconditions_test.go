@@ -27,7 +27,7 @@ func TestImportChecksCapacity(t *testing.T) {
 		args := []string{"import", "--from", s.sourceURL(), "--replace", "--state", filepath.Join(s.dir, "state")}
 		refused := func(why string) {
 			s.t.Helper()
-			s.expect(exitOK, "The import would be refused: not enough capacity: "+why, append(args, "--dry-run")...)
+			s.expect(exitOK, "The import would be rejected: not enough capacity: "+why, append(args, "--dry-run")...)
 			s.expect(exitFailed, "nothing was copied: not enough capacity: "+why, args...)
 			if !maps.Equal(s.keys(), s.before) || warns(s.status(), "import") {
 				s.t.Fatalf("the refused import has changed keys, or was recorded: %q", s.status().Warnings)
@@ -42,7 +42,7 @@ func TestImportChecksCapacity(t *testing.T) {
 		s.expect(exitOK, "copied", append(args, "--exclude", "app:w*")...)
 		s.c.SetMemory("north-1", maxMemory-1)
 		s.expect(exitOK, "copied", append(args, "--force")...)
-		s.expect(exitOK, "copied", args...) // the cluster has all keys, so it needs no more room
+		s.expect(exitOK, "copied", args...) // all keys already exist, so no capacity is needed
 		s.checkKeys(forward)
 	})
 }
@@ -64,7 +64,7 @@ func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
 		maps.Copy(s.after, s.before)
 		s.checkKeys(forward)
 		if status := s.status(); warns(status, "import") {
-			s.t.Errorf("the import is complete: %q", status.Warnings)
+			s.t.Errorf("status still warns about the completed import: %q", status.Warnings)
 		}
 	})
 }
@@ -81,12 +81,12 @@ func TestNodeLeaveChecksCapacityOfReceivingNodes(t *testing.T) {
 			s.expect(exitOK, tt.why, "node", "leave", "east-1", "--dry-run")
 			s.expect(exitFailed, tt.why, "node", "leave", "east-1")
 			if status := s.status(); warns(status, "is leaving") {
-				s.t.Fatalf("the leave was refused: %q", status.Warnings)
+				s.t.Fatalf("status shows the node leaving although the leave was rejected: %q", status.Warnings)
 			}
 			s.repair()
 		}
 		s.inject(memoryFull, "east-2")
-		s.expect(exitOK, "Node east-1 leaves", "node", "leave", "east-1", "--force")
+		s.expect(exitOK, "Node east-1 is leaving", "node", "leave", "east-1", "--force")
 	})
 }
 
@@ -96,11 +96,12 @@ func TestRecoverWarnsOfInsufficientCapacity(t *testing.T) {
 		s.must("recover", "system")
 		s.inject(diskLow, s.c.Names()...)
 		time.Sleep(time.Second)
-		s.expect(exitOK, "Some nodes cannot take a copy of the group (not enough capacity: west-2 needs", "recover", "east", "--dry-run")
+		s.expect(exitOK, "Some nodes cannot hold a replica of the group (not enough capacity: west-2 needs", "recover", "east", "--dry-run")
 	})
 }
 
-// TestRecoverDuringPartitionDiscardsOldSideWrites shows what docs/lost-region.md and the command say of an old side that was not stopped.
+// This backs the warnings in the manual and in the command's output about a partitioned side that keeps
+// running.
 func TestRecoverDuringPartitionDiscardsOldSideWrites(t *testing.T) {
 	op := operationNamed("recover")
 	op.regions = op.regions[:2]

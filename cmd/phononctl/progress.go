@@ -37,7 +37,7 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// progress replaces the progress line on a terminal.
+// progress overwrites the progress line, if stderr is a terminal.
 func (a *app) progress(text string) {
 	if isTerminal(a.stderr) {
 		fmt.Fprint(a.stderr, clearLine, text)
@@ -47,12 +47,12 @@ func (a *app) progress(text string) {
 const (
 	clearLine = "\r\x1b[K"
 	columns   = 79 // width of a bar with its numbers
-	// Without wrapping, a narrower terminal cuts the line off. It could not clear a line that was wrapped into two.
+	// With auto-wrap off, a narrow terminal truncates the line. A wrapped line could not be cleared.
 	noWrap = "\x1b[?7l"
 	wrap   = "\x1b[?7h"
 )
 
-// println writes a line in place of the bar.
+// println prints a line, erasing the bar first.
 func (p *progress) println(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +63,7 @@ func (p *progress) println(text string) {
 	fmt.Fprintln(p.w, sanitize(text))
 }
 
-// follow shows the progress that now returns, until done is called.
+// follow displays the progress reported by now until done is called.
 func (p *progress) follow(now func() transfer.Progress) (done func()) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -94,7 +94,7 @@ func (p *progress) follow(now func() transfer.Progress) (done func()) {
 	}
 }
 
-// draw shows no bar if the total is 0, which means that it is not known.
+// draw displays the progress. A total of 0 means unknown, and omits the bar.
 func (p *progress) draw(n transfer.Progress, rate float64) {
 	part := min(float64(n.Done)/float64(max(n.Total, 1)), 1)
 	line := fmt.Sprintf("%3.0f %%  %d of %d keys", 100*part, n.Done, n.Total)
@@ -123,7 +123,7 @@ func (p *progress) draw(n transfer.Progress, rate float64) {
 	p.drawn = true
 }
 
-// rateMeter measures the rate of the last seconds.
+// rateMeter measures throughput over a sliding window.
 type rateMeter struct {
 	phase string
 	seen  []reading
@@ -134,7 +134,7 @@ type reading struct {
 	done int64
 }
 
-// rateWindow is the time over which the rate is measured.
+// rateWindow is the window of a rateMeter.
 const rateWindow = 10 * time.Second
 
 func (p *rateMeter) at(now time.Time, n transfer.Progress) float64 {

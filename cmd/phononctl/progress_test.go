@@ -7,7 +7,7 @@ import (
 	"phonond/cmd/phononctl/transfer"
 )
 
-// TestProgressBarFitsOnOneLine: if a terminal wrapped the line, the bar could not be cleared and would fill the screen.
+// A wrapped progress bar could not be cleared, and would fill the screen.
 func TestProgressBarFitsOnOneLine(t *testing.T) {
 	for _, done := range []int64{1, 999_999, 1_999_999_999} {
 		var w strings.Builder

@@ -16,9 +16,9 @@ import (
 
 func (a *app) recoverGroup() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "recover GROUP", Short: "go on with a group that has lost more than half of its voters", Args: argCount(1, 1), Annotations: mutating}
-	c.Flags().BoolVar(&dry, "dry-run", false, "change nothing, only show what is left of the group")
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c := &cobra.Command{Use: "recover GROUP", Short: "force a group that has lost its quorum back into service; may lose writes", Args: argCount(1, 1), Annotations: mutating}
+	c.Flags().BoolVar(&dry, "dry-run", false, "only show the group's surviving replicas")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		var left client.Remains
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
@@ -37,10 +37,10 @@ func (a *app) recoverGroup() *cobra.Command {
 			return fmt.Errorf("nothing was changed: recover the group %s first", left.First)
 		}
 		if !yes {
-			if a.out.json { // the question needs the facts; standard output is for the program that reads it
+			if a.out.json { // the prompt needs context, but stdout is reserved for JSON
 				fmt.Fprintln(a.stderr, strings.Join(describeRecovery(left), "\n"))
 			}
-			if err := a.confirm("Type yes to go on with group " + left.Group + ": "); err != nil {
+			if err := a.confirm("Type yes to recover group " + left.Group + ": "); err != nil {
 				return err
 			}
 		}
@@ -55,7 +55,7 @@ func (a *app) recoverGroup() *cobra.Command {
 	return c
 }
 
-// leaderTimeout is how long a recovered group may take to have a leader. It takes seconds.
+// leaderTimeout bounds the wait for a recovered group's election, which normally takes seconds.
 const leaderTimeout = time.Minute
 
 // awaitLeader waits until a group has a leader.
@@ -75,37 +75,37 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	}
 }
 
-// describeRecovery describes what is left of a group, and what its recovery costs.
+// describeRecovery describes a group's surviving replicas, and what a recovery would lose.
 func describeRecovery(left client.Remains) (texts []string) {
 	for _, r := range left.Replicas {
-		made := "nothing was written to it"
+		made := "never written"
 		if r.Wall > 0 {
 			made = "last written at " + formatTime(r.Wall)
 		}
 		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.", r.Node, r.Replica, r.Index, r.Term, made))
 	}
 	if len(left.Silent) > 0 {
-		texts = append(texts, "These nodes do not answer: "+strings.Join(left.Silent, ", ")+". If you can start them again, or restore their network, do that instead.",
-			"If they may be up behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the link is back, and then all their writes since the partition began are lost.")
+		texts = append(texts, "These nodes are unreachable: "+strings.Join(left.Silent, ", ")+". If you can restart them or repair their network, do that instead.",
+			"If they may be running behind a partition, stop them first. Otherwise they keep serving clients: both sides can grant the same lock until the partition heals, and then all their writes since the partition began are lost.")
 	}
 	since := ""
 	if left.Wall > 0 {
 		since = " after " + formatTime(left.Wall)
 	}
-	texts = append(texts, fmt.Sprintf("The group would go on from replica %s. Writes that were acknowledged%s may be lost.", left.From, since))
+	texts = append(texts, fmt.Sprintf("The group would be recovered from replica %s. Writes acknowledged%s may be lost.", left.From, since))
 	if left.Group != "system" {
-		texts = append(texts, "Clients lose the locks that they have in this group, and are told.")
+		texts = append(texts, "Clients lose the locks that they hold in this group, and are notified.")
 	}
 	if left.Shortage != "" {
-		texts = append(texts, "Some nodes cannot take a copy of the group ("+left.Shortage+"). Make room first, or the group may reject writes.")
+		texts = append(texts, "Some nodes cannot hold a replica of the group ("+left.Shortage+"). Free up capacity first, or the group may reject writes.")
 	}
 	if left.First != "" {
-		texts = append(texts, "Recover the group "+left.First+" before it: phononctl recover "+left.First)
+		texts = append(texts, "Recover the group "+left.First+" first: phononctl recover "+left.First)
 	}
 	return texts
 }
 
-// confirm asks the person at the terminal.
+// confirm prompts the user, and returns an error unless the answer is yes.
 func (a *app) confirm(question string) error {
 	fmt.Fprint(a.stderr, question)
 	answer, err := bufio.NewReader(a.stdin).ReadString('\n')
@@ -113,7 +113,7 @@ func (a *app) confirm(question string) error {
 		return nil
 	}
 	if err != nil {
-		return usageError{errors.New("nobody has answered; --yes does not ask")}
+		return usageError{errors.New("no confirmation on standard input; --yes skips the prompt")}
 	}
 	return errors.New("nothing was changed")
 }

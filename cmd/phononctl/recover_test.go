@@ -23,16 +23,16 @@ func TestRecoverPreviewsLossAndNeedsConfirmation(t *testing.T) {
 		wantText []string
 		does     bool
 	}{
-		{"system --dry-run", exitOK, []string{"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.", "nothing was written to it", "do not answer: a-1, a-2.", "would go on from replica b-1"}, false},
-		{"system", exitUsage, []string{"--yes does not ask"}, false}, // standard input is empty
+		{"system --dry-run", exitOK, []string{"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.", "never written", "are unreachable: a-1, a-2.", "would be recovered from replica b-1"}, false},
+		{"system", exitUsage, []string{"--yes skips the prompt"}, false}, // standard input is empty
 		{"a --yes", exitFailed, []string{"nothing to recover"}, false},
-		{"b --dry-run", exitOK, []string{"Clients lose the locks", "Recover the group system before it: phononctl recover system"}, false},
+		{"b --dry-run", exitOK, []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"}, false},
 		{"b --yes", exitFailed, []string{"nothing was changed: recover the group system first"}, false},
 		{"system --yes", exitOK, []string{"Group system has a leader again."}, true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "recover"}, strings.Fields(tt.args)...)...)
 		if code != tt.code || changed() != tt.does {
-			t.Errorf("%s: exit code %d, want %d; it changes something: %v", tt.args, code, tt.code, changed())
+			t.Errorf("%s: exit code %d, want %d; change sent = %v", tt.args, code, tt.code, changed())
 		}
 		for _, text := range tt.wantText {
 			if !strings.Contains(stdout+stderr, text) {

@@ -15,11 +15,11 @@ import (
 	"phonond/client"
 )
 
-// errUnhealthy is returned when the node that answered reports a problem of its own or of the cluster.
+// errUnhealthy is returned when the responding node reports itself or the cluster as unhealthy.
 var errUnhealthy = errors.New("the cluster is not healthy")
 
 func (a *app) status() *cobra.Command {
-	short := "show one node's view of itself and the cluster; fails if something is not healthy"
+	short := "show the cluster's health as seen by one node; fails if it is unhealthy"
 	return &cobra.Command{Use: "status", Short: short, Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		s, err := a.client.Admin().Status(ctx)
 		if err != nil {
@@ -47,7 +47,7 @@ func (a *app) status() *cobra.Command {
 				rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
 			}
 			if s.BackTo != "" {
-				rows = append(rows, []string{"upgrade", "under way; every node could go back to release " + s.BackTo})
+				rows = append(rows, []string{"upgrade", "in progress; nodes can still be rolled back to release " + s.BackTo})
 			}
 			rows = append(rows, []string{"healthy", strconv.FormatBool(s.Healthy)})
 			for _, g := range s.Health {
@@ -65,20 +65,20 @@ func (a *app) status() *cobra.Command {
 	})}
 }
 
-// groupHealth says what a group can do, and how many failures it survives.
+// groupHealth describes a group's availability and how many more failures it tolerates.
 func groupHealth(g client.GroupHealth) string {
 	switch {
 	case !g.Readable:
-		return "cannot be read or written: " + g.Why
+		return "unavailable: " + g.Why
 	case !g.Writable:
-		return "can be read, but not written: " + g.Why
+		return "read-only: " + g.Why
 	case g.Spare == 0:
-		return "can be read and written, but has no voter to spare"
+		return "available, but one more voter failure loses quorum"
 	}
-	return "can be read and written, even if " + plural(g.Spare, "further voter") + " should fail"
+	return "available, tolerates " + plural(g.Spare, "more voter failure")
 }
 
-// plural returns a number of things with their name.
+// plural formats a count with its noun: "1 node", "2 nodes".
 func plural[N int | int64](n N, thing string) string {
 	if n != 1 {
 		thing += "s"
@@ -87,7 +87,7 @@ func plural[N int | int64](n N, thing string) string {
 }
 
 func (a *app) members() *cobra.Command {
-	return &cobra.Command{Use: "members", Short: "list the nodes, and which seem to be alive", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "members", Short: "list the nodes and their liveness", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		members, err := a.client.Admin().Members(ctx)
 		if err != nil {
 			return err
@@ -103,7 +103,7 @@ func (a *app) members() *cobra.Command {
 	})}
 }
 
-// mark adds a star to the name of the node that answered, or of a leader.
+// mark appends an asterisk to name if yes is set. Tables use it for the responding node and for leaders.
 func mark(name string, yes bool) string {
 	if yes {
 		return name + "*"
@@ -112,7 +112,7 @@ func mark(name string, yes bool) string {
 }
 
 func (a *app) groups() *cobra.Command {
-	return &cobra.Command{Use: "groups", Short: "list the groups and their replicas; a star marks the leader", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "groups", Short: "list the Raft groups and their replicas; * marks the leader", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		groups, err := a.client.Admin().Groups(ctx)
 		if err != nil {
 			return err
@@ -145,12 +145,12 @@ func replicaCells(r client.Replica, leads bool) []string {
 }
 
 func (a *app) regions() *cobra.Command {
-	return &cobra.Command{Use: "regions", Short: "list the regions, who leads their groups, and how far they are apart", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "regions", Short: "list the regions with their leaders and round-trip times", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		regions, err := a.client.Admin().Regions(ctx)
 		if err != nil {
 			return err
 		}
-		header := []string{"REGION", "GOAL", "EPOCH", "SLOTS", "LEADER", "NODES", "HOME", "FROM AFAR", "READ NEAR", "ROUND TRIPS"}
+		header := []string{"REGION", "GOAL", "EPOCH", "SLOTS", "LEADER", "NODES", "HOME", "REMOTE", "LOCAL READS", "ROUND TRIPS"}
 		return a.out.view(regions, header, func() (rows [][]string) {
 			for _, r := range regions {
 				epoch, home := strconv.FormatUint(r.Epoch, 10), r.Home
@@ -161,10 +161,10 @@ func (a *app) regions() *cobra.Command {
 			}
 			for _, r := range regions {
 				for _, prefix := range strings.Fields(r.Wanted) {
-					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are used mostly from %s: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
+					rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s", prefix, r.Name, shellQuote(prefix), r.Name)})
 				}
 				for _, prefix := range strings.Fields(r.WantedEverywhere) {
-					rows = append(rows, []string{fmt.Sprintf("The keys that begin with %q are read from other regions far more often than written: phononctl place %s everywhere", prefix, shellQuote(prefix))})
+					rows = append(rows, []string{fmt.Sprintf("Keys that start with %q are read remotely far more often than written; consider: phononctl place %s everywhere", prefix, shellQuote(prefix))})
 				}
 			}
 			return rows
@@ -172,7 +172,7 @@ func (a *app) regions() *cobra.Command {
 	})}
 }
 
-// localReads says how many reads were answered near the clients, and how old the replies were.
+// localReads formats the number of everywhere reads and bounded-staleness reads, and the age of the latter.
 func localReads(r client.Region) string {
 	var list []string
 	if r.EverywhereReads > 0 {
@@ -184,7 +184,7 @@ func localReads(r client.Region) string {
 	return strings.Join(list, " + ")
 }
 
-// shellQuote quotes a word that clients have chosen, so that a shell takes it as one.
+// shellQuote quotes word for a POSIX shell, if necessary.
 func shellQuote(word string) string {
 	if word != "" && isShellSafe(word) {
 		return word
@@ -192,18 +192,18 @@ func shellQuote(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// isShellSafe reports whether a word means nothing else to a shell.
+// isShellSafe reports whether word contains no shell metacharacters.
 func isShellSafe(word string) bool {
 	return strings.IndexFunc(word, func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("_-.:/@%+=,", r))
 	}) < 0
 }
 
-// errDiverged is returned when replicas that must be equal are not.
+// errDiverged is returned when replicas have different digests at the same log index.
 var errDiverged = errors.New("replicas differ")
 
 func (a *app) digest() *cobra.Command {
-	short := "compare the checksums of the replicas; fails if two differ at the same index"
+	short := "compare the replicas' checksums; fails if two differ at the same log index"
 	return &cobra.Command{Use: "digest [GROUP]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		group := ""
 		if len(args) > 0 {
@@ -224,7 +224,7 @@ func (a *app) digest() *cobra.Command {
 	})}
 }
 
-// compare returns an error if replicas of a group differ after the same entry.
+// compare returns an error if replicas of a group differ at the same log index.
 func compare(digests []client.Digest) error {
 	type point struct {
 		group string
@@ -239,7 +239,7 @@ func compare(digests []client.Digest) error {
 		case !seen:
 			first[at] = d
 		case f.Digest != d.Digest:
-			found = append(found, fmt.Errorf("%w: group %s at index %d: %s has %s, %s has %s; stop the one that is in the minority and give it a new disk and id",
+			found = append(found, fmt.Errorf("%w: group %s at index %d: %s has %s, %s has %s; stop the node in the minority, and give it an empty disk and a new id",
 				errDiverged, d.Group, d.Index, f.Node, f.Digest, d.Node, d.Digest))
 		}
 	}

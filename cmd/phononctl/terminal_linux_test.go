@@ -37,7 +37,7 @@ func newTerminal(t *testing.T) (keys, screen *os.File) {
 	return keys, screen
 }
 
-// openTerminal starts a shell in a new terminal. There $P is phononctl.
+// openTerminal starts a shell on a new pseudo-terminal, with $P set to the path of phononctl.
 func (r *lockHarness) openTerminal() *terminal {
 	t := r.t
 	t.Helper()
@@ -54,7 +54,7 @@ func (r *lockHarness) openTerminal() *terminal {
 		defer close(over)
 		for b := make([]byte, 4096); ; {
 			n, err := keys.Read(b)
-			if err != nil { // no process uses the terminal any more
+			if err != nil { // the last process has closed the terminal
 				return
 			}
 			term.mu.Lock()

@@ -16,19 +16,19 @@ func TestUpgradePrintsRollbackStatus(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"upgrade", progress("0.2.0", false, "use1-b"), exitOK, `Every node could go back to release 0.2.0.
-These nodes run an older release or do not answer: use1-b.
-When all nodes are upgraded, the upgrade ends by itself. "phononctl upgrade hold" keeps the way back open.
+		{"upgrade", progress("0.2.0", false, "use1-b"), exitOK, `Nodes can still be rolled back to release 0.2.0.
+These nodes run an older release or are unreachable: use1-b.
+When all nodes are upgraded, the upgrade is finalized automatically. "phononctl upgrade hold" keeps rollback possible.
 `},
-		{"upgrade hold", progress("0.2.0", true, "use1-b", "use1-c"), exitOK, `Every node could go back to release 0.2.0.
-These nodes run an older release or do not answer: use1-b, use1-c.
-The upgrade is held open. When all nodes are upgraded, end it with "phononctl upgrade finish".
+		{"upgrade hold", progress("0.2.0", true, "use1-b", "use1-c"), exitOK, `Nodes can still be rolled back to release 0.2.0.
+These nodes run an older release or are unreachable: use1-b, use1-c.
+The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl upgrade finish".
 `},
-		{"upgrade", progress("0.2.0", true), exitOK, "Every node could go back to release 0.2.0.\nThe upgrade is held open. End it with \"phononctl upgrade finish\".\n"},
-		{"upgrade finish", progress("", false), exitOK, "The cluster uses all that its release knows. No node can go back to an older one.\n"},
+		{"upgrade", progress("0.2.0", true), exitOK, "Nodes can still be rolled back to release 0.2.0.\nThe upgrade is on hold. Finalize it with \"phononctl upgrade finish\".\n"},
+		{"upgrade finish", progress("", false), exitOK, "All features of the cluster's release are enabled. Rollback is no longer possible.\n"},
 		{"upgrade -o json", progress("0.2.0", true), exitOK, "{\n  \"back_to\": \"0.2.0\",\n  \"held\": true,\n  \"behind\": []\n}\n"},
 		{"upgrade hold", clienttest.Error("ERR it is too late to go back to release 0.2.0"), exitFailed, "too late to go back to release 0.2.0"},
-		{"upgrade hold", clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"), exitFailed, "name one that runs the new release with --addr"},
+		{"upgrade hold", clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"), exitFailed, "use --addr to select one that runs the new release"},
 		{"upgrade stop", nil, exitUsage, "usage: phononctl upgrade"},
 	} {
 		replies := map[string]any{}

@@ -14,22 +14,22 @@ import (
 	"phonond/fsm"
 )
 
-// Progress is how far a backup, a check or a restore is.
+// Progress is the progress of a Job.
 type Progress struct {
 	Phase       string
 	Done, Total int64 // keys
 	Bytes       int64
 }
 
-// Job is a backup, a check or a restore. Progress may be called while it runs.
+// Job runs one backup, verification or restore. Its Progress method may be called concurrently.
 type Job struct {
 	Client   *client.Client
 	progress atomic.Pointer[Progress]
-	reached  atomic.Bool // a node has answered a step: until then an error is not retried, since the address may be wrong
-	closedBy string      // the id of a restore that has closed the cluster, which lets this job read it
+	reached  atomic.Bool // a step has succeeded; until then errors are not retried, since the address may be wrong
+	closedBy string      // id of the restore that blocks clients; it lets this job read anyway
 }
 
-// Progress returns how far the job is.
+// Progress returns the job's current progress.
 func (j *Job) Progress() Progress {
 	if p := j.progress.Load(); p != nil {
 		return *p
@@ -37,7 +37,7 @@ func (j *Job) Progress() Progress {
 	return Progress{}
 }
 
-// addProgress adds to the progress.
+// addProgress adds keys to the progress of a phase.
 func (j *Job) addProgress(phase string, keys int) {
 	p := j.Progress()
 	if p.Phase != phase {
@@ -47,17 +47,17 @@ func (j *Job) addProgress(phase string, keys int) {
 	j.progress.Store(&p)
 }
 
-// Summary says what a backup contains.
+// Summary describes the contents of a backup.
 type Summary struct {
 	Header
 	Groups []GroupSummary `json:"groups"`
-	// Libraries is the number of the libraries of functions.
+	// Libraries is the number of function libraries.
 	Libraries int   `json:"libraries"`
 	Bytes     int64 `json:"bytes"`
 	TookMs    int64 `json:"took_ms"`
 }
 
-// GroupSummary says what a backup has of a group.
+// GroupSummary describes the contents of one group in a backup.
 type GroupSummary struct {
 	Group
 	fsm.BackupCounts
@@ -71,16 +71,16 @@ func (s Summary) Keys() (n int64) {
 	return n
 }
 
-// groupReader is a group whose content a node keeps for this backup.
+// groupReader is a handle to a group snapshot that a node keeps for this backup.
 type groupReader struct {
 	Group
 	Reader string
 	Keys   int64
 }
 
-var errUnexpected = errors.New("the node sent a reply of an unexpected form")
+var errUnexpected = errors.New("unexpected reply format from the node")
 
-var errMoving = errors.New("keys are being moved between regions, and the backup could miss some: stop that with \"phononctl place --pause\", and go on after the backup with \"phononctl place --resume\"")
+var errMoving = errors.New("keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
 
 // Create writes a backup of the cluster to w.
 func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
@@ -98,7 +98,7 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	if err != nil {
 		return s, err
 	}
-	if !places.Still { // a key could be in no region at the moment when that is copied
+	if !places.Still { // a migrating key could be missing from every region's snapshot
 		return s, errMoving
 	}
 	s.Header = Header{Cluster: status.Cluster, ClusterID: status.ClusterID, Version: status.Version, TimeMs: began.UnixMilli()}
@@ -128,7 +128,7 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	return s, err
 }
 
-// functions copies the libraries of functions into the backup, and returns their number.
+// functions copies the function libraries into the backup and returns their number.
 func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err error) {
 	v, err := j.Client.Do(ctx, "FUNCTION", "DUMP")
 	if err != nil {
@@ -145,7 +145,7 @@ func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err er
 	return len(codes), out.part(partFunctions, []byte(dump))
 }
 
-// Done tells the cluster that a backup is complete and stored.
+// Done records in the cluster that a backup has completed.
 func (j *Job) Done(ctx context.Context, s Summary) error {
 	_, err := j.Client.Do(ctx, "PHONON.BACKUP", "DONE", s.TimeMs)
 	return err
@@ -157,7 +157,7 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 		s.Group = g.Group
 		return out.group(g.Group)
 	}, func(g groupReader, b fsm.Block) error {
-		if err := b.Count(&s.BackupCounts); err != nil { // a restore would refuse the block
+		if err := b.Count(&s.BackupCounts); err != nil { // a restore would reject the block
 			return fmt.Errorf("region %s: %w", name, err)
 		}
 		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys, Bytes: out.n})
@@ -166,13 +166,13 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 	return s, err
 }
 
-// read reads the present content of a group, which a node keeps until then.
+// read opens a snapshot of a group and calls block for each of its blocks.
 func (j *Job) read(ctx context.Context, name string, begin func(groupReader) error, block func(groupReader, fsm.Block) error) error {
 	g, err := j.open(ctx, name)
 	if err != nil {
 		return fmt.Errorf("region %s: %w", name, err)
 	}
-	defer j.Client.Do(context.WithoutCancel(ctx), "PHONON.BACKUP", "CLOSE", g.Reader) // if it fails, the node frees the memory after a minute
+	defer j.Client.Do(context.WithoutCancel(ctx), "PHONON.BACKUP", "CLOSE", g.Reader) // if this fails, the node frees the snapshot after a minute
 	if err := begin(g); err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (j *Job) read(ctx context.Context, name string, begin func(groupReader) err
 		case got.block == nil:
 			return nil
 		}
-		next = j.fetch(ctx, g.Reader, got.number+1) // while this block is being used
+		next = j.fetch(ctx, g.Reader, got.number+1) // prefetch
 		if err := block(g, got.block); err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (j *Job) open(ctx context.Context, name string) (g groupReader, err error) 
 	return g, nil
 }
 
-// replyMap converts a reply of alternating names and values.
+// replyMap converts a RESP map, or an array of alternating names and values, to a Go map.
 func replyMap(reply any) map[string]any {
 	m := map[string]any{}
 	switch v := reply.(type) {
@@ -235,7 +235,7 @@ type fetched struct {
 	err    error
 }
 
-// attempts is how often a block is asked for if the connection breaks.
+// attempts limits the requests for one block after transient errors.
 const attempts = 3
 
 // fetch gets a block in the background.

@@ -1,5 +1,5 @@
-// Package backup makes a backup of a cluster, checks it, and restores it into another cluster. docs/formats.md
-// describes the file byte by byte.
+// Package backup creates, verifies and restores cluster backups for phononctl. It uses only the RESP protocol,
+// and never touches a data directory. docs/formats.md specifies the file format.
 package backup
 
 import (
@@ -18,40 +18,40 @@ import (
 
 const magic = "PHBK"
 
-// fileVersion is the format that this program writes.
+// fileVersion is the format version that this release writes.
 const fileVersion = 1
 
-// ErrFile is returned for a file that is no whole, undamaged backup.
+// ErrFile is returned for a file that is truncated, corrupt or not a backup.
 var ErrFile = errors.New("not a usable backup")
 
-// ErrVersion is returned for a backup in a format that this program does not know.
-var ErrVersion = errors.New("unknown version of a backup")
+// ErrVersion is returned for a backup with an unsupported format version.
+var ErrVersion = errors.New("unsupported backup version")
 
-// Header says where a backup comes from.
+// Header identifies the source of a backup.
 type Header struct {
 	Cluster   string `json:"cluster"`
 	ClusterID string `json:"cluster_id"`
-	Version   string `json:"version"` // release of the node that was asked
+	Version   string `json:"version"` // release of the responding node
 	TimeMs    int64  `json:"time_ms"` // when the backup began, in Unix ms
 }
 
-// Group is a group in a backup. Its content is that of one moment.
+// Group describes one group's point-in-time snapshot in a backup.
 type Group struct {
 	Group  string `json:"group"`
-	TimeMs int64  `json:"time_ms"` // that moment, in Unix ms
+	TimeMs int64  `json:"time_ms"` // time of the snapshot, in Unix ms
 	Token  uint64 `json:"token"`   // the highest fencing token so far
 }
 
-// The kinds of parts after the header.
+// The kinds of records that follow the header.
 const (
-	partGroup = 'g' // a Group as JSON; the blocks that follow are of this group
+	partGroup = 'g' // a Group as JSON; the following blocks belong to it
 	partBlock = 'b'
-	// partFunctions has the libraries of functions, as FUNCTION DUMP returns them. It is missing if there are none.
+	// partFunctions holds the output of FUNCTION DUMP. It is omitted if there are no libraries.
 	partFunctions = 'f'
 	partEnd       = 'e' // the checksum of all bytes before it
 )
 
-// maxPart limits the length of a part, so that a damaged length cannot cause a huge allocation.
+// maxPart limits the length of a record, so that a corrupt length cannot cause a huge allocation.
 const maxPart = 64 << 20
 
 // writer writes a backup. After an error it writes nothing.
@@ -136,9 +136,9 @@ func newReader(in io.Reader) (r *reader, h Header, err error) {
 	case bytes.HasPrefix(start, []byte("REDIS")):
 		return nil, h, errors.New("it is an RDB file: load it into a redis-server, and use \"phononctl import\"")
 	case err != nil || string(start[:len(magic)]) != magic:
-		return nil, h, fmt.Errorf("%w: it does not start like one", ErrFile)
+		return nil, h, fmt.Errorf("%w: unrecognized file header", ErrFile)
 	case start[len(magic)] != fileVersion:
-		return nil, h, fmt.Errorf("%w: it has format %d, and this program knows %d: use the phononctl of a newer release", ErrVersion, start[len(magic)], fileVersion)
+		return nil, h, fmt.Errorf("%w: format %d, but this phononctl supports %d: use a newer release", ErrVersion, start[len(magic)], fileVersion)
 	}
 	return r, h, r.json(&h)
 }
@@ -148,7 +148,7 @@ func (r *reader) read(b []byte) error {
 	r.n += int64(n)
 	r.sum.Write(b[:n])
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it is cut off after %d bytes", ErrFile, r.n)
+		return fmt.Errorf("%w: truncated after %d bytes", ErrFile, r.n)
 	}
 	return err
 }
@@ -166,7 +166,7 @@ func (r *reader) string() ([]byte, error) {
 	case errors.Is(err, ErrFile):
 		return nil, err
 	case err != nil || n > maxPart:
-		return nil, fmt.Errorf("%w: it is damaged near byte %d", ErrFile, r.n)
+		return nil, fmt.Errorf("%w: corrupt near byte %d", ErrFile, r.n)
 	}
 	b := make([]byte, n)
 	return b, r.read(b)
@@ -178,19 +178,19 @@ func (r *reader) json(v any) error {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return fmt.Errorf("%w: it is damaged near byte %d", ErrFile, r.n)
+		return fmt.Errorf("%w: corrupt near byte %d", ErrFile, r.n)
 	}
 	return nil
 }
 
-// parts are the functions that get the parts of a backup.
+// parts holds a callback for each kind of record.
 type parts struct {
 	group     func(Group) error
 	block     func(fsm.Block) error
 	functions func(dump []byte) error
 }
 
-// each calls the functions for the parts, in their order. It fails unless all of the file is undamaged.
+// each calls the callback for each record, in order. It fails if any part of the file is corrupt.
 func (r *reader) each(to parts) error {
 	for {
 		kind, err := r.ReadByte()
@@ -216,7 +216,7 @@ func (r *reader) each(to parts) error {
 		case partEnd:
 			return r.end()
 		default:
-			err = fmt.Errorf("%w: it is damaged near byte %d", ErrFile, r.n)
+			err = fmt.Errorf("%w: corrupt near byte %d", ErrFile, r.n)
 		}
 		if err != nil {
 			return err
@@ -231,15 +231,16 @@ func (r *reader) end() error {
 		return err
 	}
 	if binary.BigEndian.Uint64(b) != sum {
-		return fmt.Errorf("%w: its checksum is wrong", ErrFile)
+		return fmt.Errorf("%w: checksum mismatch", ErrFile)
 	}
 	if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: something follows its end", ErrFile)
+		return fmt.Errorf("%w: trailing data after the end marker", ErrFile)
 	}
 	return nil
 }
 
-// Read reads a backup, and calls block for the keys in it. It fails unless all of the file is undamaged.
+// Read reads a backup, calling group for each group and block for each block of keys. It fails if any part of
+// the file is corrupt.
 func Read(file io.Reader, group func(Group), block func(fsm.Block) error) error {
 	r, _, err := newReader(file)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"phonond/fsm"
 )
 
-// Place is a database in a region, with numbers of keys.
+// Place counts the keys that a restore deletes and stores in one database of a region.
 type Place struct {
 	Region   string `json:"region"`
 	Database int    `json:"database"`
@@ -21,8 +21,8 @@ type Place struct {
 	Stored   int    `json:"stored"`
 }
 
-// plan predicts what a restore does and how much room it needs. The groups decide on each key when they replace it, so the numbers
-// are off by what clients change meanwhile.
+// plan estimates the effects and the capacity needs of a restore. The groups decide on each key only when they
+// replace it, so concurrent writes make the estimate inexact.
 type plan struct {
 	*Job
 	prefix  string
@@ -30,9 +30,9 @@ type plan struct {
 	places  map[Place]*Place
 	held    map[fsm.KeyName]bool // keys that clients hold
 	inUse   map[fsm.KeyName]bool // resources to which sessions have references
-	kept    int                  // those of both that have the prefix
+	kept    int                  // number of held keys and in-use resources under the prefix
 	skipped map[string]bool      // see [Replacement.Skipped]
-	// By region: the size of the items that are sent, and by how much the keys' memory grows.
+	// By region: the bytes to send, and the net growth in memory.
 	sent, growth map[string]int64
 }
 
@@ -43,13 +43,14 @@ func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	}
 }
 
-// sends reports whether the cluster needs an item of the backup. A node list says whether its resource's key is a payload.
+// sends reports whether an item must be sent to the cluster. That includes node lists, which determine whether
+// a resource's key is a payload.
 func (p *plan) sends(i fsm.BackupItem) bool {
 	name, _ := fsm.ResourceOf(string(i.Key))
 	return fsm.RestoreCovers(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
 }
 
-// stores reports whether a restore in place stores a key that it is sent, and notes updates that it skips.
+// stores reports whether an in-place restore will store an item, and records the resources that it will skip.
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
 	name, ofResource := fsm.ResourceOf(key)
@@ -67,7 +68,7 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 	return !held && !inUse
 }
 
-// compare counts the keys that the cluster has.
+// compare counts the cluster's existing keys.
 func (p *plan) compare(ctx context.Context) error {
 	regions, err := p.Client.Admin().Regions(ctx)
 	if err != nil {
@@ -140,7 +141,7 @@ func (p *plan) addBlock(ctx context.Context, b fsm.Block) error {
 	return nil
 }
 
-// batch is how many keys one command names.
+// batch is the number of keys per command.
 const batch = 1000
 
 // regionsOf returns the region in which each item's key lives.
@@ -165,8 +166,8 @@ func (j *Job) regionsOf(ctx context.Context, items []fsm.BackupItem) (regions []
 	return regions, nil
 }
 
-// checkCapacity returns an error unless the nodes have room for the restore. In place they have the staged items beside the present
-// keys, and later the new keys instead of both.
+// checkCapacity returns an error if the nodes lack capacity for the restore. An in-place restore first holds
+// the staged items alongside the existing keys, and then only the new keys.
 func (p *plan) checkCapacity(ctx context.Context) error {
 	args := []any{"CAPACITY"}
 	for _, region := range slices.Sorted(maps.Keys(p.sent)) {
@@ -176,7 +177,7 @@ func (p *plan) checkCapacity(ctx context.Context) error {
 	return err
 }
 
-// place returns the numbers of a database in a region.
+// place returns the counters of a database in a region.
 func (p *plan) place(region string, db int) *Place {
 	at := Place{Region: region, Database: db}
 	if p.places[at] == nil {
@@ -194,7 +195,7 @@ func (p *plan) sortedPlaces() []Place {
 	return list
 }
 
-// eachBlock calls f for the blocks of a backup, and returns its functions, nil if it has none.
+// eachBlock calls f for each block of a backup, and returns the function dump, or nil if there is none.
 func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err

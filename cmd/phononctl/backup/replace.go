@@ -16,35 +16,36 @@ import (
 	"phonond/fsm"
 )
 
-// Replacement says what a restore in place does, or would do.
+// Replacement is the result of an in-place restore or its dry run.
 type Replacement struct {
 	Summary  Summary `json:"backup"`
 	Places   []Place `json:"places"`
 	Kept     int     `json:"kept"`               // keys that clients hold, and resources with references
-	Repeated bool    `json:"repeated,omitempty"` // a restore of an earlier release was interrupted, so that keys were missing
-	// Skipped names the resources whose payload or completions in the backup are not restored, because they have others.
+	Repeated bool    `json:"repeated,omitempty"` // this run repeats an earlier release's interrupted restore, which left keys missing
+	// Skipped names the resources whose payload or completions were not restored because they are in use.
 	Skipped []string `json:"skipped,omitempty"`
-	Saved   string   `json:"saved,omitempty"` // the file with the keys from before
+	Saved   string   `json:"saved,omitempty"` // the file with the previous keys
 	TookMs  int64    `json:"took_ms"`
 }
 
-// ErrCommitted is wrapped by the error of a restore in place that the cluster completes by itself.
+// ErrCommitted is wrapped by errors that occur after an in-place restore has committed. The cluster completes
+// it unaided.
 var ErrCommitted = errors.New("the restore is committed")
 
-// ErrRecovered is returned for a restore in place that has ended, but perhaps not in all groups.
+// ErrRecovered is returned if a group was recovered during an in-place restore, which may thus be incomplete.
 var ErrRecovered = errors.New("a group was recovered during the restore, and may have kept its old keys: run the restore again")
 
-// ErrRolledBack is returned for a restore in place that has ended before its commit, without this job's doing.
+// ErrRolledBack is returned if something other than this job aborted an in-place restore before its commit.
 var ErrRolledBack = errors.New("the restore was cancelled, its lease has expired, a group was recovered, or another restore has taken over")
 
 const (
-	// renewEvery is well within the lease that the cluster grants.
+	// renewEvery is the lease renewal interval, well below the lease duration.
 	renewEvery = 5 * time.Second
-	// pollEvery is how often a job asks whether the cluster has replaced the keys.
+	// pollEvery is how often a job polls for the completion of a committed restore.
 	pollEvery = 100 * time.Millisecond
 )
 
-// replacement is a restore in place under way.
+// replacement is an in-place restore in progress.
 type replacement struct {
 	*plan
 	Replacement
@@ -52,11 +53,12 @@ type replacement struct {
 	file io.ReadSeeker
 }
 
-// Replace restores the keys of a backup that begin with prefix, in place of those that the cluster has. save gets a function that
-// writes a backup of what the cluster has before. If dry is set, nothing changes, and save is not called.
+// Replace replaces the cluster's keys that start with prefix by those in the backup. It passes save a function
+// that writes a backup of the cluster's previous keys. If dry is set, nothing changes and save is not called.
 //
-// If Replace returns an error, no key has changed unless pending is true. Then the outcome is not known, or the error wraps
-// [ErrCommitted] or [ErrRecovered]. In all cases the cluster ends the restore by itself.
+// If Replace returns an error, no key has changed unless pending is true. In that case the outcome is unknown,
+// or the error wraps [ErrCommitted] or [ErrRecovered]. The cluster always completes or rolls back the restore
+// unaided.
 func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dry bool, save func(func(io.Writer) error) error) (_ Replacement, pending bool, err error) {
 	began := time.Now()
 	r := &replacement{plan: j.newPlan(prefix, true), id: rand.Text(), file: file}
@@ -68,11 +70,11 @@ func (j *Job) Replace(ctx context.Context, file io.ReadSeeker, prefix string, dr
 	return r.Replacement, pending, err
 }
 
-// Unsaved is the argument save of [Job.Replace] for those who do not keep what the cluster has before.
+// Unsaved is a save argument for [Job.Replace] that discards the previous keys.
 func Unsaved(func(io.Writer) error) error { return nil }
 
-// check reads the whole backup, and returns an error if the cluster cannot restore it, or if neither of them has a key with the
-// prefix. Nothing changes.
+// check reads the whole backup without changing anything. It returns an error if the cluster cannot restore it,
+// or if neither the backup nor the cluster has a key with the prefix.
 func (r *replacement) check(ctx context.Context) (err error) {
 	_, err = r.step(ctx, "CHECK", r.prefix)
 	if err == nil {
@@ -91,11 +93,11 @@ func (r *replacement) check(ctx context.Context) (err error) {
 		return err
 	}
 	if r.Repeated = s.Partial(); r.prefix != "" && len(r.places)+len(r.sent)+r.kept == 0 && !r.Repeated {
-		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: a prefix is the beginning of a key, not a pattern", r.prefix)
+		return fmt.Errorf("neither the backup nor the cluster has a key that begins with %q: --prefix is a literal prefix, not a pattern", r.prefix)
 	}
 	r.closedBy = s.ID
 	if err = r.checkCapacity(ctx); redis.HasErrorPrefix(err, errPrefixNoCapacity) {
-		return fmt.Errorf("%w\nThe backup is staged beside the present keys. Free some room, raise the limit, or restore it in parts with --prefix", err)
+		return fmt.Errorf("%w\nThe backup is staged alongside the existing keys. Free up capacity, raise the limit, or restore in parts with --prefix", err)
 	}
 	return err
 }
@@ -149,7 +151,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 	if _, err := r.step(ctx, "FENCE", r.id); err != nil {
 		return nil, err
 	}
-	if !r.Repeated { // else the file of the first attempt has all keys
+	if !r.Repeated { // on a repeat, the first attempt's file already has all keys
 		err = save(func(w io.Writer) error { _, err := r.Create(ctx, w); return err })
 	}
 	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
@@ -164,13 +166,13 @@ func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
 		for sleep(ctx, renewEvery) == nil {
-			r.step(ctx, "RENEW", r.id) // if the lease has expired, the next step says so
+			r.step(ctx, "RENEW", r.id) // if the lease has expired, the next step fails
 		}
 	}()
 	return stop
 }
 
-// cancel rolls the restore back, also if ctx has ended.
+// cancel rolls the restore back, even if ctx is done.
 func (r *replacement) cancel(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer stop()

@@ -21,7 +21,7 @@ func (j *Job) Verify(ctx context.Context, in io.Reader) (Summary, error) {
 	return j.verify(ctx, in, func(context.Context, fsm.Block) error { return nil })
 }
 
-// verify also passes each good block to visit.
+// verify is like Verify, but also passes each valid block to visit.
 func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Context, fsm.Block) error) (s Summary, err error) {
 	began := time.Now()
 	r, h, err := newReader(in)
@@ -35,7 +35,7 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 	}, functions: func(dump []byte) error {
 		codes, errReply := fsm.ParseLibraries(dump)
 		if errReply.IsError() {
-			return fmt.Errorf("%w: its functions are damaged", ErrFile)
+			return fmt.Errorf("%w: corrupt function libraries", ErrFile)
 		}
 		s.Libraries = len(codes)
 		return nil
@@ -44,9 +44,9 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 			return fmt.Errorf("%w: it has keys without a group", ErrFile)
 		}
 		if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
-			return fmt.Errorf("%w: it is damaged near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
+			return fmt.Errorf("%w: corrupt near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
 		}
-		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys(), Bytes: r.n}) // how many there are is not known yet
+		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys(), Bytes: r.n}) // the total is not known yet
 		return cmp.Or(ctx.Err(), visit(ctx, b))
 	}})
 	if err == nil {
@@ -58,7 +58,7 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 	return s, err
 }
 
-// token returns the highest fencing token that clients can have seen until now.
+// token returns an upper bound on the fencing tokens that the source cluster can have issued by now.
 func (s Summary) token(now time.Time) (last uint64) {
 	for _, g := range s.Groups {
 		last = max(last, fsm.TokensSince(g.Token, now.Sub(time.UnixMilli(g.TimeMs))))
@@ -66,15 +66,15 @@ func (s Summary) token(now time.Time) (last uint64) {
 	return last
 }
 
-// Restored says what a restore has done.
+// Restored is the result of a restore.
 type Restored struct {
 	Summary
-	Restored int64 `json:"restored"` // keys; the others have expired since the backup was made
+	Restored int64 `json:"restored"` // number of keys; the rest have expired since the backup
 }
 
-// Restore checks a backup and loads it into an empty cluster. Until it succeeds, the cluster rejects clients. If
-// Restore returns an error, begun says whether the cluster may still reject clients because of this restore. begun
-// is false if the restore was cancelled, or if another one has begun since.
+// Restore verifies a backup and loads it into an empty cluster, which rejects clients until the restore
+// succeeds. On error, begun reports whether the cluster may still reject clients because of this restore. It is
+// false if the restore was canceled or superseded.
 func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begun bool, err error) {
 	if r.Summary, err = j.checkEmpty(ctx, file); err != nil {
 		return r, false, err
@@ -84,7 +84,7 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
 	functions, err := j.load(ctx, file, id, &r)
-	if err == nil && functions != nil { // after the keys: a restore that is cancelled leaves no functions
+	if err == nil && functions != nil { // after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
 	}
 	if err == nil {
@@ -94,13 +94,13 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	return r, !redis.HasErrorPrefix(err, errPrefixEnded), err
 }
 
-// checkEmpty verifies a backup, and returns an error if an empty cluster has no room for it.
+// checkEmpty verifies a backup and checks that the empty cluster has capacity for it.
 func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
-	if _, err := j.step(ctx, "CAPACITY"); err != nil { // an older release cannot tell; BEGIN reports any other error
+	if _, err := j.step(ctx, "CAPACITY"); err != nil { // older releases lack CAPACITY; BEGIN reports any other error
 		return j.Verify(ctx, file)
 	}
 	state, err := j.State(ctx)
-	if err != nil || state.ID != "" { // what an interrupted restore has loaded would count as used
+	if err != nil || state.ID != "" { // keys from an interrupted restore would count as used capacity
 		return j.Verify(ctx, file)
 	}
 	p := j.newPlan("", false)
@@ -111,8 +111,7 @@ func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
 	return s, err
 }
 
-// load sends the blocks of a backup, and returns its functions. Node lists come last: the cluster ends their generations when it
-// stores them, and needs their payloads for that.
+// load sends the blocks of a backup, node lists last (see [fsm.SplitNodelists]), and returns its function dump.
 func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restored) (functions []byte, err error) {
 	send := func(b fsm.Block) error {
 		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(b))

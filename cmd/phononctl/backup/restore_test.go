@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestVerifyRejectsFencingTokenTooHighToRestore: no cluster could go on above such a token. Tokens of any epoch are fine.
+// No cluster could issue tokens above a near-maximal one. Tokens from any ordinary epoch are fine.
 func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer

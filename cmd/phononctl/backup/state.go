@@ -11,7 +11,7 @@ import (
 	"phonond/client"
 )
 
-// These begin the errors of nodes that a job tells apart.
+// Prefixes of the error replies that a job distinguishes.
 const (
 	errPrefixEnded      = "this restore has ended"
 	errPrefixCommitted  = "the restore is committed"
@@ -23,7 +23,7 @@ const (
 	// retryFor is how long a step is retried. It covers the failure of a node and an election.
 	retryFor   = 20 * time.Second
 	retryEvery = 200 * time.Millisecond
-	// cleanupTimeout is how long a job that has failed or was interrupted goes on.
+	// cleanupTimeout bounds the cleanup of a failed or interrupted job.
 	cleanupTimeout = 5 * time.Second
 )
 
@@ -51,21 +51,22 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// unknownCommand reports whether the node runs a release that does not have a subcommand.
+// unknownCommand reports whether err means that the node's release lacks a subcommand.
 func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown subcommand") }
 
-// State is the restore that is under way in a cluster, or that was interrupted.
+// State describes the cluster's running or interrupted restore.
 type State struct {
 	ID       string // empty if there is none
 	InPlace  string // the id of the restore in place, empty if there is none
-	Doubtful string // the id of the last one after whose commit a group was recovered
+	Doubtful string // id of the last in-place restore after whose commit a group was recovered
 	Advice   string // what an operator can do
 }
 
-// Partial reports whether a restore of an earlier release has left keys missing, so that only a restore in place lets clients in.
+// Partial reports whether an earlier release's interrupted restore left keys missing. Only an in-place restore
+// then readmits clients.
 func (s State) Partial() bool { return strings.HasPrefix(s.ID, "replacing ") }
 
-// State asks the cluster for the restore under way.
+// State returns the cluster's restore state.
 func (j *Job) State(ctx context.Context) (s State, err error) {
 	v, err := j.step(ctx, "STATE")
 	m := replyMap(v)
@@ -76,7 +77,7 @@ func (j *Job) State(ctx context.Context) (s State, err error) {
 	return s, err
 }
 
-// StateAfter does the same for a command that has failed, also if ctx has ended.
+// StateAfter is like State, but works even if ctx is done, for use after a failure.
 func (j *Job) StateAfter(ctx context.Context) (State, error) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer stop()

@@ -17,22 +17,22 @@ type verdict int
 
 const (
 	same         verdict = iota
-	gone                 // the source does not have the key any more, or the copy has skipped the key
+	gone                 // the source no longer has the key, or the copy skipped it
 	missing              // the target does not have the key
 	different            // the values differ
-	differentTTL         // the values are equal, the times to live differ
+	differentTTL         // the values are equal, but the TTLs differ
 )
 
-// tolerance is the accepted difference of times to live, in ms.
+// tolerance is the accepted TTL difference, in ms.
 const tolerance = 1000
 
-// compareTries is the number of comparisons before a difference is reported. A single comparison may find a difference
-// because a key changes between the reads of the two sides, or because a reply is late.
+// compareTries is the number of comparisons before a difference is reported. A single one may fail spuriously
+// if the key changes between the two reads, or if a reply is slow.
 const compareTries = 3
 
 // comparePage compares the keys of a page.
 func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
-	var known Tally // counts that the report of the copy already has, such as skipped keys
+	var known Tally // discarded: the copy phase has already counted these keys
 	items, err := c.selectKeys(ctx, p, &known)
 	if err != nil {
 		return t, err
@@ -51,7 +51,7 @@ func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
 	return t, nil
 }
 
-// compare compares keys of both sides, and repeats the comparison for keys that differ.
+// compare compares keys in the source and the target, retrying those that differ.
 func (c *Copier) compare(ctx context.Context, db int, items []item) ([]verdict, error) {
 	found := make([]verdict, len(items))
 	left := make([]int, len(items)) // the indexes in items of the keys to compare
@@ -100,7 +100,7 @@ func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places 
 	return nil
 }
 
-// compareValues compares two values.
+// compareValues compares a source value with a target value.
 func compareValues(ours, theirs value) verdict {
 	a, b := remaining(ours.ttl, ours.at), remaining(theirs.ttl, theirs.at)
 	switch {
@@ -118,13 +118,13 @@ func compareValues(ours, theirs value) verdict {
 	return same
 }
 
-// Kinds that stand for a key without a comparable value.
+// Pseudo-types for keys that have no comparable value.
 const (
 	otherType = "another type" // not the type that was expected
 	noSuchKey = "no such key"  // the key is too long for this server
 )
 
-// readAny reads keys like read. A key that has another type than expected gets the kind otherType, instead of an error.
+// readAny is like read, but returns the kind otherType for a key of an unexpected type instead of an error.
 func (m *endpoint) readAny(ctx context.Context, db int, items []item) ([]value, error) {
 	values, err := m.read(ctx, db, items)
 	if !errors.Is(err, errChanged) {
@@ -147,13 +147,13 @@ func (m *endpoint) readAny(ctx context.Context, db int, items []item) ([]value, 
 // errDiffers ends the comparison of a large value.
 var errDiffers = errors.New("the values differ")
 
-// compareLarge compares a large value piece by piece. The values are equal if the target has each piece of the source
-// and the lengths are equal.
+// compareLarge compares a large value chunk by chunk. The values are equal if the target contains every source
+// chunk and the lengths match.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
 	to, how := c.to.db(c.target(db)), upstream.Types[it.kind]
 	err := c.from.readChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
-			return err // the target does not accept a request with elements of this length
+			return err // the target would reject a request with elements this long
 		}
 		theirs, err := c.to.same(ctx, c.target(db), it, at, elems)
 		if err == nil && !slices.Equal(elems, theirs) {
@@ -198,9 +198,9 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	return same, nil
 }
 
-// same returns the elements of this side's value that correspond to elems, a piece of the other side's value. For a
-// string or list these are the elements at the same positions, from at on. For other types they are the elements with
-// the same names, without those that are missing.
+// same reads the elements that correspond to elems, a chunk of the other endpoint's value. For a string or
+// list, these are the elements starting at offset at. For other types, they are the members with the same
+// names, omitting missing ones.
 func (m *endpoint) same(ctx context.Context, db int, it item, at int64, elems []string) ([]string, error) {
 	cl := m.db(db)
 	switch it.kind {

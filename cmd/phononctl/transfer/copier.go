@@ -1,8 +1,8 @@
-// Package transfer copies keys and functions from one server to another by the Redis protocol: phononctl import copies from
-// a Redis into a cluster, phononctl export from a cluster to a Redis. It reads the source with SCAN and the commands of each
-// type. It writes a key with one RESTORE, or builds a large value under a temporary key and renames it, so that clients
-// never see a part of a value. It encodes the argument of RESTORE itself, so that the versions of the two servers may
-// differ. It deletes only temporary keys that it has created, and overwrites other keys only if the caller asks for it.
+// Package transfer copies keys and functions between two RESP servers, for phononctl import and export. It
+// reads the source with SCAN and type-specific commands. It writes each key with one RESTORE, or builds a large
+// value under a temporary key and renames it, so that clients never see a partial value. It encodes RESTORE
+// payloads itself, so the servers' versions may differ. It deletes only its own temporary keys, and overwrites
+// keys only on request.
 package transfer
 
 import (
@@ -24,48 +24,49 @@ import (
 var (
 	// ErrExists is returned when the target has a key with another value, and Options.Existing is Stop.
 	ErrExists = errors.New("the target has the key, with another value")
-	// ErrRestarted is returned when a server was restarted or replaced during the copy: SCAN cursors are not valid in
-	// the new server, and copied keys may be lost.
+	// ErrRestarted is returned when a server was restarted or replaced during the copy, which invalidates SCAN
+	// cursors and may lose copied keys.
 	ErrRestarted = errors.New("was restarted or replaced during the copy")
 	// ErrTaken is returned when another copier uses the same state file.
 	ErrTaken = errors.New("another phononctl process has taken over the state file")
-	// ErrTimeout is returned when a server does not reply, for example because only one of the two sides uses TLS.
+	// ErrTimeout is returned when a server does not reply, for example because of a TLS mismatch.
 	ErrTimeout = errors.New("did not reply in time")
 	// ErrCluster is returned when the target is a Redis Cluster, where each server accepts only its own keys.
 	ErrCluster = errors.New("is part of a Redis Cluster: phononctl can copy keys only to a Redis without cluster mode")
 )
 
-// Existing says what to do with keys that the target has with other values.
+// Existing is the policy for keys that exist in the target with a different value.
 type Existing int
 
 const (
-	Stop    Existing = iota // the copier ends with ErrExists
-	Skip                    // the keys of the target are kept
-	Replace                 // the keys of the target are overwritten
+	Stop    Existing = iota // fail with ErrExists
+	Skip                    // keep the target's value
+	Replace                 // overwrite the target's value
 )
 
-// Options say what to copy, and how.
+// Options configures a copy.
 type Options struct {
 	From, To Server
-	// Databases maps the databases to copy to their numbers in the target. Nil: all, with the same numbers.
+	// Databases maps source database numbers to target numbers. Nil copies all, under the same numbers.
 	Databases map[int]int
 	// Match and Exclude are patterns. A key is copied if it matches Match, or Match is empty, and no pattern of
 	// Exclude.
 	Match    string
 	Exclude  []string
-	Existing Existing // for libraries of functions, too
+	Existing Existing // applies to function libraries, too
 	DryRun   bool     // write nothing
 	NoVerify bool     // do not compare the keys after the copy
-	// State is the file with the progress. Empty: an interrupted copy starts from the beginning.
+	// State is the path of the checkpoint file. If it is empty, an interrupted copy restarts from the
+	// beginning.
 	State string
 	// Prepare, if not nil, is called before anything is written to the target, also in a dry run. It gets an estimate of what the
 	// copy adds. An error ends the copy.
 	Prepare func(context.Context, []Growth) error
-	// Log is called with messages for people.
+	// Log receives messages for the user.
 	Log func(string)
-	// Workers is the number of pages that are copied at the same time, over one connection each. Default 8.
+	// Workers is the number of pages copied concurrently, each on its own connection. Default 8.
 	Workers int
-	// RetryTimeout is the longest time that a server may be down. Default a minute.
+	// RetryTimeout is how long to retry while a server is down. Default one minute.
 	RetryTimeout time.Duration
 }
 
@@ -78,7 +79,7 @@ const (
 // pageKeys is the COUNT of each SCAN: about this many keys are in a page.
 const pageKeys = 1000
 
-// Copier does one copy.
+// Copier runs one copy.
 type Copier struct {
 	o        Options
 	from, to *endpoint
@@ -92,8 +93,8 @@ type Copier struct {
 	lost       Tally // counts of the keys in databases that the target does not have
 	state      state
 	total      int64
-	parts      []atomic.Int64 // for each worker the number of keys done in its current page
-	quietUntil time.Time      // until this time, waits sends no further message
+	parts      []atomic.Int64 // per worker, the keys done in its current page
+	quietUntil time.Time      // reportRetry logs nothing before this time
 
 	began  time.Time
 	before int64 // duration of the earlier runs, in ms
@@ -142,7 +143,7 @@ func (c *Copier) run(ctx context.Context) error {
 		return fmt.Errorf("%s %w", c.to.Name, ErrCluster)
 	}
 	if c.from.cluster {
-		c.o.Log(c.from.Name + " is one of the servers of a Redis Cluster: only its own keys are copied. Copy from each of the masters.")
+		c.o.Log(c.from.Name + " is a Redis Cluster node, so only its own keys are copied. Import from each master.")
 	}
 	if err := c.open(); err != nil {
 		return err
@@ -180,7 +181,7 @@ func (c *Copier) run(ctx context.Context) error {
 	return c.removeState()
 }
 
-// survey finds the databases to copy that the target has, too, and the locks in them that sessions hold.
+// survey finds the selected databases that exist in the target, and the session-held locks in them.
 func (c *Copier) survey(ctx context.Context) error {
 	dbs, total := c.from.plan(c.o.Databases)
 	for _, db := range slices.Sorted(maps.Keys(c.o.Databases)) {
@@ -223,7 +224,7 @@ func (c *Copier) wanted(key string) bool {
 	return (c.o.Match == "" || fits(c.o.Match)) && !slices.ContainsFunc(c.o.Exclude, fits)
 }
 
-// name formats a key for people.
+// name formats a key for messages.
 func name(db int, key string) string {
 	const most = 80
 	if len(key) > most {

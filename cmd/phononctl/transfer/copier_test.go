@@ -16,7 +16,7 @@ import (
 	"phonond/cluster/route"
 )
 
-// TestStateRecordsPagesCompletedInAnyOrder checks that the state has exactly the pages that are done, in whatever order they end.
+// The state must cover exactly the completed pages, whatever their order.
 func TestStateRecordsPagesCompletedInAnyOrder(t *testing.T) {
 	const pages = 200
 	c := New(Options{})
@@ -40,7 +40,7 @@ func TestStateRecordsPagesCompletedInAnyOrder(t *testing.T) {
 		}
 	}
 	if len(c.state.Done) != 1 {
-		t.Errorf("in the end there are %d stretches", len(c.state.Done))
+		t.Errorf("state has %d ranges, want 1", len(c.state.Done))
 	}
 }
 
@@ -61,7 +61,7 @@ func TestBatchesRespectSizeLimit(t *testing.T) {
 			sizes = append(sizes, string(rune('0'+len(b))))
 			for _, it := range b {
 				if it != tt.items[all] {
-					t.Errorf("%v: item %d is another", tt.items, all)
+					t.Errorf("%v: item %d is out of order", tt.items, all)
 				}
 				all++
 			}
@@ -72,16 +72,15 @@ func TestBatchesRespectSizeLimit(t *testing.T) {
 	}
 }
 
-// TestTempKeyHashesToSameSlot checks that a temporary key is in the same slot as the final key, as RENAME requires. For
-// the key {} that is impossible.
+// RENAME requires the temporary key to be in the same slot as the final key. For the key {} that is impossible.
 func TestTempKeyHashesToSameSlot(t *testing.T) {
 	for _, key := range []string{"User.123", "{tag}key", "a{tag}{b}", "a{b", "phonon_", "{}"} {
 		if temp := tempKey(key); temp == key || key != "{}" && string(route.Tag([]byte(temp))) != string(route.Tag([]byte(key))) {
-			t.Errorf("%s is built as %s", key, temp)
+			t.Errorf("tempKey(%s) = %s, want another key in the same slot", key, temp)
 		}
 	}
-	if first := tempKey("key"); first == tempKey("key") { // a late piece of the first try must not get into the value of the second try
-		t.Error("two values are built under one name")
+	if first := tempKey("key"); first == tempKey("key") { // a delayed chunk from the first attempt must not land in the second attempt's value
+		t.Error("tempKey returned the same name twice")
 	}
 }
 
@@ -91,8 +90,7 @@ type errorReply string
 func (a errorReply) Error() string { return string(a) }
 func (errorReply) RedisError()     {}
 
-// TestOnlyTransientErrorsAreRetried checks that the copier retries after an error that another client may have caused by a write,
-// but not after a permanent error.
+// An error that a concurrent write may have caused is retried; a permanent one is not.
 func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	for text, want := range map[string]bool{
 		"WRONGTYPE Operation against a key holding the wrong kind of value": true, "NOPERM this user has no permissions": false,
@@ -103,8 +101,7 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	}
 }
 
-// TestRetryMessageIsRateLimited checks that there is one message about waiting in each period of Patience, although every worker
-// calls waits.
+// All workers together log one retry message per RetryTimeout.
 func TestRetryMessageIsRateLimited(t *testing.T) {
 	said := 0
 	c := New(Options{Log: func(string) { said++ }})
@@ -113,12 +110,12 @@ func TestRetryMessageIsRateLimited(t *testing.T) {
 		c.reportRetry(now.Add(at), errorReply("LOADING"))
 	}
 	if said != 2 {
-		t.Errorf("it is said %d times", said)
+		t.Errorf("retry message logged %d times, want 2", said)
 	}
 }
 
-// TestUnresponsiveServerYieldsErrTimeout checks the error for a server that accepts connections and never replies, as one that expects TLS
-// does. It must be ErrTimeout, which explains more than a time-out.
+// A server that expects TLS accepts the connection and never replies. ErrTimeout lets phononctl suggest that
+// cause.
 func TestUnresponsiveServerYieldsErrTimeout(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -133,8 +130,7 @@ func TestUnresponsiveServerYieldsErrTimeout(t *testing.T) {
 	}
 }
 
-// TestSecondCopierTakesOverStateFile starts two copiers with the same state file. The first copier has to fail, and must not change
-// the file any more: it belongs to the second copier.
+// With two copiers on one state file, the first must fail and leave the file to the second.
 func TestSecondCopierTakesOverStateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.json")
 	var copiers [2]*Copier
@@ -153,12 +149,11 @@ func TestSecondCopierTakesOverStateFile(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the file is left: %v", err)
+		t.Errorf("state file was not removed: %v", err)
 	}
 }
 
-// TestReplaceRestartsCopyThatSkippedKeys checks that a copy with Replace starts from the beginning if the interrupted copy has skipped
-// keys that exist in the target.
+// A copy with Replace must not resume a copy that skipped existing keys.
 func TestReplaceRestartsCopyThatSkippedKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.json")
 	for _, tt := range []struct {
@@ -168,7 +163,7 @@ func TestReplaceRestartsCopyThatSkippedKeys(t *testing.T) {
 		c := New(Options{State: file, Existing: tt.existing})
 		c.from, c.to = new(endpoint), new(endpoint)
 		if err := c.open(); err != nil || c.all.Keys != tt.want {
-			t.Errorf("%v: it goes on after %d keys, not %d: %v", tt, c.all.Keys, tt.want, err)
+			t.Errorf("%v: resumed after %d keys, want %d: %v", tt, c.all.Keys, tt.want, err)
 		}
 		done := Tally{Keys: 1 - tt.want}
 		if tt.existing == Skip {

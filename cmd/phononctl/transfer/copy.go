@@ -38,7 +38,7 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 	return t, nil
 }
 
-// selectKeys returns the keys of a page that are to be copied, and counts the others in t.
+// selectKeys returns the keys of a page to copy, and counts the others in t.
 func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, error) {
 	t.Keys += int64(len(p.keys))
 	keys := make([]string, 0, len(p.keys))
@@ -136,7 +136,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		return err
 	}
 	var busy []item
-	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency // the times to live began when the target had read the values
+	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency // without ABSTTL, the TTLs started only when the target received the values
 	p = c.to.db(c.target(db)).Pipeline()
 	for i, cmd := range sent {
 		if cmd == nil {
@@ -177,8 +177,8 @@ func keyIsLong(err error) bool {
 	return upstream.IsReply(err) && strings.Contains(err.Error(), "key is too long")
 }
 
-// resolveExisting decides what to do with keys that exist in the target. A key with an equal value needs no copy: often an
-// earlier try has written it. A key with another value is skipped, or ends the copy with ErrExists.
+// resolveExisting handles keys that already exist in the target. An equal value needs no copy; often an earlier
+// attempt wrote it. A different value is skipped, or fails the copy with ErrExists.
 func (c *Copier) resolveExisting(ctx context.Context, db int, items []item, t *Tally) error {
 	found, err := c.compare(ctx, db, items)
 	if err != nil {
@@ -191,7 +191,7 @@ func (c *Copier) resolveExisting(ctx context.Context, db int, items []item, t *T
 		case same, differentTTL:
 			t.Equal++
 		case missing:
-			return errChanged // the target has deleted the key since: the next try will copy it
+			return errChanged // the key has since been deleted in the target: the retry will copy it
 		case different:
 			if c.o.Existing != Skip && !c.o.DryRun {
 				return fmt.Errorf("%w: %s", ErrExists, name(db, it.key))

@@ -24,18 +24,18 @@ import (
 type Server struct {
 	Name string // for messages and the state file, so without a password
 	ID   string // identifies the data of the server; empty: the run_id of INFO is used
-	// Open returns a client for one database. The client must use version 2 of the protocol, and must not retry
-	// commands. Unless the server has an ID, it must call greet for each new connection.
+	// Open returns a client for one database. The client must use RESP2 and must not retry commands. Unless the
+	// server has an ID, it must call greet for each new connection.
 	Open func(db int, greet ConnectHook) *redis.Client
 }
 
-// ConnectHook is a function for OnConnect of go-redis.
+// ConnectHook is a go-redis OnConnect hook.
 type ConnectHook = func(context.Context, *redis.Conn) error
 
 // longestInPhonond is the longest string that phonond accepts, whatever its settings: see "Limits" in docs/operate.md.
 const longestInPhonond = 16 << 20
 
-// endpoint is a server and its properties.
+// endpoint is a connected source or target server, with its capabilities.
 type endpoint struct {
 	Server
 	id        string
@@ -49,8 +49,8 @@ type endpoint struct {
 
 	mu      sync.Mutex
 	clients map[int]*redis.Client
-	clock   time.Time // the time of the server's clock at asked
-	asked   time.Time // when clock was requested, by the clock of this machine
+	clock   time.Time // the server's time at asked
+	asked   time.Time // local time at which clock was requested
 }
 
 // connect connects to a server and reads its properties.
@@ -140,15 +140,15 @@ func (m *endpoint) maxString() int64 {
 	return m.maxArg
 }
 
-// The time of the server's clock is requested again after clockAge. It is then requested clockTries times, and the
-// fastest reply counts, because a single reply may be late.
+// The server's time is resampled after clockAge. Each sample uses the fastest of clockTries replies, because a
+// single reply may be slow.
 const (
 	clockAge   = time.Minute
 	clockTries = 3
 )
 
-// now returns the time of the server's clock, by which its keys expire. The result is never behind that clock, so that
-// no key expires early; it may be ahead by the round trip of the fastest reply.
+// now returns the server's current time, by which its keys expire. The result is never behind the server's
+// clock, so no key expires early; it may be ahead by one round trip.
 func (m *endpoint) now(ctx context.Context) (time.Time, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -178,7 +178,7 @@ func (m *endpoint) plan(wanted map[int]int) (dbs []int, keys int64) {
 	return dbs, keys
 }
 
-// send sends a pipeline. It returns only errors of the connection; the commands have their own errors.
+// send executes a pipeline. It returns only connection errors; error replies stay with their commands.
 func send(ctx context.Context, p redis.Pipeliner) error {
 	if err := ctx.Err(); err != nil {
 		return err

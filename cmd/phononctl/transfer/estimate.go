@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Growth is a sampled key that the target lacks. Bytes is the size of all keys that it stands for.
+// Growth is a sampled key that is missing in the target. Bytes is its size, scaled up to all the keys that it
+// represents.
 type Growth struct {
 	Key   string
 	Bytes int64
@@ -14,8 +15,8 @@ type Growth struct {
 // sampleScans bounds the SCAN calls for the sample of a database, because a sparse table returns few keys for each.
 const sampleScans = 10
 
-// estimate returns by how much the copy makes the target grow, from the first keys that SCAN returns in each database. Keys that
-// the target has count as nothing, so that a copy can be repeated into a target without room for a second one.
+// estimate extrapolates the target's growth from the first keys that SCAN returns in each database. Keys
+// already in the target count as zero, so that a copy can be repeated without capacity for a duplicate.
 func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 	for _, db := range c.dbs {
 		sample, err := c.from.sample(ctx, db)

@@ -12,25 +12,25 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// ErrLibrary is returned when the target has a library of functions with the same name and other code, and
+// ErrLibrary is returned when the target has a function library with the same name but different code, and
 // Options.Existing is Stop.
-var ErrLibrary = errors.New("the target has a library of functions with this name, and with other code")
+var ErrLibrary = errors.New("the target has a function library with this name but different code")
 
-// Library is a library of functions in the source.
+// Library is a function library in the source.
 type Library struct {
 	Name   string `json:"name"`
-	Reason string `json:"reason,omitempty"` // for which it is not copied
+	Reason string `json:"reason,omitempty"` // why it was not copied
 }
 
-// copyFunctions copies the libraries of functions. The state file does not mention them: each run finds out again which of
-// them the target lacks. A library that a server refuses is reported, so that the keys are copied all the same.
+// copyFunctions copies the function libraries. They are not in the state file: each run checks which ones the
+// target lacks. A library that a server rejects is only reported, so that the keys are still copied.
 func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) {
 	ours, err := c.from.libraries(ctx)
 	switch {
-	case isPermanent(err) && strings.Contains(strings.ToLower(err.Error()), "unknown"): // Redis has the command since 7.0
+	case isPermanent(err) && strings.Contains(strings.ToLower(err.Error()), "unknown"): // FUNCTION was added in Redis 7.0
 		return nil, nil
 	case isPermanent(err):
-		return []Library{{"*", "the source refuses to list them: " + err.Error()}}, nil
+		return []Library{{"*", "the source rejected FUNCTION LIST: " + err.Error()}}, nil
 	case err != nil || len(ours) == 0:
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) 
 		case errors.Is(err, ErrLibrary) && (c.o.Existing == Skip || c.o.DryRun):
 			reason = ErrLibrary.Error()
 		case isPermanent(err):
-			reason = "the target refuses it: " + err.Error()
+			reason = "the target rejected it: " + err.Error()
 		case err != nil:
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func (c *Copier) copyFunctions(ctx context.Context) (list []Library, err error) 
 	return list, nil
 }
 
-// copyLibrary copies a library unless it is among those of the target.
+// copyLibrary copies a library unless theirs, the target's libraries, already has it.
 func (c *Copier) copyLibrary(ctx context.Context, l redis.Library, theirs []redis.Library) error {
 	load := []any{"function", "load", l.Code}
 	if i := slices.IndexFunc(theirs, func(t redis.Library) bool { return t.Name == l.Name }); i >= 0 {
@@ -71,10 +71,10 @@ func (c *Copier) copyLibrary(ctx context.Context, l redis.Library, theirs []redi
 	return c.to.db(0).Do(ctx, load...).Err()
 }
 
-// libraries returns the libraries of functions with their code.
+// libraries returns the function libraries with their code.
 func (m *endpoint) libraries(ctx context.Context) ([]redis.Library, error) {
 	return m.db(0).FunctionList(ctx, redis.FunctionListQuery{WithCode: true}).Result()
 }
 
-// isPermanent reports whether an error is a reply that a retry would not change.
+// isPermanent reports whether err is an error reply that a retry would not fix.
 func isPermanent(err error) bool { return upstream.IsReply(err) && !retryable(err) }

@@ -9,8 +9,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestImportAndExportCopyFunctionLibraries copies libraries of functions from a Redis to a cluster, and from there to another Redis. A library with other code
-// is overwritten only with --replace.
+// Libraries are copied from a Redis to a cluster, and on to another Redis. A library with different code is
+// overwritten only with --replace.
 func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	library := func(name, reply string) string {
 		return "#!lua name=" + name + "\nredis.register_function('" + name + "', function() return '" + reply + "' end)"
@@ -40,12 +40,12 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	says(target, "first", "ERR Function not found")
 	run(both, 0)
 	says(target, "first", "1")
-	run(both, 0) // they are there already
+	run(both, 0) // they already exist
 
 	pipe(t, target, [][]string{{"function", "load", "replace", library("second", "other")}})
 	other := []transfer.Library{{Name: "first"}, {Name: "second", Reason: transfer.ErrLibrary.Error()}}
 	run(other, 1, "--dry-run")
-	if _, code, stderr := report(t, dir, cluster, args...); code != 1 || !strings.Contains(stderr, "with other code: second; --replace") {
+	if _, code, stderr := report(t, dir, cluster, args...); code != 1 || !strings.Contains(stderr, "but different code: second; --replace") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 	run(other, 0, "--skip")
@@ -53,9 +53,9 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	run(both, 0, "--replace")
 	says(target, "second", "2")
 
-	// A library that the target refuses does not keep the keys from being copied.
+	// A library that the target rejects must not stop the keys from being copied.
 	pipe(t, target, [][]string{{"function", "flush"}, {"function", "load", strings.ReplaceAll(library("first", "x"), "name=first", "name=another")}, {"del", "key"}})
-	run([]transfer.Library{{Name: "first", Reason: "the target refuses it: ERR Function first already exists"}, {Name: "second"}}, 1)
+	run([]transfer.Library{{Name: "first", Reason: "the target rejected it: ERR Function first already exists"}, {Name: "second"}}, 1)
 	if n := pipe(t, target, [][]string{{"exists", "key"}})[0].Int; n != 1 {
 		t.Error("the key is not copied")
 	}

@@ -70,7 +70,7 @@ func startCluster(t *testing.T, regions ...proctest.Region) *proctest.Cluster {
 
 func startWith(t *testing.T, flags []string, regions ...proctest.Region) *proctest.Cluster {
 	t.Helper()
-	// On a busy machine, leaders would often be replaced, and keys live longer by the time without one.
+	// On a busy machine, frequent elections would stall the cluster clock and so extend TTLs.
 	flags = append(flags, "--raft-election-timeout=3s")
 	c, err := proctest.New(proctest.Options{Program: server, Dir: t.TempDir(), Regions: regions, Flags: flags})
 	must(t, err)
@@ -158,8 +158,8 @@ var readers = map[string][]string{
 	"stream": {"xrange", "-", "+"},
 }
 
-// readValues returns the types with the values, and the times to live of keys. The server read the times to live at some
-// moment between the two times of during.
+// readValues returns the type and value of each key as text, and its TTL. The server read the TTLs at some
+// point within the interval during.
 func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, ttls []int64, during [2]time.Time) {
 	t.Helper()
 	var types, reads [][]string
@@ -182,7 +182,7 @@ func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, 
 		list := []string{v.Str}
 		for _, e := range v.Elems {
 			list = append(list, e.Str)
-			for _, part := range e.Elems { // of the entry of a stream
+			for _, part := range e.Elems { // fields of a stream entry
 				list = append(list, part.Str, fmt.Sprint(part.Elems))
 			}
 		}
@@ -199,7 +199,8 @@ func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, 
 	return texts, ttls, during
 }
 
-// tolerance is the accepted difference of times to live, in ms: a second, which phononctl accepts as well, for each of two copies.
+// tolerance is the accepted TTL difference in ms: phononctl's own tolerance of one second, for each of two
+// copies.
 const tolerance = 2000
 
 // compare reads all keys of two servers and fails the test if they differ. It shares no code with the copier. It
@@ -258,7 +259,7 @@ func ctl(t *testing.T, dir, addr string, args ...string) (code int, stdout, stde
 	return cmd.ProcessState.ExitCode(), out.String(), complaints.String()
 }
 
-// fakeRedis3 starts a proxy to a Redis and returns its address. The proxy changes the version in the reply to INFO to 3.
+// fakeRedis3 starts a proxy to a Redis that reports version 3 in INFO, and returns its address.
 func fakeRedis3(t *testing.T, addr string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -283,7 +284,7 @@ func fakeRedis3(t *testing.T, addr string) string {
 					if err != nil {
 						return
 					}
-					// The reply to INFO arrives in one piece, and begins with the version.
+					// The INFO reply arrives in one read, and starts with the version.
 					near.Write(bytes.Replace(b[:n], []byte("redis_version:7"), []byte("redis_version:3"), 1))
 				}
 			}()

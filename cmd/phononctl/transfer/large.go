@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// tempKey returns a temporary key under which a large value is built. The text in braces puts it into the same group as
-// the key. Each try has its own temporary key, because a piece of a failed try may still arrive.
+// tempKey returns a temporary key under which to build a large value. Its hash tag puts it in the same slot as
+// key. Each attempt gets a new name, because a chunk from a failed attempt may still arrive.
 func tempKey(key string) string {
 	tag := key
 	if _, rest, ok := strings.Cut(key, "{"); ok {
@@ -24,7 +24,7 @@ func tempKey(key string) string {
 	return fmt.Sprintf("{%s}phononctl-%016x", tag, rand.Uint64())
 }
 
-// tempKeyTTL is the time to live of a temporary key. Each piece sets it again.
+// tempKeyTTL is the TTL of a temporary key. Each chunk refreshes it.
 const tempKeyTTL = 30 * time.Second
 
 // adders are the commands that add elements to values of each type.
@@ -35,7 +35,7 @@ var (
 	errBusy    = errors.New("the target has the key")
 )
 
-// copyLarge copies a value in pieces. The value appears under its key only when it is complete.
+// copyLarge copies a value in chunks. The value appears under its key only once it is complete.
 func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error {
 	to, temp := c.to.db(c.target(db)), tempKey(it.key)
 	switch there, err := to.Exists(ctx, it.key).Result(); {
@@ -79,8 +79,8 @@ func (c *Copier) checkElementSize(_ int64, elems []string) error {
 	return nil
 }
 
-// build builds a value from its pieces under a temporary key. It returns the approximate size in bytes, and 0 only if
-// the key does not exist any more.
+// build assembles a value chunk by chunk under a temporary key. It returns the approximate size in bytes, which
+// is 0 only if the source key no longer exists.
 func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size int64, err error) {
 	err = c.from.readChunks(ctx, db, it, c.to.maxArg, func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
@@ -109,8 +109,7 @@ func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size 
 	return size, err
 }
 
-// transact executes a transaction. If the server refuses the transaction because of one command, transact returns the
-// error of that command, which has the reason.
+// transact executes a transaction. On EXECABORT it returns the error of the command that caused the abort.
 func transact(ctx context.Context, p redis.Pipeliner) error {
 	const refused = "EXECABORT"
 	cmds, err := p.Exec(ctx)
@@ -124,7 +123,7 @@ func transact(ctx context.Context, p redis.Pipeliner) error {
 	return err
 }
 
-// publish renames a complete value to its key, and sets its time to live.
+// publish sets the TTL of a completed temporary key and renames it to its final key.
 func (c *Copier) publish(ctx context.Context, db int, it item, temp string) error {
 	now, err := c.to.now(ctx)
 	if err != nil {
@@ -137,7 +136,7 @@ func (c *Copier) publish(ctx context.Context, db int, it item, temp string) erro
 	p := c.to.db(c.target(db)).TxPipeline()
 	switch {
 	case v[0].kind == "":
-		return errChanged // the source has deleted the key: the next try will count it as gone
+		return errChanged // the source key was deleted: the retry will count it as gone
 	case v[0].ttl >= 0:
 		p.PExpireAt(ctx, temp, now.Add(time.Since(at)+time.Duration(remaining(v[0].ttl, v[0].at))*time.Millisecond))
 	default:

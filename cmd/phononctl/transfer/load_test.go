@@ -19,8 +19,8 @@ import (
 
 var manyKeys = flag.Int("keys", 20_000, "how many keys TestManyKeys imports; make import has a million")
 
-// startLatencyProbe starts a client that sets a key every 10 ms. The function that it returns stops the client, deletes the key,
-// and returns a text with the latencies.
+// startLatencyProbe starts a client that sets a key every 10 ms. The returned function stops it, deletes the
+// key and formats the latencies.
 func startLatencyProbe(t *testing.T, addr string) (waits func() string) {
 	stop, done := make(chan struct{}), make(chan []time.Duration)
 	c := dial(t, addr)
@@ -99,8 +99,8 @@ func TestManyKeys(t *testing.T) {
 	var r transfer.Report
 	must(t, json.Unmarshal([]byte(out.String()), &r))
 	t.Logf("%s\nall in %v more, with the comparison, %d MiB: %+v", stderr, time.Duration(r.TookMs)*time.Millisecond, resident(cmd), r)
-	if !strings.Contains(stderr.String(), "Going on where it was interrupted") && *manyKeys >= 1_000_000 {
-		t.Error("it began anew")
+	if !strings.Contains(stderr.String(), "Resuming the interrupted copy") && *manyKeys >= 1_000_000 {
+		t.Error("the import restarted instead of resuming")
 	}
 	for _, n := range nodes {
 		info, err := proctest.Call(n.RESP, "info", "memory")

@@ -13,17 +13,17 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// This file handles what phonond has and Redis does not: sessions that hold locks and references, and fencing tokens.
+// This file handles phonond-specific state: session-held locks and references, and fencing tokens.
 
-// The reason for skipping keys that sessions hold. State files contain reasonHeld, so that text must not change.
-// Reports have reportHeld in its place.
+// The reason for skipping session-held keys. reasonHeld is stored in state files and must not change; reports
+// show reportHeld instead.
 const (
 	reasonHeld = "a session holds it, which ends in the source alone: whoever has it has to take it anew in the target"
 	reportHeld = "a session holds it, and sessions are not copied: the client has to acquire the lock, permit or reference again in the target"
 )
 
 // errReply is returned for a reply of an unexpected form.
-var errReply = errors.New("has an unexpected form: update phononctl to the release of that cluster")
+var errReply = errors.New("has an unexpected format: upgrade phononctl to that cluster's release")
 
 // record converts a reply of alternating names and values into a map.
 func record(reply any) map[string]any {
@@ -105,7 +105,7 @@ func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[s
 		}
 		info, err := asked[r].Slice()
 		if redis.HasErrorPrefix(err, "WRONGTYPE") {
-			continue // the key has such a name, but is not of a resource
+			continue // the key only looks like a resource key
 		}
 		if err != nil {
 			return nil, err
@@ -128,7 +128,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 	}
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
 	if upstream.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
-		err = fmt.Errorf("the release of %s has no command for this: update all of its nodes first", c.to.Name)
+		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w", c.to.Name, token, c.from.Name, err)
@@ -136,7 +136,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 	return nil
 }
 
-// lastToken returns the highest fencing token that a cluster has given.
+// lastToken returns the highest fencing token that a cluster has issued.
 func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 	regions, err := m.db(0).Do(ctx, "phonon.regions").Slice()
 	if err != nil {
@@ -156,8 +156,8 @@ func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 	return last, nil
 }
 
-// probeToken acquires and releases a lock in the region with the given slots, and returns its token. It is needed for
-// release 0.1.0, which does not report the last token of a region.
+// probeToken acquires and releases a lock in the region that owns slots, and returns its token. Release 0.1.0
+// has no other way to report a region's last token.
 func (m *endpoint) probeToken(ctx context.Context, slots string) (int64, error) {
 	var first, last int64
 	if _, err := fmt.Sscanf(slots, "%d-%d", &first, &last); err != nil {

@@ -10,9 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestImportFromClusterRaisesTokensAndSkipsSessionKeys imports keys from another phonond cluster. It checks that the next fencing tokens of the
-// target are higher than those of the source, and that locks and references of sessions are not copied, because nothing
-// would release them in the target.
+// After an import from another phonond cluster, the target's fencing tokens must exceed the source's.
+// Session-held locks and references are not copied, because nothing would release them in the target.
 func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
 	source := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[0].RESP
 	target := startCluster(t, proctest.Region{Name: "c", Nodes: 1}).Nodes()[0].RESP
@@ -22,7 +21,7 @@ func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
 		return pipe(t, c, [][]string{{"lock.acquire", name, "me", "60000"}})[0].Elems[0].Int
 	}
 	highest := int64(0)
-	for i := range 200 { // more tokens than the import uses in the target, one for each copied key; else the last check would prove nothing
+	for i := range 200 { // the import uses one token per copied key; the source must use more, or the last check proves nothing
 		name := fmt.Sprint("lock:", i)
 		highest = max(highest, lock(from, name))
 		pipe(t, from, [][]string{{"del", name}})
@@ -49,12 +48,12 @@ func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
 		}
 	}
 	if got := lock(to, "next"); got <= highest {
-		t.Errorf("the next token is %d, and %d was given before", got, highest)
+		t.Errorf("next token = %d, want more than the source's %d", got, highest)
 	}
 }
 
-// TestRedisRejectionReasonIsShown checks that phononctl shows the reason if a Redis refuses a connection or a command. After
-// refusing a connection, a Redis closes it at once.
+// phononctl must show why a Redis rejected a connection or command, even though Redis closes a rejected
+// connection immediately.
 func TestRedisRejectionReasonIsShown(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
 	full := proctest.RunRedis(t, "--maxclients", "1")

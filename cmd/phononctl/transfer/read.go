@@ -11,7 +11,8 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// A batch has at most batchBytes, unless it is a single large value. A value of more than largeBytes is read in pieces.
+// A batch holds at most batchBytes, unless it is a single large value. A value over largeBytes is read in
+// chunks.
 const (
 	batchBytes = 2 << 20
 	largeBytes = 512 << 10
@@ -21,10 +22,10 @@ const (
 type item struct {
 	key, kind string
 	size      int64 // estimated, in bytes
-	large     bool  // the value is read in pieces
+	large     bool  // the value is read in chunks
 }
 
-// inspect returns the types and sizes of keys. A key that does not exist any more has an empty kind.
+// inspect returns the types and sizes of keys. A key that no longer exists has an empty kind.
 func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, error) {
 	p := m.db(db).Pipeline()
 	types, sizes := make([]*redis.StatusCmd, len(keys)), make([]*redis.IntCmd, len(keys))
@@ -73,13 +74,13 @@ func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, 
 	return items, nil
 }
 
-// errChanged is returned when a key has changed during a try, so that another try is needed.
+// errChanged is returned when a key changed during an attempt, which must then be retried.
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
-// read returns the values of keys. From a Redis it reads them with their times to live in one transaction.
+// read returns the values and TTLs of keys. From a Redis, it reads them in one transaction.
 func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
 	p := m.db(db).TxPipeline()
-	if m.phonond { // all keys of a transaction must be in one group there, and a transaction for each key would be slow
+	if m.phonond { // a phonond transaction cannot span groups, and one per key would be slow
 		p = m.db(db).Pipeline()
 	}
 	replies, dumps, ttls := make([]*redis.Cmd, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
@@ -125,13 +126,13 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 	return values, m.refreshTTLs(ctx, db, items, values)
 }
 
-// maxTTLLatency is how many ms a reply with times to live may take.
+// maxTTLLatency is the longest round trip, in ms, for which a TTL reading counts as accurate.
 const maxTTLLatency = 100
 
-// refreshTTLs asks for the times to live alone if the reply with the values took long, because the values are long or a machine is busy.
-// Otherwise the copies would live longer by that time. Of several replies it uses the fastest.
+// refreshTTLs rereads the TTLs alone if the reply with the values was slow, since the copies would otherwise
+// outlive the originals by that delay. It keeps the fastest of several replies.
 func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values []value) error {
-	var expiring []int // the places of values that expire
+	var expiring []int // indexes of the values that have a TTL
 	late := int64(0)
 	for i, v := range values {
 		if v.ttl >= 0 && v.kind != "" {
@@ -167,15 +168,15 @@ func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values
 	return nil
 }
 
-// Limits of a piece of a large value. chunkBytes is approximate.
+// Limits of a chunk of a large value. chunkBytes is approximate.
 const (
 	chunkBytes    = 512 << 10
 	chunkElements = 2000
 )
 
-// readChunks reads a value in pieces and calls take for each piece. at is the number of elements, or of bytes of a string,
-// before the piece. The limit most is for pieces of strings, in bytes. An element of a set, hash or sorted set may be
-// in two pieces, because SCAN may return it twice.
+// readChunks reads a value in chunks and calls take for each. at is the chunk's offset in elements, or in bytes
+// for a string. most limits string chunks, in bytes. A member of a set, hash or sorted set may appear in two
+// chunks, because SCAN may return duplicates.
 func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
 	c, how := m.db(db), upstream.Types[it.kind]
 	length, err := c.Do(ctx, how.Length, it.key).Int64()

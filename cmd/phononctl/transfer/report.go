@@ -11,7 +11,7 @@ type Report struct {
 	DryRun    bool      `json:"dry_run"`
 	Total     int64     `json:"total"`               // number of keys in the databases to copy when the run began
 	TookMs    int64     `json:"took_ms"`             // earlier runs included
-	Libraries []Library `json:"libraries,omitempty"` // of functions, in the source
+	Libraries []Library `json:"libraries,omitempty"` // function libraries in the source
 	Tally
 }
 

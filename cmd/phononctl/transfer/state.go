@@ -21,10 +21,10 @@ type scanPosition struct {
 	Cursor uint64 `json:"cursor,string"`
 }
 
-// scanRange is a part of the source that has been copied or compared.
+// scanRange is a range of the source that has been copied or compared.
 type scanRange struct {
 	From  scanPosition `json:"from"`
-	To    scanPosition `json:"to"` // where the next stretch begins
+	To    scanPosition `json:"to"` // start of the next range
 	Tally Tally        `json:"tally"`
 }
 
@@ -51,19 +51,19 @@ type state struct {
 	Version int         `json:"version"`
 	Job     job         `json:"job"`
 	Phase   string      `json:"phase"`
-	Done    []scanRange `json:"done"`  // the stretches that are done in this phase
-	Tally   Tally       `json:"tally"` // of the earlier phase
+	Done    []scanRange `json:"done"`  // ranges completed in this phase
+	Tally   Tally       `json:"tally"` // counts of the previous phase
 	TookMs  int64       `json:"took_ms"`
 	Run     string      `json:"run"` // random, identifies the process that writes the file
 }
 
 const stateVersion = 1
 
-// checkpointInterval is the interval at which the state is written. If the process is killed, the next run repeats the pages
-// that were not in the last state: those of this interval, and those that were being copied.
+// checkpointInterval is how often the state is saved. After a kill, the next run repeats the pages completed
+// since the last save and those in progress.
 const checkpointInterval = time.Second
 
-// open continues from the state file, if the file belongs to this job.
+// open resumes from the state file, if it belongs to this job.
 func (c *Copier) open() error {
 	s, err := c.loadState(state{Version: stateVersion, Phase: copying, Job: job{
 		From: c.from.Name, FromID: c.from.id, To: c.to.Name, ToID: c.to.id,
@@ -79,7 +79,7 @@ func (c *Copier) open() error {
 	return c.write() // fail now if the file cannot be written
 }
 
-// loadState returns the state of the file, or fresh if the file does not belong to this job.
+// loadState returns the state in the file, or fresh if the file belongs to another job.
 func (c *Copier) loadState(fresh state) (state, error) {
 	if !c.hasStateFile() {
 		return fresh, nil
@@ -108,7 +108,7 @@ func (c *Copier) loadState(fresh state) (state, error) {
 		why = "the interrupted copy skipped keys that exist in the target, which --replace has to overwrite"
 	default:
 		if keys := old.sum().Keys; keys > 0 {
-			c.o.Log(fmt.Sprintf("Going on where it was interrupted, after %d keys.", keys))
+			c.o.Log(fmt.Sprintf("Resuming the interrupted copy after %d keys.", keys))
 		}
 		return old, nil
 	}
@@ -154,7 +154,7 @@ func (c *Copier) write() error {
 // took returns the duration of the copy in ms, earlier runs included.
 func (c *Copier) took() int64 { return c.before + time.Since(c.began).Milliseconds() }
 
-// checkpointLoop saves the state regularly until stop is closed, and then once more.
+// checkpointLoop saves the state periodically until stop is closed, and then once more.
 func (c *Copier) checkpointLoop(stop <-chan struct{}, cancel context.CancelCauseFunc) {
 	for {
 		end := false
@@ -189,7 +189,7 @@ func (s *state) sum() (t Tally) {
 	return t
 }
 
-// join adds a stretch to those that are done, and merges it with adjacent ones. So the list is hardly longer than the
+// join adds a completed range and merges it with adjacent ones, which keeps the list about as short as the
 // number of workers.
 func (s *state) join(done scanRange) {
 	s.Done = slices.DeleteFunc(s.Done, func(d scanRange) bool {

@@ -19,7 +19,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// large writes large values, which the copier reads in pieces, and some unusual keys and values.
+// large writes values that are large enough to be read in chunks, and some unusual keys and values.
 func large(t *testing.T, addr string) {
 	c := dial(t, addr)
 	nine := strings.Repeat("9", 9<<20)
@@ -49,8 +49,8 @@ func large(t *testing.T, addr string) {
 	pipe(t, c, commands)
 }
 
-// TestImportExportRoundTripPreservesAllTypes imports keys of all types into a cluster, and exports them to another Redis, which must then have
-// the same keys. It repeats this with servers that lack some commands, as old and hosted ones do.
+// Keys of all types are imported into a cluster and exported to another Redis, which must end up identical. The
+// test repeats with servers that lack some commands, as old and hosted ones do.
 func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[1].RESP
 	for _, old := range []bool{false, true} {
@@ -88,7 +88,7 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 	}
 }
 
-// TestImportChunksValuesAboveArgumentLimit checks that values are copied in pieces if they are too long for one command of the node.
+// Values that exceed the node's resp.max_bulk are copied in chunks.
 func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 	cluster, redis := startWith(t, []string{"--resp-max-bulk", "64kb"}, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "21")
 	c := dial(t, redis)
@@ -101,7 +101,7 @@ func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 	}
 	compare(t, redis, cluster)
 
-	// A full Redis refuses the transaction that adds a piece. The reason is only in the reply to the refused command.
+	// A full Redis aborts the transaction that adds a chunk. Only the rejected command's reply has the reason.
 	full := proctest.RunRedis(t, "--maxmemory", "1")
 	if _, code, stderr := report(t, t.TempDir(), cluster, "export", "--to", "redis://"+full, "--match", "string"); code != 1 || !strings.Contains(stderr, "OOM") {
 		t.Errorf("exit code %d\n%s", code, stderr)
@@ -127,7 +127,7 @@ func report(t *testing.T, dir, addr string, args ...string) (r transfer.Report, 
 	return r, code, stderr
 }
 
-// TestImportReportsWhyKeysAreSkipped checks the reasons in the report for keys that cannot be copied, with and without --dry-run.
+// The report must give a reason for each key that cannot be copied, with and without --dry-run.
 func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "20"), t.TempDir()
 	c := dial(t, redis)
@@ -168,7 +168,7 @@ func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 	}
 }
 
-// TestImportOverwritesKeysOnlyWithReplace checks that keys that exist in the target are overwritten only with --replace.
+// By default a conflicting key stops the import; --skip keeps it, and --replace overwrites it.
 func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
 	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t), t.TempDir()
 	pipe(t, dial(t, redis), [][]string{{"set", "equal", "1"}, {"set", "key", "old"}, {"select", "1"}, {"hset", "new", "a", "b"}})
@@ -202,8 +202,7 @@ func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
 	}
 }
 
-// TestKeysExpiringDuringImportExpireInCluster imports keys that expire during the copy or soon after it. All of them must expire in the
-// cluster, too.
+// Keys that expire during or soon after the copy must expire in the cluster, too.
 func TestKeysExpiringDuringImportExpireInCluster(t *testing.T) {
 	cluster, redis := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t)
 	var commands [][]string
@@ -224,8 +223,8 @@ func TestKeysExpiringDuringImportExpireInCluster(t *testing.T) {
 	})
 }
 
-// TestKilledCopyResumesWithoutPartialValues kills import and export several times at arbitrary moments. Each next run must continue the
-// copy, and no reader may ever see a part of a value.
+// Import and export are killed several times. Each rerun must resume the copy, and no reader may ever see a
+// partial value.
 func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 	cluster, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, t.TempDir()
 	first, second := proctest.RunRedis(t), proctest.RunRedis(t)
@@ -252,37 +251,36 @@ func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 			for size() < kills*5_000 {
 				select {
 				case <-p.Done():
-					t.Fatalf("it ended by itself:\n%s", says.String())
+					t.Fatalf("phononctl exited before it was killed:\n%s", says.String())
 				default:
 				}
 			}
 			if kills == 3 { // as ctrl-C does
 				must(t, cmd.Process.Signal(syscall.SIGINT))
-				if <-p.Done(); !strings.Contains(says.String(), "the same command goes on from there") {
+				if <-p.Done(); !strings.Contains(says.String(), "rerun the same command to resume") {
 					t.Errorf("after an interrupt:\n%s", says.String())
 				}
 			}
 			p.Kill()
-			if !strings.Contains(says.String(), "Going on where it was interrupted") && kills == 4 {
-				t.Errorf("after an interrupt it began anew:\n%s", says.String())
+			if !strings.Contains(says.String(), "Resuming the interrupted copy") && kills == 4 {
+				t.Errorf("after an interrupt, the copy restarted instead of resuming:\n%s", says.String())
 			}
 		}
 		r, code, stderr := report(t, dir, cluster, args...)
-		if code != 0 || !strings.Contains(stderr, "Going on") || r.Total < 30_000 || r.Keys < r.Total {
+		if code != 0 || !strings.Contains(stderr, "Resuming") || r.Total < 30_000 || r.Keys < r.Total {
 			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 		}
 		// The temporary keys of a killed run expire within 30 s. Delete them now, because compare would find them.
 		for _, k := range pipe(t, c, [][]string{{"keys", "*}phononctl-*"}})[0].Elems {
 			if ttl := pipe(t, c, [][]string{{"pttl", k.Str}, {"del", k.Str}})[0].Int; ttl == -1 || ttl > 30_000 {
-				t.Errorf("%s stays for %d ms", k.Str, ttl)
+				t.Errorf("temporary key %s has TTL %d ms, want at most 30 s", k.Str, ttl)
 			}
 		}
 		compare(t, way.from, way.to)
 	}
 }
 
-// TestImportSurvivesNodeLossButNotRedisRestart checks that a copy survives the loss of a node, and ends with an error if the Redis is restarted:
-// the SCAN cursors are not valid in the new process.
+// A copy survives the loss of a node. It fails if the Redis restarts, which invalidates the SCAN cursors.
 func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	c := startCluster(t, proctest.Region{Name: "a", Nodes: 2}, proctest.Region{Name: "b", Nodes: 2})
 	nodes, dir := c.Nodes(), t.TempDir()
@@ -339,7 +337,7 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	_, code, stderr = report(t, dir, addrs, "import", "--from", url)
 	must(t, <-killed)
 	if code != 1 || !strings.Contains(stderr, "was restarted or replaced during the copy") {
-		t.Errorf("the source was started anew: exit code %d\n%s", code, stderr)
+		t.Errorf("after a source restart: exit code %d\n%s", code, stderr)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "phononctl-import-*.json"))
 	if err != nil || len(files) != 1 {
@@ -353,7 +351,7 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	}
 }
 
-// TestSecondInterruptExitsImmediately checks that a second ctrl-C ends phononctl at once, even if a server hangs.
+// A second ctrl-C must kill phononctl even if a server hangs.
 func TestSecondInterruptExitsImmediately(t *testing.T) {
 	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -374,10 +372,10 @@ func TestSecondInterruptExitsImmediately(t *testing.T) {
 			return nil
 		default:
 			cmd.Process.Signal(os.Interrupt)
-			return errors.New("it is still there")
+			return errors.New("phononctl is still running")
 		}
 	})
 	if cmd.ProcessState.Exited() {
-		t.Errorf("it ended by itself, with exit code %d", cmd.ProcessState.ExitCode())
+		t.Errorf("phononctl exited with code %d, want death by signal", cmd.ProcessState.ExitCode())
 	}
 }

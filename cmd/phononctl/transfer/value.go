@@ -16,13 +16,13 @@ type value struct {
 	elems []string  // for a hash: field, value, ...; for a sorted set: member, score, ...; for a stream: the texts of its entries
 	ttl   int64     // in ms; -1: the key does not expire
 	at    time.Time // when the reply with ttl arrived
-	late  int64     // how old ttl may have been at that time, in ms
-	// dumped is the reply of DUMP for a stream. It has the groups, which elems has not.
+	late  int64     // maximum age of ttl on arrival, in ms
+	// dumped is a stream's DUMP payload. Unlike elems, it includes the consumer groups.
 	dumped string
 }
 
-// rdbTypes has the type of a dumped value in the dialects for a Redis and for phonond. All versions of Redis read the first
-// one. phonond reads what Redis 7.0 writes.
+// rdbTypes gives the RDB type to use for each target. Every Redis version reads the redis encoding; phonond
+// reads what Redis 7.0 writes.
 var rdbTypes = map[string]struct{ redis, phonond byte }{
 	"string": {rdb.String, rdb.String},
 	"list":   {rdb.List, rdb.Quicklist},

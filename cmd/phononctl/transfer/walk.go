@@ -20,8 +20,7 @@ type page struct {
 	part     *atomic.Int64 // the number of keys in this page that are done, for Progress
 }
 
-// walk calls visit for every page of the source that is not done according to the state. The workers visit several
-// pages at the same time.
+// walk calls visit, from concurrent workers, for every page of the source that the state does not mark as done.
 func (c *Copier) walk(ctx context.Context, visit func(context.Context, page) (Tally, error)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -95,7 +94,7 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 	return nil
 }
 
-// retry retries until try succeeds, fails for good, or has failed for longer than Patience.
+// retry calls try until it succeeds, fails permanently, or has failed for longer than RetryTimeout.
 func (c *Copier) retry(ctx context.Context, try func() error) error {
 	var end time.Time
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
@@ -120,10 +119,10 @@ func (c *Copier) retry(ctx context.Context, try func() error) error {
 	}
 }
 
-// quietRetries is the time for which insist retries before it sends a message with the reason.
+// quietRetries is how long retry keeps trying before it logs the reason.
 const quietRetries = 3 * time.Second
 
-// reportRetry sends a message with the reason for waiting. All workers together send one message in each period of Patience.
+// reportRetry logs the reason for retrying, at most once per RetryTimeout across all workers.
 func (c *Copier) reportRetry(now time.Time, err error) {
 	c.mu.Lock()
 	again := now.Before(c.quietUntil)
@@ -136,7 +135,7 @@ func (c *Copier) reportRetry(now time.Time, err error) {
 	}
 }
 
-// retryable reports whether a retry may succeed. Everything in this package can be repeated safely.
+// retryable reports whether a retry may succeed. Every operation in this package is idempotent.
 func retryable(err error) bool {
 	if errors.Is(err, ErrRestarted) || errors.Is(err, ErrExists) || errors.Is(err, ErrLibrary) {
 		return false
