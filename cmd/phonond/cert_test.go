@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestCertCreatesAndRenewsValidFiles makes the files of a cluster, and has "config check" accept them where the manual puts them.
+// The files that "phonond cert" generates must pass "config check".
 func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 	dir := t.TempDir()
 	cert := func(args ...string) (code int, errors string) {
@@ -37,7 +37,7 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 		}
 	}
 
-	// Run again, the command renews the certificates, and keeps the rest.
+	// A rerun renews the named certificates and keeps everything else.
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
@@ -55,7 +55,7 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 	}
 	for i, name := range files {
 		if same := read(name) == before[i]; same != (i < len(files)-1) {
-			t.Errorf("%s: the same as before: %v", name, same)
+			t.Errorf("%s: unchanged = %v, want the opposite", name, same)
 		}
 	}
 
@@ -63,7 +63,7 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 		args []string
 		says string
 	}{
-		{nil, "name the nodes"},
+		{nil, "no nodes given"},
 		{[]string{"a"}, "is not REGION/NODE"},
 		{[]string{"east/a", "west/a"}, "named twice"},
 		{[]string{"--days=0", "east/a"}, "--days must be"},
@@ -77,11 +77,11 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code, text := cert("east/a"); code != 1 || !strings.Contains(text, "cluster-ca.key is missing") {
-		t.Errorf("without the key of the authority: %d %s", code, text)
+		t.Errorf("without the CA key: exit code %d, output %s", code, text)
 	}
 }
 
-// TestCertValidatesClusterName: what is made can be used, and names that no certificate can have are refused before anything is written.
+// A cluster name that cannot appear in a certificate is rejected before any file is written.
 func TestCertValidatesClusterName(t *testing.T) {
 	for cluster, ok := range map[string]bool{
 		"prod": true, "prod.eu": true, "-_-": true, strings.Repeat("x", 63): true,
@@ -111,7 +111,7 @@ func TestCertValidatesClusterName(t *testing.T) {
 	}
 }
 
-// TestCertRejectsRerunThatConflictsWithExistingFiles: a second run with a part of the arguments renews, and one that contradicts the first is refused.
+// A rerun with a subset of the arguments renews certificates; one that contradicts the first run is rejected.
 func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 	dir := t.TempDir()
 	cert := func(args string) (int, string) {
@@ -136,7 +136,7 @@ func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 	}
 	const good = "phonond://prod/east/a a.example.com localhost"
 	for _, tt := range []struct {
-		args, remove string // remove is a file that is missing during the run
+		args, remove string // remove names a file to hide during the run
 		code         int
 		says         string
 		node, want   string

@@ -30,17 +30,17 @@ keeps running if standard input is closed:
 
 `
 
-// The RESP port of node i is port+i. The distances of its other ports from it are those of the default ports.
+// Node i listens for RESP on port+i. Its other ports have the same offsets from that as the default ports.
 const (
 	clusterPorts = 7379 - 6379
 	gossipPorts  = 7946 - 6379
 	httpPorts    = 8379 - 6379
 )
 
-// electionRoundTrips is the least number of round trips in an election timeout.
+// electionRoundTrips is the minimum election timeout, in round trips between regions.
 const electionRoundTrips = 7
 
-// maxDevNodes is the greatest number of nodes in one process.
+// maxDevNodes limits the number of nodes in one process.
 const maxDevNodes = 64
 
 // devCluster holds the options and the nodes of "phonond dev".
@@ -54,7 +54,7 @@ type devCluster struct {
 	reads    string
 	verbose  bool
 	latency  map[[2]string]time.Duration // round trip between two regions
-	mirrors  map[string]string           // by region: the address of its Redis
+	mirrors  map[string]string           // address of the mirror Redis, by region
 
 	stdout, stderr io.Writer
 	nodes          []*devNode
@@ -75,16 +75,16 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 		fmt.Fprint(stderr, devUsage, devCommands, "\nFlags:\n")
 		fs.PrintDefaults()
 	}
-	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions with their numbers of `nodes`")
-	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i has port+i, for other nodes port+i+1000 and port+i+1567, and for HTTP port+i+2000")
-	fs.StringVar(&d.dir, "dir", "", "`directory` for the data; without it, all data is in memory and lost at the end")
-	fs.StringVar(&d.goal, "goal", string(placement.GoalNode), "what the cluster survives: the loss of any one `node|region`")
-	fs.StringVar(&d.keys, "default-placement", "", "where keys live: in the first region or spread over all, `primary|spread`; default: that of the cluster in --dir, or primary")
-	fs.Var(&d.rules, "placement-rules", "where keys with certain prefixes live, `eu:=eu-west-1;jobs:=spread`")
-	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader makes sure that it may answer reads, `quorum|lease`")
-	fs.BoolVar(&d.verbose, "verbose", false, "log messages of level info, too")
+	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
+	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i uses port+i for clients, +1000 for peers, +1567 for gossip and +2000 for HTTP")
+	fs.StringVar(&d.dir, "dir", "", "`directory` for the data; by default, data is kept in memory and lost on exit")
+	fs.StringVar(&d.goal, "goal", string(placement.GoalNode), "failure to survive: any one `node|region`")
+	fs.StringVar(&d.keys, "default-placement", "", "keep keys in the first region, or spread them over all: `primary|spread` (default: as stored in --dir, or primary)")
+	fs.Var(&d.rules, "placement-rules", "regions for key prefixes, such as `eu:=eu-west-1;jobs:=spread`")
+	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")
+	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn")
 	fs.Func("latency", "simulated round trip between two regions, `A:B=70ms`; may be repeated", d.setLatency)
-	fs.Func("mirror", "`REGION=HOST:PORT` of a Redis that the region's payloads are copied to; may be repeated", d.setMirror)
+	fs.Func("mirror", "`REGION=HOST:PORT` of a Redis to mirror the region's payloads to; may be repeated", d.setMirror)
 	if err := fs.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return 0
@@ -106,7 +106,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	return 0
 }
 
-// setTopology reads "us-east-1=2,us-west-1=2".
+// setTopology parses "us-east-1=2,us-west-1=2".
 func (d *devCluster) setTopology(s string) error {
 	total := 0
 	for part := range strings.SplitSeq(s, ",") {
@@ -126,12 +126,12 @@ func (d *devCluster) setTopology(s string) error {
 	}
 	for pair := range d.latency {
 		if d.region(pair[0]) < 0 || d.region(pair[1]) < 0 {
-			return fmt.Errorf("--latency: %s:%s: there is no such region", pair[0], pair[1])
+			return fmt.Errorf("--latency %s:%s: unknown region", pair[0], pair[1])
 		}
 	}
 	for region := range d.mirrors {
 		if d.region(region) < 0 {
-			return fmt.Errorf("--mirror: %s: there is no such region", region)
+			return fmt.Errorf("--mirror %s: unknown region", region)
 		}
 	}
 	return nil
@@ -141,23 +141,23 @@ func (d *devCluster) region(name string) int {
 	return slices.IndexFunc(d.topology, func(r devRegion) bool { return r.name == name })
 }
 
-// setLatency reads "us-east-1:us-west-1=70ms".
+// setLatency parses "us-east-1:us-west-1=70ms".
 func (d *devCluster) setLatency(s string) error {
 	pair, value, ok := strings.Cut(s, "=")
 	a, b, ok2 := strings.Cut(pair, ":")
 	rtt, err := input.Duration(value)
 	if !ok || !ok2 || a == b || err != nil || rtt < 0 || rtt > 2*time.Second {
-		return errors.New("write it as REGION:REGION=70ms, two regions and at most 2s")
+		return errors.New("want REGION:REGION=70ms, with two different regions and at most 2s")
 	}
 	d.latency[[2]string{a, b}], d.latency[[2]string{b, a}] = rtt, rtt
 	return nil
 }
 
-// setMirror reads "us-east-1=127.0.0.1:6400".
+// setMirror parses "us-east-1=127.0.0.1:6400".
 func (d *devCluster) setMirror(s string) error {
 	region, addr, ok := strings.Cut(s, "=")
 	if !ok || region == "" || addr == "" {
-		return errors.New("write it as REGION=HOST:PORT")
+		return errors.New("want REGION=HOST:PORT")
 	}
 	d.mirrors[region] = addr
 	return nil
@@ -238,8 +238,7 @@ func (d *devCluster) count(state nodeState) (count int) {
 	return count
 }
 
-// untilDone discards what is written after ctx has ended: nodes that stop at the same time would log that the others
-// are down.
+// untilDone discards writes once ctx is done, so that a stopping node does not log its own broken connections.
 type untilDone struct {
 	ctx context.Context
 	io.Writer

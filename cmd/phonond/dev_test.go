@@ -20,7 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// TestDevDiscardsLogsDuringShutdown: when all nodes stop at the same time, their messages about each other are not logged.
+// Nodes that stop together must not log each other's connection errors.
 func TestDevDiscardsLogsDuringShutdown(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	var log strings.Builder
@@ -29,7 +29,7 @@ func TestDevDiscardsLogsDuringShutdown(t *testing.T) {
 	end()
 	w.Write([]byte("after\n"))
 	if log.String() != "before\n" {
-		t.Errorf("it says %q", log.String())
+		t.Errorf("log = %q, want only the line written before shutdown", log.String())
 	}
 }
 
@@ -193,7 +193,7 @@ func (b *backgroundTerminal) Read(p []byte) (int, error) {
 	return b.Reader.Read(p)
 }
 
-// freeDevPort returns a port from which on the ports of three nodes are free.
+// freeDevPort returns a value for --port that leaves room for the listeners of three nodes.
 func freeDevPort(t *testing.T) int {
 	for port := 23000; port < 31000; port += 10 {
 		var held []net.Listener

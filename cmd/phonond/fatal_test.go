@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Environment variables that select what this program does when a test starts it: call die with a data directory, or
-// call closeSockets.
+// These environment variables make the test binary call die with a data directory, or closeSockets, instead of
+// running tests.
 const (
 	dieEnv          = "PHONOND_TEST_DIE_IN"
 	closeSocketsEnv = "PHONOND_TEST_HANG_UP"
@@ -48,7 +48,7 @@ func TestFatalErrorIsLoggedAndWrittenToFile(t *testing.T) {
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 1 {
-		t.Errorf("the process ends with %v", err)
+		t.Errorf("process exited with %v, want exit code 1", err)
 	}
 	kept, err := os.ReadFile(filepath.Join(dir, "fatal.txt"))
 	for _, text := range []string{string(kept), stderr.String()} {
@@ -58,11 +58,11 @@ func TestFatalErrorIsLoggedAndWrittenToFile(t *testing.T) {
 	}
 }
 
-// TestFatalErrorExitsDespiteBlockedWrites: the process ends although writes to the file and the log hang.
+// The process must exit even if writing to fatal.txt or to the log blocks.
 func TestFatalErrorExitsDespiteBlockedWrites(t *testing.T) {
 	for name, hang := range map[string]func(t *testing.T, dir string, cmd *exec.Cmd){
 		"data directory": func(t *testing.T, dir string, cmd *exec.Cmd) {
-			// Opening a pipe without a reader hangs.
+			// Opening a FIFO for writing blocks until it has a reader.
 			if err := syscall.Mkfifo(filepath.Join(dir, "fatal.txt"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -92,17 +92,17 @@ func TestFatalErrorExitsDespiteBlockedWrites(t *testing.T) {
 			select {
 			case <-ended:
 				if code := cmd.ProcessState.ExitCode(); code != 1 {
-					t.Errorf("the process ends with code %d", code)
+					t.Errorf("exit code = %d, want 1", code)
 				}
 			case <-time.After(time.Minute):
 				cmd.Process.Kill()
-				t.Errorf("the process does not end: %v", <-ended)
+				t.Errorf("process did not exit: %v", <-ended)
 			}
 		})
 	}
 }
 
-// TestCloseSocketsClosesConnectionsButNotStdout: closeSockets ends connections, but not the output of the log.
+// The log may be a socket too, so closeSockets must spare the standard streams.
 func TestCloseSocketsClosesConnectionsButNotStdout(t *testing.T) {
 	out, err := child(closeSocketsEnv, "yes").CombinedOutput()
 	if err != nil || string(out) != "said after all\n" {
@@ -110,7 +110,7 @@ func TestCloseSocketsClosesConnectionsButNotStdout(t *testing.T) {
 	}
 }
 
-// checkCloseSockets calls closeSockets and returns an error if a connection still works.
+// checkCloseSockets calls closeSockets and returns an error if a connection or listener still works.
 func checkCloseSockets() error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -123,10 +123,10 @@ func checkCloseSockets() error {
 	closeSockets()
 	client.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := client.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("a connection is still there: %v", err)
+		return fmt.Errorf("connection is still open: %v", err)
 	}
 	if _, err := net.Dial("tcp", ln.Addr().String()); err == nil {
-		return errors.New("the process still takes connections")
+		return errors.New("listener still accepts connections")
 	}
 	return nil
 }

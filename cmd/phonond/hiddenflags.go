@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// cutHiddenFlag removes --NAME FILE from the arguments and returns FILE. It is for flags that are no settings of a node and
-// that --help does not list, such as --cpuprofile.
+// cutHiddenFlag removes --NAME FILE from args and returns FILE. It serves flags such as --cpuprofile, which are
+// not settings and not listed by --help.
 func cutHiddenFlag(args []string, name string) (rest []string, file string) {
 	for i := 0; i < len(args); i++ {
 		flag, value, inOne := strings.Cut(args[i], "=")
@@ -27,7 +27,7 @@ func cutHiddenFlag(args []string, name string) (rest []string, file string) {
 	return rest, file
 }
 
-// profile writes a CPU profile to file until stop is called. With an empty name it does nothing.
+// profile writes a CPU profile to file until stop is called. It does nothing if file is empty.
 func profile(file string) (stop func() error, err error) {
 	if file == "" {
 		return func() error { return nil }, nil
@@ -45,14 +45,13 @@ func profile(file string) (stop func() error, err error) {
 	}, nil
 }
 
-// wallFileInterval is how often the file of --wall-file is read again.
+// wallFileInterval is how often the file named by --wall-file is reread.
 const wallFileInterval = time.Second
 
-// wall returns a wall clock that is shifted by the duration in the file, such as +1h. The file is read once a second.
-// While it cannot be read or has no valid duration, the last shift stays. An empty name stands for the real clock.
+// wall returns a wall clock shifted by the duration in file, such as +1h. If the file is unreadable or invalid,
+// the last offset stays. An empty name selects the real clock.
 //
-// --wall-file FILE is for tests, which cannot change the clock of a single process. It is no setting of a node, and --help does not list
-// it.
+// The hidden flag --wall-file exists because tests cannot change the system clock for a single process.
 func wall(file string) func() time.Time {
 	if file == "" {
 		return time.Now

@@ -13,8 +13,8 @@ import (
 	"phonond/scripts/harness/kubemanifest"
 )
 
-// TestKubernetesManifestPassesConfigCheck: each pod of the manifest has a valid configuration, with the secrets that the manifest gives it, and phononctl
-// finds its own there. A node has the time that it needs to stop.
+// Each pod must have a valid configuration with the manifest's secrets, phononctl must find its credentials
+// there, and the termination grace period must cover a graceful stop.
 func TestKubernetesManifestPassesConfigCheck(t *testing.T) {
 	files, secrets := filepath.Join("../..", kubemanifest.Dir), t.TempDir()
 	set, err := kubemanifest.Read(files)
@@ -32,7 +32,7 @@ func TestKubernetesManifestPassesConfigCheck(t *testing.T) {
 	}
 	c, grace := set.Container(), time.Duration(set.Spec.Template.Spec.Grace)*time.Second
 	if sleep := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second; sleep == 0 || grace < sleep+killTimeout {
-		t.Errorf("after %v, a node has %v altogether, and needs %v to stop", sleep, grace, killTimeout)
+		t.Errorf("preStop sleep is %v and grace period %v, but a node needs %v to stop", sleep, grace, killTimeout)
 	}
 	for _, name := range []string{"phonond-0", "phonond-1", "phonond-2"} {
 		in := strings.NewReplacer("$(POD)", name, "/secrets", secrets, "/data/node", filepath.Join(t.TempDir(), "node"))

@@ -1,4 +1,4 @@
-// Command phonond runs a node of a cluster, or a whole cluster in one process for trying it out.
+// Command phonond runs one node of a cluster, or a whole development cluster in one process.
 package main
 
 import (
@@ -15,30 +15,31 @@ import (
 	"phonond/cmd/release"
 )
 
-// version is set by the linker. If it is not, [release.Version] finds another one.
+// version is set by the linker. If it is empty, [release.Version] derives one from the build info.
 var version string
 
 const usage = `Usage: phonond COMMAND [flags]
 
   server --config FILE    run one node of a cluster
   dev                     run a whole cluster in this process, and kill or restart its nodes
-  init REGION=HOST,...    write the files of each node of a cluster, and of its clients
-  install DIRECTORY       install the files of a node on this machine, and start it
+  init REGION=HOST,...    generate configuration and certificates for all nodes and clients
+  install DIRECTORY       install a node's files on this machine, and start the node
   config check            check a configuration
-  cert REGION/NODE ...    make only the certificates, keys and password
+  cert REGION/NODE ...    generate only the certificates, keys and password
   version                 print the version
 
 "phonond COMMAND --help" lists the flags.
 `
 
 func main() {
-	// The first signal stops phonond in order, a second one ends the process at once.
+	// The first signal starts a graceful shutdown; a second one kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, os.Args[1:], os.Environ(), os.Stdout, os.Stderr))
 }
 
-// run runs a command until it is done or ctx ends. The exit code is 0 for success, 1 for failure, 2 for wrong usage.
+// run runs a command until it finishes or ctx is done. It returns the exit code: 0 for success, 1 for failure,
+// 2 for a usage error.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	command := "help"
 	if len(args) > 0 {

@@ -41,7 +41,7 @@ func TestCPUProfileIsWrittenToFile(t *testing.T) {
 		t.Errorf("%v, %v", info, err)
 	}
 	if _, err := profile(filepath.Join(file, "below a file")); err == nil {
-		t.Error("a profile in a directory that cannot be")
+		t.Error("profile succeeded with an invalid path")
 	}
 }
 
@@ -79,7 +79,7 @@ func TestVersionCommandPrintsVersion(t *testing.T) {
 	for _, flag := range []string{"version", "--version"} {
 		var out strings.Builder
 		if code := run(t.Context(), []string{flag}, nil, &out, &out); code != 0 || out.String() != "phonond "+release.Version("")+"\n" {
-			t.Errorf("phonond %s ends with %d and prints %q", flag, code, out.String())
+			t.Errorf("phonond %s: exit code %d, output %q", flag, code, out.String())
 		}
 	}
 }

@@ -12,18 +12,18 @@ import (
 	"phonond/cluster/config"
 )
 
-// reloadInterval is how often a node looks for changed certificates and secrets.
+// reloadInterval is how often a node checks its certificate and secret files for changes.
 const reloadInterval = 5 * time.Second
 
-// reloader has what [reloader.run] needs of the node.
+// reloader applies changed certificates and secrets to a running node.
 type reloader struct {
 	log   *slog.Logger
 	load  func() (*config.Config, error)
 	apply func(*config.Config) error
 }
 
-// run reads the configuration again on SIGHUP, and when a file with certificates or secrets has changed, until ctx ends. Of
-// its other settings, only log.level takes effect.
+// run reloads the configuration on SIGHUP, and whenever a certificate or secret file changes, until ctx is
+// done. Of the other settings, only log.level takes effect.
 func (r reloader) run(ctx context.Context, conf *config.Config) {
 	closeSockets := make(chan os.Signal, 1)
 	signal.Notify(closeSockets, syscall.SIGHUP)
@@ -38,7 +38,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config) {
 		case <-closeSockets:
 		case <-tick.C:
 			now := fingerprint(conf)
-			stable := now == last // else files are being replaced: a certificate may not fit to its key yet
+			stable := now == last // while files are being replaced, a certificate may not match its key
 			last = now
 			if now == used || !stable {
 				continue
@@ -49,19 +49,19 @@ func (r reloader) run(ctx context.Context, conf *config.Config) {
 			setLevel(next.Log)
 			err = r.apply(next)
 		}
-		if err != nil { // it is tried again, but logged once
+		if err != nil { // retried on every tick, but logged only once
 			if err.Error() != failure {
-				r.log.Error("the old certificates and secrets stay in use", "error", err)
+				r.log.Error("reload failed; keeping the old certificates and secrets", "error", err)
 			}
 			failure = err.Error()
 			continue
 		}
 		conf, used, failure = next, fingerprint(next), ""
-		r.log.Info("certificates and secrets were read again")
+		r.log.Info("reloaded certificates and secrets")
 	}
 }
 
-// fingerprint returns a checksum of the files with certificates and secrets.
+// fingerprint returns a checksum over all certificate and secret files.
 func fingerprint(conf *config.Config) (sum [sha256.Size]byte) {
 	h := sha256.New()
 	for _, path := range conf.SecretFiles() {

@@ -18,7 +18,7 @@ import (
 	"phonond/cluster/transport/pki"
 )
 
-// TestServerReloadsCertificateAndPassword changes the certificate and the password for clients while one is connected.
+// Rotating the RESP certificate and password must not disconnect existing clients.
 func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	dir, port := t.TempDir(), freeDevPort(t)
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -59,7 +59,7 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	if err != nil || !roots.AppendCertsFromPEM(pem) {
 		t.Fatal(err)
 	}
-	// login opens a new connection, and returns the serial number of the certificate there.
+	// login opens a new connection and returns the serial number of the server's certificate.
 	login := func(password string) (*redis.Client, string, error) {
 		serial := ""
 		client := redis.NewClient(&redis.Options{Addr: loopback(port), Password: password, MaxRetries: -1, DialTimeout: time.Minute, ReadTimeout: time.Minute, TLSConfig: &tls.Config{RootCAs: roots, VerifyConnection: func(s tls.ConnectionState) error {
@@ -97,27 +97,27 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	put("password", "second\r\nfirst\r\n")
 	eventually("the second password", func() error { _, _, err := login("second"); return err })
 	if _, after, err := login("first"); err != nil || after == before {
-		t.Errorf("the first password: %v; the certificate %s is still that of before", err, after)
+		t.Errorf("login with the old password: %v; certificate serial = %s, want a new one", err, after)
 	}
 	put("password", "second\n")
-	eventually("the end of the first password", func() error {
+	eventually("the old password to be rejected", func() error {
 		if _, _, err := login("first"); err == nil {
 			return errors.New("it is accepted")
 		}
 		return nil
 	})
 	if err := early.Get(ctx, "k").Err(); err != nil {
-		t.Errorf("the client from before: %v", err)
+		t.Errorf("GET on the existing connection: %v", err)
 	}
 
-	// The node keeps running with a damaged key, but says that it must not be restarted.
+	// A node with a corrupt key file keeps running, but reports that it must not be restarted.
 	for _, damaged := range []bool{false, true} {
 		if damaged {
 			put("resp.key", "cut off")
 		}
 		status, err := early.Do(ctx, "PHONON.STATUS").Result()
-		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // a warning, and a reason for may-restart
-			t.Errorf("the key is damaged: %v; the status is %v, %v", damaged, status, err)
+		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // once as a warning, once as a reason for may-restart
+			t.Errorf("corrupt key = %v: PHONON.STATUS = %v, %v", damaged, status, err)
 		}
 	}
 }

@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// After many clients have disconnected, most of the heap is unused. Go by itself collects an idle heap only after two
-// minutes, and returns the memory to the system two or three collections later. So a node does both when many clients
-// have disconnected.
+// After a mass disconnect, most of the heap is garbage. Go collects an idle heap only after two minutes, and
+// returns it to the OS two or three collections later, so the node forces both.
 const (
-	// scavengeInterval is the interval at which a node counts its clients.
+	// scavengeInterval is how often the client count is sampled.
 	scavengeInterval = 10 * time.Second
-	// scavengeCooldown is the least time between two returns of memory, since clients that come back need the memory again.
+	// scavengeCooldown is the minimum time between two scavenges, since reconnecting clients need the memory
+	// again.
 	scavengeCooldown = 5 * time.Minute
-	// minDisconnects is the least number of clients that must have disconnected.
+	// minDisconnects is how many clients must have disconnected to trigger a scavenge.
 	minDisconnects = 500
 )
 
-// scavenger decides when to return memory.
+// scavenger decides when to return memory to the OS.
 type scavenger struct {
-	peak      int       // greatest number of clients since memory was returned
-	wasLow    bool      // at the last count, too, there were much fewer
-	notBefore time.Time // return no memory before
+	peak      int       // highest client count since the last scavenge
+	wasLow    bool      // the previous sample was far below peak, too
+	notBefore time.Time // end of the cooldown
 }
 
-// due reports whether to return memory now. It is called with the number of clients.
+// due records a sample of the client count, and reports whether to scavenge.
 func (t *scavenger) due(now time.Time, clients int) bool {
 	t.peak = max(t.peak, clients)
 	before := t.wasLow
@@ -39,7 +39,7 @@ func (t *scavenger) due(now time.Time, clients int) bool {
 	return true
 }
 
-// scavenge returns unused memory to the system until ctx ends.
+// scavenge returns unused memory to the OS until ctx is done.
 func scavenge(ctx context.Context, log *slog.Logger, clients func() int) {
 	tick := time.NewTicker(scavengeInterval)
 	defer tick.Stop()
@@ -49,7 +49,7 @@ func scavenge(ctx context.Context, log *slog.Logger, clients func() int) {
 			return
 		case now := <-tick.C:
 			if t.due(now, clients()) {
-				runtime.GC() // sync.Pool releases its objects only at the second collection, that of FreeOSMemory
+				runtime.GC() // sync.Pool needs two collections to drop its objects; FreeOSMemory runs the second
 				debug.FreeOSMemory()
 				log.Debug("returned the memory of disconnected clients to the system", "took", time.Since(now))
 			}

@@ -24,31 +24,29 @@ import (
 	"phonond/cmd/release"
 )
 
-// stopTimeout is the longest time for a node to transfer its leadership and stop. Supervisors may kill the process soon
+// stopTimeout bounds a graceful stop, including leadership transfer. Supervisors may kill the process soon
 // after.
 const stopTimeout = 9 * time.Second
 
-// killTimeout is the time after which the process ends even if something still runs, such as a write to a disk that
-// hangs.
+// killTimeout is when the process exits even if the stop has not finished, for example because the disk hangs.
 const killTimeout = stopTimeout + 500*time.Millisecond
 
-// gcPercent is the default of GOGC: the growth of the heap before the next collection, in percent of the memory in use.
-// It is twice Go's own default, because most of the memory in use are keys, and scanning them costs more than the
-// additional memory.
+// gcPercent is the default for GOGC. It is twice Go's default because the live heap is mostly keys, and
+// scanning them costs more than the extra memory.
 const gcPercent = 200
 
-// memoryLimitRatio sets the default of GOMEMLIMIT, as a part of the memory of the machine, container or service. Near that
-// limit garbage is collected sooner, so that the system does not kill the process because of garbage.
+// memoryLimitRatio is the default GOMEMLIMIT, as a fraction of the machine's or cgroup's memory. The limit
+// keeps uncollected garbage from getting the process OOM-killed.
 const memoryLimitRatio = 0.75
 
-// configureGC configures the garbage collector.
+// configureGC sets the defaults for GOGC and GOMEMLIMIT.
 func configureGC(log *slog.Logger) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
 	memory := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)
 	if _, err := memlimit.Set(memlimit.WithRatio(memoryLimitRatio), memlimit.WithProvider(memory)); err != nil {
-		log.Warn("cannot find out the size of the memory: the heap has no limit (set GOMEMLIMIT)", "error", err)
+		log.Warn("cannot determine the available memory, so the heap has no limit; set GOMEMLIMIT", "error", err)
 	}
 }
 
@@ -65,7 +63,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		return 0
 	}
 	if err != nil {
-		fmt.Fprintf(stderr, "phonond: the configuration is not valid:\n%v\n", err)
+		fmt.Fprintf(stderr, "phonond: invalid configuration:\n%v\n", err)
 		return 1
 	}
 	log := logger(conf.Log, stderr)
@@ -87,7 +85,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	defer leave(nil)
 	nc := cluster.Config{Config: conf, Version: release.Version(version), Log: log, LogLevel: &logLevel, Wall: wall(wallFile), Fatal: func(err error) {
 		if errors.Is(err, membership.ErrLeft) {
-			leave(err) // the replies of this node are reliable, and its clients wait for them
+			leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
 			return
 		}
 		die(log, conf.DataDir, err)
@@ -110,7 +108,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		node, err = cluster.Start(nc)
 	}
 	if err != nil {
-		log.Error("the node cannot start", "error", err)
+		log.Error("failed to start node", "error", err)
 		return 1
 	}
 	supervisor := newSupervisor(log)
@@ -119,7 +117,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	supervisor.notify("READY=1", "STATUS=waiting for the cluster")
 	go supervisor.watch(func() error {
 		if ctx.Err() != nil {
-			return nil // while the node stops, killTimeout is the limit
+			return nil // during shutdown, killTimeout applies instead
 		}
 		return node.Alive()
 	})
@@ -139,22 +137,22 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	defer time.AfterFunc(killTimeout, func() {
-		log.Error("the node did not stop in time: the process ends as it is, which loses nothing")
+		log.Error("graceful stop timed out; exiting anyway, which loses no data")
 		os.Exit(1)
 	}).Stop()
 	node.Stop(stopping)
 	if err := context.Cause(ctx); errors.Is(err, membership.ErrLeft) {
-		log.Info("the process ends", "reason", err)
+		log.Info("exiting after leaving the cluster", "reason", err)
 		writeFatalReason(log, conf.DataDir, err)
 		return 1
 	}
 	return 0
 }
 
-// notReadyLogInterval is how often a node that is not ready logs what it waits for.
+// notReadyLogInterval is how often a node logs why it is not ready yet.
 const notReadyLogInterval = 10 * time.Second
 
-// awaitReady calls ready, which waits until the node is ready, and logs from time to time what is missing.
+// awaitReady calls ready until the node is ready, and periodically logs what it is waiting for.
 func awaitReady(ctx context.Context, ready func(context.Context) error, log *slog.Logger) error {
 	for {
 		part, cancel := context.WithTimeout(ctx, notReadyLogInterval)
@@ -168,10 +166,10 @@ func awaitReady(ctx context.Context, ready func(context.Context) error, log *slo
 	}
 }
 
-// logLevel is the lowest level of the messages in the log.
+// logLevel is the minimum level that is logged.
 var logLevel slog.LevelVar
 
-// setLevel sets it. The configuration has been checked.
+// setLevel sets logLevel from a validated configuration.
 func setLevel(c config.Log) {
 	var level slog.Level
 	if level.UnmarshalText([]byte(c.Level)) == nil {
@@ -188,17 +186,17 @@ func logger(c config.Log, w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, opts))
 }
 
-// dieTimeout is the longest time for reporting a fatal error. The disk or the log may be what hangs.
+// dieTimeout bounds the reporting of a fatal error, because the disk or the log may be what hangs.
 const dieTimeout = time.Second
 
-// die ends the process at once after a fatal error, because its replies would not be reliable any more. It writes the
-// reason to the data directory, if that is still possible.
+// die exits immediately after a fatal error, because the node's replies can no longer be trusted. It tries to
+// write the reason to the data directory.
 func die(log *slog.Logger, dir string, err error) {
 	time.AfterFunc(dieTimeout, func() { os.Exit(1) })
-	logLevel.Set(slog.LevelError) // warnings about the connections that closeSockets closes would hide the reason
+	logLevel.Set(slog.LevelError) // warnings about the closed sockets would bury the reason
 	var report sync.WaitGroup
-	report.Go(func() { // beside closeSockets: each of the two may take long
-		log.Error("fatal: the process ends", "error", err)
+	report.Go(func() { // concurrently with closeSockets, since either may block
+		log.Error("fatal error; exiting", "error", err)
 		writeFatalReason(log, dir, err)
 	})
 	closeSockets()
@@ -206,7 +204,7 @@ func die(log *slog.Logger, dir string, err error) {
 	os.Exit(1)
 }
 
-// writeFatalReason writes the reason for which the process ends to the data directory.
+// writeFatalReason writes the reason for exiting to fatal.txt in the data directory.
 func writeFatalReason(log *slog.Logger, dir string, err error) {
 	reason := fmt.Sprintf("%s %v\n", time.Now().UTC().Format(time.RFC3339), err)
 	if err := os.WriteFile(filepath.Join(dir, "fatal.txt"), []byte(reason), 0o600); err != nil {
@@ -214,21 +212,21 @@ func writeFatalReason(log *slog.Logger, dir string, err error) {
 	}
 }
 
-// closeSockets closes all connections and listeners of the process. The system does that only after all threads have ended.
-// If a thread hangs in a system call, at a disk that does not answer, clients and other nodes would wait for as long.
-// Descriptors that are no sockets are not affected.
+// closeSockets shuts down all connections and listeners of the process. The kernel does so only after every
+// thread has exited, so a thread stuck on a hung disk would keep clients and peers waiting. Other file
+// descriptors are unaffected.
 func closeSockets() {
 	for _, fd := range openFiles() {
-		if fd > 2 { // the log may be written to a socket, too
+		if fd > 2 { // stdout and stderr may be sockets
 			syscall.Shutdown(fd, syscall.SHUT_RDWR)
 		}
 	}
 }
 
-// maxFDs is the number of descriptors to try where the system does not list the open ones.
+// maxFDs is the number of file descriptors to try if /dev/fd cannot be listed.
 const maxFDs = 1 << 12
 
-// openFiles returns the descriptors of the process, and perhaps some that are not open.
+// openFiles returns a superset of the process's open file descriptors.
 func openFiles() (list []int) {
 	entries, err := os.ReadDir("/dev/fd")
 	for _, e := range entries {

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// supervisor sends messages to the program that has started phonond, by the notify protocol of systemd: lines for the
-// Unix socket that NOTIFY_SOCKET names. Without that variable it sends nothing.
+// supervisor implements systemd's sd_notify protocol: it sends lines to the Unix socket in NOTIFY_SOCKET.
+// Without that variable it does nothing.
 type supervisor struct {
 	socket string
-	// interval is the interval of the watchdog messages, 0 for none.
+	// interval is the time between watchdog pings; 0 disables them.
 	interval time.Duration
 	log      *slog.Logger
 }
 
-// watchdogPings is the number of watchdog messages in the time after which the supervisor assumes that the process hangs.
+// watchdogPings is the number of pings per watchdog timeout.
 const watchdogPings = 4
 
 func newSupervisor(log *slog.Logger) supervisor {
@@ -37,26 +37,26 @@ func (s supervisor) notify(lines ...string) {
 	if s.socket == "" {
 		return
 	}
-	// A name that begins with @ is in the abstract name space. Package net supports that form.
+	// A leading @ denotes the abstract socket namespace, which package net supports.
 	conn, err := net.Dial("unixgram", s.socket)
 	if err == nil {
 		defer conn.Close()
 		_, err = conn.Write([]byte(strings.Join(lines, "\n")))
 	}
 	if err != nil {
-		s.log.Warn("cannot send a message to the supervisor at NOTIFY_SOCKET", "message", lines, "error", err)
+		s.log.Warn("cannot notify the supervisor at NOTIFY_SOCKET", "message", lines, "error", err)
 	}
 }
 
-// watch sends a watchdog message whenever alive returns nil. If alive hangs or goes on failing, the messages stop, and
-// the supervisor restarts the process. watch never returns.
+// watch sends a watchdog ping each time alive returns nil. If alive hangs or keeps failing, the pings stop and
+// the supervisor restarts the process. watch returns only if there is no watchdog.
 func (s supervisor) watch(alive func() error) {
 	if s.socket == "" || s.interval == 0 {
 		return
 	}
 	for range time.Tick(s.interval) {
 		if err := alive(); err != nil {
-			s.log.Warn("the node does not answer itself", "error", err)
+			s.log.Warn("liveness check failed; skipping watchdog ping", "error", err)
 			continue
 		}
 		s.notify("WATCHDOG=1")

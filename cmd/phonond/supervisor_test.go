@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// fakeSupervisor listens like a supervisor, and sets the environment variables for it.
+// fakeSupervisor listens on a notify socket and points NOTIFY_SOCKET at it.
 func fakeSupervisor(t *testing.T) (next func() string, say func(string)) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
@@ -32,7 +32,7 @@ func fakeSupervisor(t *testing.T) (next func() string, say func(string)) {
 	return next, func(text string) { supervisor{socket: path, log: slog.Default()}.notify(text) }
 }
 
-// TestWatchdogPingsStopWhenNodeHangs: watchdog messages are sent only while the node answers.
+// Watchdog pings are sent only while the liveness check succeeds.
 func TestWatchdogPingsStopWhenNodeHangs(t *testing.T) {
 	next, say := fakeSupervisor(t)
 	t.Setenv("WATCHDOG_USEC", "4000")
@@ -53,9 +53,9 @@ func TestWatchdogPingsStopWhenNodeHangs(t *testing.T) {
 	}
 }
 
-// TestNoWatchdogPingsUnlessRequested: without a supervisor or a time limit, or if the watchdog is for another process.
+// No pings are sent without NOTIFY_SOCKET or WATCHDOG_USEC, or if WATCHDOG_PID names another process.
 func TestNoWatchdogPingsUnlessRequested(t *testing.T) {
-	never := func() error { t.Error("the node is asked"); return nil }
+	never := func() error { t.Error("liveness check was called without a watchdog"); return nil }
 	newSupervisor(slog.Default()).watch(never)
 	newSupervisor(slog.Default()).notify("READY=1")
 	fakeSupervisor(t)

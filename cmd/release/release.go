@@ -1,4 +1,4 @@
-// Package release tells a program which version of phonond it is.
+// Package release derives the version of phonond and phononctl from their build information. It never runs git.
 package release
 
 import (
@@ -12,24 +12,25 @@ import (
 	"time"
 )
 
-// Last is the number of the last release. The commit that raises it is that release: docs/testing.md says how to make one.
+// Last is the latest release. The commit that raises it is that release; docs/testing.md describes the
+// procedure.
 const Last = "0.2.0"
 
-// archive has the hash, the time and the tag of the commit in a source archive, where "git archive" fills them in.
+// archive holds the commit's hash, time and tag in a source archive, where "git archive" substitutes them.
 //
 //go:embed archive.txt
 var archive string
 
-// Commit is what a program was built from. Zero fields are not known.
+// Commit is the commit that a binary was built from. Zero fields are unknown.
 type Commit struct {
 	Hash    string
 	Time    time.Time
-	Count   int  // how many commits there are up to this one
-	Changed bool // the files differ from the commit
+	Count   int  // number of commits up to and including this one
+	Changed bool // the working tree was dirty
 }
 
-// After returns the version of a commit after the release last: a pre-release of the next patch. After 0.2.0 it is for example
-// 0.2.1-dev.20261222.935+1ff3b98, with the day in UTC, the count and the hash.
+// After returns the version of a commit that follows release last: a pre-release of the next patch, with the
+// UTC date, commit count and hash. After 0.2.0, for example, it is 0.2.1-dev.20261222.935+1ff3b98.
 func (c Commit) After(last string) string {
 	var major, minor, patch int
 	fmt.Sscanf(last, "%d.%d.%d", &major, &minor, &patch)
@@ -49,8 +50,8 @@ func (c Commit) After(last string) string {
 	return v
 }
 
-// Version returns the version of this program: the one that the linker has set, if any, or else what the go command, or the
-// source archive, says of the commit.
+// Version returns linked, the version set by the linker, or if that is empty a version derived from the build
+// info or source archive.
 func Version(linked string) string {
 	if linked != "" {
 		return linked
@@ -58,7 +59,7 @@ func Version(linked string) string {
 	return describe(buildInfo(), archive)
 }
 
-// Hash returns that of the commit that this program was built from, or "" if it is not known. It may be a short one.
+// Hash returns the possibly abbreviated hash of the commit that this binary was built from, or "" if unknown.
 func Hash() string {
 	c, _ := find(buildInfo(), archive)
 	return c.Hash
@@ -71,7 +72,7 @@ func buildInfo() *debug.BuildInfo {
 	return new(debug.BuildInfo)
 }
 
-// pseudo matches the versions that the go command gives to commits without a tag.
+// pseudo matches Go pseudo-versions.
 var pseudo = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
 
 func describe(info *debug.BuildInfo, archive string) string {
@@ -82,7 +83,7 @@ func describe(info *debug.BuildInfo, archive string) string {
 	return c.After(Last)
 }
 
-// find returns the commit of a program, and its number if it is a release.
+// find returns the commit of a binary, and its version number if it is a release.
 func find(info *debug.BuildInfo, archive string) (c Commit, number string) {
 	module := &info.Main
 	for _, s := range info.Settings {
@@ -95,7 +96,7 @@ func find(info *debug.BuildInfo, archive string) (c Commit, number string) {
 			c.Changed = s.Value == "true"
 		}
 	}
-	// Another module may have phonond as a tool. Then the settings are about the commit of that module.
+	// If another module depends on phonond as a tool, the VCS settings describe that module's commit.
 	for _, d := range info.Deps {
 		if d.Path == path.Dir(path.Dir(info.Path)) {
 			module, c = d, Commit{}

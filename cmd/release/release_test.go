@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestChangelogListsReleasesNewestFirst: the changelog has all releases in order, and the last one is [Last].
+// The newest release in the changelog must be [Last].
 func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
@@ -43,7 +43,7 @@ func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 
 func TestVersionIsDerivedFromBuildInfo(t *testing.T) {
 	if v := Version("1.0.0-rc1"); v != "1.0.0-rc1" {
-		t.Errorf("the linker has set 1.0.0-rc1, and the version is %s", v)
+		t.Errorf("Version(\"1.0.0-rc1\") = %s, want the linker's version", v)
 	}
 	next := Commit{}.After(Last)
 	commit := func(modified string) []debug.BuildSetting {
@@ -78,7 +78,7 @@ func TestVersionIsDerivedFromBuildInfo(t *testing.T) {
 	} {
 		info := &debug.BuildInfo{Path: "phonond/cmd/phononctl", Main: tt.main, Deps: tt.deps, Settings: tt.vcs}
 		if v := describe(info, tt.archive); v != tt.want {
-			t.Errorf("%s: %s, not %s", tt.name, v, tt.want)
+			t.Errorf("%s: version = %s, want %s", tt.name, v, tt.want)
 		}
 		c, _ := find(info, tt.archive)
 		if _, hash, _ := strings.Cut(tt.want, "+"); !strings.HasPrefix(c.Hash, strings.TrimSuffix(hash, ".dirty")) {
@@ -87,7 +87,7 @@ func TestVersionIsDerivedFromBuildInfo(t *testing.T) {
 	}
 }
 
-// TestGitArchiveEmbedsVersion: "git archive" writes the commit into archive.txt.
+// "git archive" substitutes the commit into archive.txt.
 func TestGitArchiveEmbedsVersion(t *testing.T) {
 	if strings.Fields(archive)[0] != "$Format:%H" {
 		t.Skip("this is a source archive: archive.txt has no placeholder to expand")

@@ -19,12 +19,12 @@ import (
 
 const certUsage = `Usage: phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ...
 
-Makes what the nodes of a cluster need to trust each other and their clients. HOST is a name or an address by which clients
-reach the node; without one it is the name of the node. Each node gets a directory: copy its files to /etc/phonond there.
+Generates the CAs, certificates, gossip key and password of a cluster. HOST is a name or address that clients use to reach
+the node, and defaults to the node's name. Each node gets a directory: copy its files to /etc/phonond on that node.
 
-Keep the directory. If the command is run again, it keeps the authorities, the gossip key and the password, and makes new
-certificates for the nodes that are named. So it adds nodes, and renews certificates. A new certificate keeps the cluster's name
-and the hosts of the one that it replaces. "phonond init" does the same, and also writes the configurations.
+Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for the listed
+nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its cluster name and hosts.
+"phonond init" does the same, and also writes the configuration files.
 
 `
 
@@ -36,36 +36,38 @@ const (
 	defaultClient  = "client"
 	defaultDays    = 365
 
-	forceUsage = "replace certificates of another cluster or region, and drop hosts that are not named"
+	forceUsage = "replace certificates issued for another cluster or region, and drop hosts that are not listed"
 )
 
-// localHosts are in the certificate of every port for clients, for phononctl on the node.
+// localHosts are added to every RESP certificate, so that phononctl works on the node itself.
 var localHosts = []string{"localhost", "127.0.0.1", "::1"}
 
-// maxLabel is how long a part of a host's name may be. In the certificates of nodes, the cluster stands in the place of a host.
+// maxLabel is the maximum length of a DNS label. It applies to the cluster name, which is the host part of the
+// URI in node certificates.
 const maxLabel = 63
 
-// installDir is where a node has its files.
+// installDir is where a node's files are installed.
 const installDir = "/etc/phonond"
 
-// sharedFiles are made once for a cluster. A key stands before its certificate, which marks the pair as complete.
+// sharedFiles are generated once per cluster. Each key precedes its certificate, whose presence marks the pair
+// as complete.
 var sharedFiles = []string{"cluster-ca.key", "cluster-ca.crt", "clients-ca.key", "clients-ca.crt", "gossip.keys", "password"}
 
-// certGenerator makes the certificates and secrets of a cluster.
+// certGenerator generates the certificates and secrets of a cluster.
 type certGenerator struct {
 	dir, cluster   string
 	days           int
 	clients        []string
-	force          bool           // replace certificates that say something else
-	nodes, servers *pki.Authority // sign for the ports of nodes and of clients
+	force          bool           // replace certificates that conflict with the arguments
+	nodes, servers *pki.Authority // the CAs for the cluster port and the RESP port
 }
 
-// node is a node, and the names and addresses by which it is reached.
+// node is a node with its host names and addresses.
 type node struct {
 	ID     string   `json:"id"`
 	Region string   `json:"region"`
 	Hosts  []string `json:"hosts"`          // other nodes dial the first
-	Port   int      `json:"port,omitempty"` // for clients, if it is not the default
+	Port   int      `json:"port,omitempty"` // RESP port; 0 for the default
 }
 
 // Cert runs "phonond cert", and returns its exit code.
@@ -73,8 +75,8 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 	var m certGenerator
 	flags := newFlags("cert", certUsage, stderr)
 	flags.StringVar(&m.dir, "dir", "phonond-certs", "`directory` for the files")
-	flags.StringVar(&m.cluster, "cluster", "", "the cluster's `name`, as in cluster.name (default: that in the directory's certificates, or phonond)")
-	flags.IntVar(&m.days, "days", defaultDays, "for how many `days` the certificates are valid")
+	flags.StringVar(&m.cluster, "cluster", "", "cluster `name`, as in cluster.name (default: taken from existing certificates, or phonond)")
+	flags.IntVar(&m.days, "days", defaultDays, "certificate validity in `days`")
 	flags.BoolVar(&m.force, "force", false, forceUsage)
 	clients := flags.String("clients", defaultClient, "`names` of clients that get a certificate, such as billing,reports")
 	return execute(flags, args, func(args []string) error {
@@ -96,15 +98,15 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		for _, name := range m.clients {
 			fmt.Fprintf(stdout, "%s: for a client\n", m.clientDir(name))
 		}
-		fmt.Fprintf(stdout, "The certificates end on %s. Keep %s in a safe place: it can make others.\n", end.Format(time.DateOnly), m.dir)
+		fmt.Fprintf(stdout, "The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)
 		return nil
 	})
 }
 
-// parseCertNodes reads REGION/NODE=HOST,HOST.
+// parseCertNodes parses arguments of the form REGION/NODE=HOST,HOST.
 func parseCertNodes(args []string) (nodes []node, err error) {
 	if len(args) == 0 {
-		return nil, errors.New("name the nodes: REGION/NODE=HOST")
+		return nil, errors.New("no nodes given: want REGION/NODE=HOST")
 	}
 	for _, arg := range args {
 		name, hosts, _ := strings.Cut(arg, "=")
@@ -120,7 +122,7 @@ func parseCertNodes(args []string) (nodes []node, err error) {
 	return nodes, nil
 }
 
-// checkOptions returns an error for options with which no certificate can be made.
+// checkOptions returns an error if the options cannot yield valid certificates.
 func (m *certGenerator) checkOptions() error {
 	if m.days < 1 || m.days > 3650 {
 		return errors.New("--days must be from 1 to 3650")
@@ -131,7 +133,7 @@ func (m *certGenerator) checkOptions() error {
 		}
 	}
 	if slices.ContainsFunc(strings.Split(m.cluster, "."), func(label string) bool { return label == "" || len(label) > maxLabel }) {
-		return fmt.Errorf("a certificate cannot have the cluster name %q: it must not begin or end with a dot, or have two together, and there may be %d characters between dots", m.cluster, maxLabel)
+		return fmt.Errorf("invalid cluster name %q for a certificate: it must not start or end with a dot or contain \"..\", and each label may have at most %d characters", m.cluster, maxLabel)
 	}
 	return nil
 }
@@ -143,7 +145,7 @@ func (m *certGenerator) identity(n node) transport.Identity {
 	return transport.Identity{ClusterName: m.cluster, Region: n.Region, Node: n.ID}
 }
 
-// generate writes the files, after [certGenerator.prepare]. It returns when the certificates expire.
+// generate writes the files and returns the certificates' expiry time. Call [certGenerator.prepare] first.
 func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return end, err
@@ -195,7 +197,7 @@ func gossipKey() string {
 	return base64.StdEncoding.EncodeToString(key)
 }
 
-// writeSecretOnce writes a secret to a file, unless the file exists.
+// writeSecretOnce writes a new secret to path, unless the file exists.
 func writeSecretOnce(path string, secret func() string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -208,7 +210,7 @@ func writeSecretOnce(path string, secret func() string) error {
 	return errors.Join(err, f.Close())
 }
 
-// copyShared makes a directory and copies files of the cluster to it.
+// copyShared creates dir and copies the named shared files into it.
 func (m *certGenerator) copyShared(dir string, files ...string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

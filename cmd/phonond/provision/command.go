@@ -1,5 +1,5 @@
-// Package provision has the commands that make and install the files of a cluster: "phonond init", "phonond cert" and
-// "phonond install".
+// Package provision implements "phonond init", "phonond cert" and "phonond install", which generate and install
+// a cluster's configuration, certificates and secrets. Only cmd/phonond calls it. It never contacts a node.
 package provision
 
 import (
@@ -18,10 +18,11 @@ func newFlags(command, usage string, stderr io.Writer) *flag.FlagSet {
 	return flags
 }
 
-// usageError is a mistake in the command line.
+// usageError is an invalid command line.
 type usageError struct{ error }
 
-// execute parses flags, which may stand between the other arguments, calls do with these, and returns the exit code.
+// execute parses flags, which may be mixed with positional arguments, calls do with the positional arguments,
+// and returns the exit code.
 func execute(flags *flag.FlagSet, args []string, do func(args []string) error) int {
 	var rest []string
 	for {

@@ -16,8 +16,8 @@ import (
 	"phonond/cluster/transport"
 )
 
-// prepare compares what is to be made with the certificates that the directory has, so that none is replaced by one that
-// its node or its clients would refuse. It completes the cluster's name and the hosts of the nodes, and writes no file.
+// prepare checks the request against the certificates already in the directory, so that none is replaced by one
+// that its node or clients would reject. It fills in the cluster name and the nodes' hosts, and writes nothing.
 func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	issued, err := m.issued()
 	if err != nil {
@@ -47,7 +47,7 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 		}
 		for _, name := range sharedFiles {
 			if path := filepath.Join(m.dir, name); !exists(path) {
-				return fmt.Errorf("%s is missing, and the nodes would not accept a new one: restore it, or make a new one with --force", path)
+				return fmt.Errorf("%s is missing, and the nodes would reject a new one: restore it, or regenerate it with --force", path)
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 	return nil
 }
 
-// issued returns the identities in the certificates of the directory, by node.
+// issued returns the identities in the directory's node certificates, by node id.
 func (m *certGenerator) issued() (map[string]transport.Identity, error) {
 	entries, err := os.ReadDir(filepath.Join(m.dir, "nodes"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -81,14 +81,14 @@ func (m *certGenerator) issued() (map[string]transport.Identity, error) {
 		if cert == nil {
 			continue
 		}
-		if id, err := transport.Certified(cert); err == nil { // else no node can use it
+		if id, err := transport.Certified(cert); err == nil { // a certificate without an identity is unusable anyway
 			all[e.Name()] = id
 		}
 	}
 	return all, nil
 }
 
-// keepHosts adds the hosts of a node's present certificate to those that are named: clients may still use them.
+// keepHosts adds the hosts in a node's current certificate to n.Hosts, because clients may still use them.
 func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 	cert, err := readCertificate(filepath.Join(m.nodeDir(n.ID), "resp.crt"))
 	if err != nil {
@@ -104,7 +104,7 @@ func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 			return slices.ContainsFunc(named, func(h string) bool { return canonicalHost(h) == canonicalHost(old) })
 		})
 		if len(kept) > 0 && len(n.Hosts) > 0 {
-			fmt.Fprintf(notes, "The certificate of node %s keeps %s; --force drops what is not named.\n", n.ID, strings.Join(kept, ", "))
+			fmt.Fprintf(notes, "The certificate of node %s keeps %s; --force drops hosts that are not listed.\n", n.ID, strings.Join(kept, ", "))
 		}
 		n.Hosts = slices.Concat(n.Hosts, kept)
 	}
@@ -114,7 +114,7 @@ func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 	return nil
 }
 
-// canonicalHost returns the one spelling of a name or an address.
+// canonicalHost returns the canonical form of a host name or IP address.
 func canonicalHost(host string) string {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip.String()
@@ -122,8 +122,8 @@ func canonicalHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// readCertificate returns the first certificate of a file, or nil if the file is missing or damaged: nothing is lost by
-// replacing such a file.
+// readCertificate returns the first certificate in a file, or nil if the file is missing or corrupt and thus
+// safe to replace.
 func readCertificate(path string) (*x509.Certificate, error) {
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

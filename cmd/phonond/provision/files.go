@@ -17,8 +17,7 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// copyFile copies a file. Only its owner may read the copy, unless it is a certificate: Prometheus and other clients read
-// those, too.
+// copyFile copies a file with mode 0600. Certificates get 0644, because Prometheus and other clients read them.
 func copyFile(to, from string) error {
 	data, err := os.ReadFile(from)
 	if err != nil {
@@ -31,7 +30,7 @@ func copyFile(to, from string) error {
 	return os.WriteFile(to, data, mode)
 }
 
-// copyTree copies a file, or a directory with all that it holds, if it exists.
+// copyTree recursively copies a file or directory, if it exists.
 func copyTree(to, from string) error {
 	switch info, err := os.Stat(from); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -51,24 +50,24 @@ func copyTree(to, from string) error {
 	return err
 }
 
-// staging is a directory in which files are made and checked before they replace those of its parent. While it is open,
-// no other process can stage files for the same parent.
+// staging is a directory in which files are created and validated before they replace those in its parent. It
+// holds an exclusive flock on the parent.
 type staging struct {
 	dir, parent string
 	lock        *os.File
 }
 
-// replacedPrefix is the prefix of a directory that has been moved aside for its successor.
+// replacedPrefix marks a directory that commit has moved aside.
 const replacedPrefix = ".replaced-"
 
-// stage opens an empty staging directory. It repairs what an interrupted commit has left.
+// stage opens an empty staging directory, after cleaning up any interrupted commit.
 func stage(parent string) (s *staging, err error) {
 	s = &staging{dir: filepath.Join(parent, ".staging"), parent: parent}
 	if s.lock, err = os.Open(parent); err != nil {
 		return nil, err
 	}
 	if err = syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock %s, which another phonond may be writing: %w", parent, err), s.lock.Close())
+		return nil, errors.Join(fmt.Errorf("lock %s (is another phonond writing to it?): %w", parent, err), s.lock.Close())
 	}
 	if err = s.clean(); err == nil {
 		err = os.Mkdir(s.dir, 0o700)
@@ -79,7 +78,8 @@ func stage(parent string) (s *staging, err error) {
 	return s, nil
 }
 
-// clean removes the staging directory and the directories that were replaced. One without a successor is moved back.
+// clean removes the staging directory and those that were moved aside. One whose replacement never arrived is
+// moved back.
 func (s *staging) clean() error {
 	entries, err := os.ReadDir(s.parent)
 	for _, e := range entries {
@@ -97,8 +97,8 @@ func (s *staging) clean() error {
 
 func (s *staging) close() error { return errors.Join(s.clean(), s.lock.Close()) }
 
-// commit moves files and directories to the parent, in this order. Each of them is the old or the new one as a whole, also
-// after a crash.
+// commit moves the named files and directories to the parent, in order. Each is replaced atomically, even
+// across a crash.
 func (s *staging) commit(names ...string) error {
 	err := filepath.WalkDir(s.dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {

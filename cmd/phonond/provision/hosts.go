@@ -15,11 +15,11 @@ import (
 	"phonond/cluster/transport"
 )
 
-// clientPort is the port of a host that has none.
+// clientPort is the default RESP port.
 const clientPort = 6379
 
-// parseNodes reads an argument of init: a dict, REGION=HOST,HOST;REGION=HOST, REGION/NODE=HOST,HOST, or the name of a file
-// with a dict. A node has an id only in the third form.
+// parseNodes parses an argument of init: a dict, REGION=HOST,HOST;REGION=HOST, REGION/NODE=HOST,HOST, or the
+// name of a file that contains a dict. Only the third form sets a node id.
 func parseNodes(arg string) ([]node, error) {
 	switch {
 	case strings.Contains(arg, "{"):
@@ -64,8 +64,8 @@ func nodeAt(region, address string) (node, error) {
 	if err := config.CheckRegion(region); err != nil {
 		return n, err
 	}
-	if strings.ContainsAny(address, "/@") { // it may have a password
-		return n, fmt.Errorf("region %s has a URL: write HOST or HOST:PORT", region)
+	if strings.ContainsAny(address, "/@") { // do not echo it: a URL may contain a password
+		return n, fmt.Errorf("region %s has a URL: want HOST or HOST:PORT", region)
 	}
 	address = strings.TrimSpace(address)
 	host, port, err := net.SplitHostPort(address)
@@ -80,24 +80,24 @@ func nodeAt(region, address string) (node, error) {
 	}
 	host = canonicalHost(host)
 	if net.ParseIP(host) == nil && (!hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "") {
-		return n, fmt.Errorf("%q is not the name or the address of a host", address)
+		return n, fmt.Errorf("%q is not a valid host name or IP address", address)
 	}
 	n.Hosts = []string{host}
 	return n, nil
 }
 
-// token matches a comment, a string, a word or another character of JSON or Python.
+// token matches one JSON or Python token: a comment, string, word or other character.
 var token = regexp.MustCompile(`#.*|[ur]?"[^"\n]*"|[ur]?'[^'\n]*'|\w+|\S`)
 
 // dictParser reads {"region": ["host", ...], ...}.
 type dictParser struct {
 	tokens []string
-	lines  []int // of the tokens
+	lines  []int // line number of each token
 	next   int
 }
 
-// parseDict reads the dict in a text, in JSON or Python. What stands around it, such as phonon.configure(...), is ignored.
-// Errors begin with where and the line.
+// parseDict parses the JSON or Python dict in text, ignoring surrounding code such as phonon.configure(...).
+// Errors are prefixed with where and the line number.
 func parseDict(where, text string) ([]node, error) {
 	var p dictParser
 	for i, line := range strings.Split(text, "\n") {
@@ -108,11 +108,11 @@ func parseDict(where, text string) ([]node, error) {
 		}
 	}
 	if p.next = slices.Index(p.tokens, "{") + 1; p.next == 0 {
-		return nil, fmt.Errorf(`%s1: there is no dict such as {"us-east-1": ["host1", "host2"]}`, where)
+		return nil, fmt.Errorf(`%s1: expected a dict such as {"us-east-1": ["host1", "host2"]}`, where)
 	}
 	nodes, err := p.regions()
 	if more := slices.Index(p.tokens[p.next:], "{"); err == nil && more >= 0 {
-		p.next, err = p.next+more, errors.New("a second dict: keep only that of the regions and hosts")
+		p.next, err = p.next+more, errors.New("a second dict: the input must contain only the dict of regions and hosts")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s%d: %w", where, p.lines[min(p.next, len(p.lines)-1)], err)
@@ -120,7 +120,7 @@ func parseDict(where, text string) ([]node, error) {
 	return nodes, nil
 }
 
-// take skips the next token if it is one of these.
+// take consumes the next token if it is one of tokens, and reports whether it did.
 func (p *dictParser) take(tokens ...string) bool {
 	found := p.next < len(p.tokens) && slices.Contains(tokens, p.tokens[p.next])
 	if found {
@@ -129,7 +129,7 @@ func (p *dictParser) take(tokens ...string) bool {
 	return found
 }
 
-// peekString returns the content of the next token if that is a string.
+// peekString returns the value of the next token if it is a string.
 func (p *dictParser) peekString() (string, bool) {
 	if p.next == len(p.tokens) {
 		return "", false
@@ -141,8 +141,8 @@ func (p *dictParser) peekString() (string, bool) {
 	return t[1 : len(t)-1], true
 }
 
-// items calls item for each string of a list that is separated by commas, and takes the closing bracket. item has to
-// take the string.
+// items calls item for each string in a comma-separated list, then consumes the closing bracket. item must
+// consume the string.
 func (p *dictParser) items(what, closing string, item func(string) error) error {
 	for first := true; first || !p.take(closing); first = false {
 		s, ok := p.peekString()

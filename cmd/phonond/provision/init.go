@@ -19,19 +19,19 @@ const initUsage = `Usage: phonond init [flags] [REGION=HOST,HOST ...]
 Writes a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a
 node's directory to its machine, and run "phonond install" there.
 
-An argument may also be the dict of phonon.configure in Python or JSON, such as {"us-east-1": ["host1", "host2:6380"]}, or a
-file with it. A port is that for clients. A node's id is the first part of its host's name; REGION/NODE=HOST,NAME,... chooses
-another id, and further names by which clients reach the node.
+An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {"us-east-1": ["host1", "host2:6380"]},
+or a file that contains it. A port is the client port. A node's id is the first label of its host name;
+REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.
 
-The directory remembers all input. Run the command again to add nodes or to change settings. Every run renews the certificates,
-and keeps the authorities, the gossip key and the password.
+The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates,
+and keeps the CAs, the gossip key and the password.
 
 `
 
-// extraDir holds files of the operator that every node gets, such as that of resp.users_file.
+// extraDir holds operator-supplied files to copy to every node, such as resp.users_file.
 const extraDir = "extra"
 
-// initOptions are the flags of init. Those that are not given are zero, and the plan keeps its values.
+// initOptions holds the flags of init. A zero field leaves the plan's value unchanged.
 type initOptions struct {
 	dir, cluster                string
 	days                        int
@@ -45,18 +45,18 @@ func Init(args []string, stdout, stderr io.Writer) int {
 	flags := newFlags("init", initUsage, stderr)
 	flags.StringVar(&o.dir, "dir", "phonond-cluster", "`directory` for the files")
 	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `name` (default phonond)")
-	flags.IntVar(&o.days, "days", 0, "for how many `days` the certificates are valid (default 365)")
+	flags.IntVar(&o.days, "days", 0, "certificate validity in `days` (default 365)")
 	flags.BoolVar(&o.force, "force", false, forceUsage+"; also overwrite edited configuration files")
 	repeated := func(to *[]string, name, usage string) {
 		flags.Func(name, usage, func(s string) error { *to = append(*to, s); return nil })
 	}
-	repeated(&o.nodes, "regions", "`REGION=HOST,HOST;REGION=HOST`, or what else an argument may be")
+	repeated(&o.nodes, "regions", "`REGION=HOST,HOST;REGION=HOST`, or any other form allowed for arguments")
 	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
 	repeated(&o.remove, "remove", "forget a `node` that has left the cluster, and delete its directory")
-	repeated(&o.clients, "clients", "`names` of further clients that get a directory, such as billing,reports")
+	repeated(&o.clients, "clients", "`names` of additional clients that get a directory, such as billing,reports")
 	return execute(flags, args, func(args []string) error {
 		o.nodes = append(o.nodes, args...)
-		var report strings.Builder // it is true only if the run succeeds
+		var report strings.Builder // printed only if the run succeeds
 		err := o.run(&report, stderr)
 		if err == nil {
 			fmt.Fprint(stdout, report.String())
@@ -65,13 +65,14 @@ func Init(args []string, stdout, stderr io.Writer) int {
 	})
 }
 
-// run makes all files in a staging directory, checks them as a node would, and only then replaces the old ones.
+// run generates all files in a staging directory, validates them as a node would, and only then replaces the
+// old ones.
 func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if !exists(o.dir) {
 		if err := os.MkdirAll(o.dir, 0o700); err != nil {
 			return err
 		}
-		defer os.Remove(o.dir) // succeeds only if it has stayed empty
+		defer os.Remove(o.dir) // succeeds only if the directory is still empty
 	}
 	s, err := stage(o.dir)
 	if err != nil {
@@ -95,7 +96,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	for _, n := range p.Nodes {
 		path := filepath.Join(m.nodeDir(n.ID), configFile)
 		if text, err := os.ReadFile(path); err == nil && edited(text) && !o.force {
-			return fmt.Errorf("%s has been edited: give its changes as --set SETTING=VALUE, and overwrite it with --force", path)
+			return fmt.Errorf("%s has been edited by hand: pass the changes as --set SETTING=VALUE, and overwrite the file with --force", path)
 		}
 	}
 
@@ -119,7 +120,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	// The plan goes before the directories, so that any later run completes an interrupted one.
+	// The plan is committed before the directories, so that any later run completes an interrupted one.
 	if err := s.commit(outputs...); err != nil {
 		return err
 	}
@@ -131,7 +132,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	return nil
 }
 
-// apply changes a plan by the command line.
+// apply applies the command line to a plan.
 func (o *initOptions) apply(p *plan, notes io.Writer) error {
 	p.Cluster, p.Days = cmp.Or(o.cluster, p.Cluster), cmp.Or(o.days, p.Days)
 	for _, name := range splitList(strings.Join(o.clients, ",")) {
@@ -163,7 +164,7 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 	return p.check()
 }
 
-// write writes all files to m's directory. It returns when the certificates expire.
+// write writes all files to m.dir and returns the certificates' expiry time.
 func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end time.Time, err error) {
 	for _, n := range p.Nodes {
 		if err := copyTree(m.nodeDir(n.ID), filepath.Join(o.dir, extraDir)); err != nil {
@@ -191,7 +192,7 @@ func (o *initOptions) write(p *plan, m *certGenerator, certified []node) (end ti
 	return end, err
 }
 
-// checkNodes checks the directory of each node, and returns each warning once.
+// checkNodes validates every node's directory and returns the distinct warnings.
 func checkNodes(p *plan, m *certGenerator) (all []string, err error) {
 	for _, n := range p.Nodes {
 		warnings, err := checkNodeDir(m.nodeDir(n.ID), nil)
@@ -207,7 +208,7 @@ func checkNodes(p *plan, m *certGenerator) (all []string, err error) {
 	return all, nil
 }
 
-// summarize says what was written, and what to do next. known and oldRegions are those of the run before.
+// summarize prints what was written and what to do next. known and oldRegions come from the previous run.
 func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions []string, end time.Time) {
 	for _, n := range p.Nodes {
 		state := "new"
@@ -220,13 +221,13 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 		fmt.Fprintf(w, "%s: for clients\n", m.clientDir(name))
 	}
 	if regions := p.regions(); len(known) == 0 && len(regions) > 1 { // a tool may have sorted the keys of the dict
-		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first that is no witness.\n", strings.Join(regions, ", "))
+		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first non-witness region.\n", strings.Join(regions, ", "))
 	}
 	for _, region := range p.regions() {
 		if len(known) > 0 && !slices.Contains(oldRegions, region) {
-			fmt.Fprintf(w, "Region %s is new. If the cluster runs already, first type: phononctl region add %s\n", region, region)
+			fmt.Fprintf(w, "Region %s is new. If the cluster is already running, first run: phononctl region add %s\n", region, region)
 		}
 	}
 	fmt.Fprintf(w, "Copy each node's directory to its machine, and run \"phonond install DIRECTORY\" there.\n"+
-		"The certificates end on %s. Keep %s in a safe place: it can make others.\n", end.Format(time.DateOnly), m.dir)
+		"The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)
 }

@@ -98,7 +98,7 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 	}
 }
 
-// TestInitPlanFileMatchesVersion1Format: the file of version 1 is written as it always was, and is all that a later run needs.
+// cluster.json version 1 must keep its format, and must be all that a later run needs.
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
 	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb")
@@ -165,14 +165,14 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 	}
 	for args, want := range map[string]string{
 		"--cluster test":                "certificates of the cluster prod",
-		"west=a.example.com":            "a node keeps its region",
+		"west=a.example.com":            "cannot change its region",
 		"east=e,e":                      "e is listed twice",
 		"east/e=a.example.com":          "a.example.com is listed twice",
 		"east=localhost":                "other nodes cannot reach localhost",
 		"east=e:7379":                   "is taken by resp.listen",
 		"east=e --set max_memory=much":  `"much" is not a size`,
 		"--set survival_goal=region":    "survival_goal",
-		"--set resp.password=hunter2":   "init chooses resp.password itself",
+		"--set resp.password=hunter2":   "resp.password is managed by init",
 		"--set memory=1gb":              "no setting memory",
 		"--remove z":                    "no node z",
 		"--days 4000":                   "--days must be",
@@ -200,7 +200,7 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 	}
 }
 
-// TestInitRecoversFromInterruptedCommit: a run was killed between moving the old directories aside and moving the new ones in.
+// The test simulates a run killed after moving the old directories aside but before moving the new ones in.
 func TestInitRecoversFromInterruptedCommit(t *testing.T) {
 	dir := t.TempDir()
 	mustInit(t, dir, fourNodes)

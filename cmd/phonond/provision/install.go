@@ -20,18 +20,18 @@ import (
 
 const installUsage = `Usage: phonond install [flags] DIRECTORY
 
-Installs a node's directory of "phonond init" on this machine, as root. It checks the files, copies them to /etc/phonond so that
-the user phonond can read them, and has systemd enable and start the node. A node that runs reloads its certificates and secrets.
+Installs a node directory written by "phonond init" on this machine. Run it as root. It validates the files, copies them
+to /etc/phonond for the user phonond, and enables and starts the systemd unit. A running node reloads its certificates and secrets.
 
 `
 
-// service is the name of the unit for systemd, and of the user and the group that run it.
+// service is the name of the systemd unit, and of the user and group that run it.
 const service = "phonond"
 
-// installer copies the files of a node to where it reads them.
+// installer copies a node's files into its configuration directory.
 type installer struct {
 	to       string
-	group    int // may read the files
+	group    int // gid that may read the files
 	force    bool
 	existing config.DataCheck
 }
@@ -40,18 +40,18 @@ type installer struct {
 func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
 	in := installer{to: installDir, existing: existing}
 	flags := newFlags("install", installUsage, stderr)
-	flags.BoolVar(&in.force, "force", false, "replace the files of another node or authority, newer ones, and an edited configuration")
-	noStart := flags.Bool("no-start", false, "only copy the files, for another supervisor than systemd")
+	flags.BoolVar(&in.force, "force", false, "overwrite files from another node or CA, newer certificates, and an edited configuration")
+	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
 	return execute(flags, args, func(args []string) error {
 		if len(args) != 1 {
-			return usageError{errors.New("name one directory of a node")}
+			return usageError{errors.New("want exactly one node directory")}
 		}
 		if os.Geteuid() != 0 {
 			return errors.New("only root can install a node: use sudo")
 		}
 		group, err := user.LookupGroup(service)
 		if err != nil {
-			return fmt.Errorf(`%w: install the package, or type "useradd --system --user-group %s"`, err, service)
+			return fmt.Errorf(`%w: install the package, or run "useradd --system --user-group %s"`, err, service)
 		}
 		if in.group, err = strconv.Atoi(group.Gid); err != nil {
 			return err
@@ -64,7 +64,7 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 				return fmt.Errorf("the files are installed, but systemctl %s %s failed: %w\n%s", verb, service, err, out)
 			}
 		}
-		fmt.Fprintln(stdout, `The node runs. "phononctl status" shows the cluster as soon as all of its first nodes run.`)
+		fmt.Fprintln(stdout, `The node is running. "phononctl status" shows the cluster once all its initial nodes are up.`)
 		return nil
 	})
 }
@@ -87,10 +87,10 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	changed := err == nil && !bytes.Equal(old, text)
 	if !in.force {
 		if err := in.checkRenewal(from); err != nil {
-			return fmt.Errorf("%w. Nothing was changed; --force installs %s all the same", err, from)
+			return fmt.Errorf("%w. Nothing was changed; --force installs %s anyway", err, from)
 		}
 		if changed && edited(old) {
-			return fmt.Errorf("%s has been edited: give its changes to \"phonond init --set\", and overwrite it with --force", filepath.Join(in.to, configFile))
+			return fmt.Errorf("%s has been edited by hand: pass the changes to \"phonond init --set\", and overwrite the file with --force", filepath.Join(in.to, configFile))
 		}
 	}
 	entries, err := os.ReadDir(from)
@@ -120,14 +120,14 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	for _, w := range warnings {
 		fmt.Fprintln(stderr, "warning:", w)
 	}
-	fmt.Fprintf(stdout, "The files of %s are in %s.\n", from, in.to)
+	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
 	if changed {
-		fmt.Fprintln(stdout, "The configuration has changed. A node that was running uses it from its next start.")
+		fmt.Fprintln(stdout, "The configuration has changed. Restart a running node to apply it.")
 	}
 	return nil
 }
 
-// grantGroupRead lets the group read a file or a directory, and nobody else.
+// grantGroupRead makes a file or directory readable by its owner and in.group only.
 func (in installer) grantGroupRead(path string, d fs.DirEntry, err error) error {
 	if err != nil {
 		return err
@@ -139,14 +139,15 @@ func (in installer) grantGroupRead(path string, d fs.DirEntry, err error) error 
 	return errors.Join(os.Chown(path, -1, in.group), os.Chmod(path, mode))
 }
 
-// checkRenewal returns an error if the certificate in a directory is no renewal of the installed one.
+// checkRenewal returns an error unless the node certificate in the directory from is a renewal of the installed
+// one.
 func (in installer) checkRenewal(from string) error {
 	old, err := readCertificate(filepath.Join(in.to, "node.crt"))
 	if old == nil {
 		return err
 	}
 	next, err := readCertificate(filepath.Join(from, "node.crt"))
-	if next == nil { // the check of the configuration reports that
+	if next == nil { // the configuration check reports a missing certificate
 		return err
 	}
 	was, _ := transport.Certified(old) // the zero identity differs from every valid one
@@ -162,9 +163,9 @@ func (in installer) checkRenewal(from string) error {
 	case was != now:
 		return fmt.Errorf("this machine is %s, and the directory is for %s", was.URI(), now.URI())
 	case known && errors.As(err, new(x509.UnknownAuthorityError)):
-		return errors.New("another authority has signed the new certificate, so the other nodes would refuse it")
+		return errors.New("the new certificate is signed by another CA, so the other nodes would reject it")
 	case next.NotBefore.Before(old.NotBefore):
-		return errors.New("the installed certificate is newer than that in the directory")
+		return errors.New("the installed certificate is newer than the one being installed")
 	}
 	return nil
 }

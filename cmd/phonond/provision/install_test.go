@@ -32,7 +32,7 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 			t.Errorf("%s: %v; want %q and the same files", from, err, want)
 		}
 	}
-	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil { // as after a copy that loses modes
+	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil { // as after a copy that does not preserve modes
 		t.Fatal(err)
 	}
 	install()
@@ -43,7 +43,7 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 	}
 	refused(ours, "is not the directory of a node")
 	refused(filepath.Join(ours, "nodes/b"), "this machine is phonond://prod/east/a")
-	refused(filepath.Join(theirs, "nodes/a"), "another authority")
+	refused(filepath.Join(theirs, "nodes/a"), "another CA")
 	write(t, filepath.Join(a, "node.key"), "cut off")
 	refused(a, "would not start")
 

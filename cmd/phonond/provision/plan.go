@@ -24,17 +24,17 @@ const (
 	planVersion = 1
 )
 
-// plan is the input of all runs of init. docs/formats.md describes its file.
+// plan is the accumulated input of all runs of init. docs/formats.md describes its file.
 type plan struct {
 	Version  int               `json:"version"`
 	Cluster  string            `json:"cluster"`
 	Days     int               `json:"days"`
 	Clients  []string          `json:"clients"`
-	Nodes    []node            `json:"nodes"` // the regions are in the order of their first nodes
+	Nodes    []node            `json:"nodes"` // regions are ordered by their first node
 	Settings map[string]string `json:"settings,omitempty"`
 }
 
-// readPlan reads a plan. If there is none, it returns one without nodes.
+// readPlan reads a plan file. If the file does not exist, it returns an empty plan.
 func readPlan(path string) (*plan, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -48,7 +48,7 @@ func readPlan(path string) (*plan, error) {
 	dec.DisallowUnknownFields()
 	err = dec.Decode(p)
 	if p.Version > planVersion || err == nil && p.Version != planVersion {
-		return nil, fmt.Errorf("%s has version %d, and this phonond knows version %d", path, p.Version, planVersion)
+		return nil, fmt.Errorf("%s has version %d, but this phonond supports only version %d", path, p.Version, planVersion)
 	}
 	if err == nil {
 		err = p.check()
@@ -67,22 +67,22 @@ func (p *plan) encode() []byte {
 	return append(data, '\n')
 }
 
-// check returns an error for nodes that cannot form a cluster.
+// check returns an error if the nodes cannot form a cluster.
 func (p *plan) check() error {
 	if len(p.Nodes) == 0 {
-		return errors.New("name the regions and hosts: REGION=HOST,HOST")
+		return errors.New("no nodes given: want REGION=HOST,HOST")
 	}
 	ids, hosts := map[string]bool{}, map[string]bool{}
 	for _, n := range p.Nodes {
 		if !transport.ValidName(n.ID) || len(n.Hosts) == 0 || ids[n.ID] {
-			return fmt.Errorf("node %q needs a host, and an id of its own of at most %d characters: name it as REGION/NODE=HOST", n.ID, config.MaxName)
+			return fmt.Errorf("node %q needs a host and a unique id of at most %d characters: specify it as REGION/NODE=HOST", n.ID, config.MaxName)
 		}
 		host := n.Hosts[0]
 		if hosts[host] {
 			return errDuplicateHost(host)
 		}
 		if len(p.Nodes) > 1 && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
-			return fmt.Errorf(`other nodes cannot reach %s: name each machine as the others know it. "phonond dev" runs a cluster on one machine`, host)
+			return fmt.Errorf(`other nodes cannot reach %s: use an address that they can dial. To run a cluster on one machine, use "phonond dev"`, host)
 		}
 		ids[n.ID], hosts[host] = true, true
 	}
@@ -90,10 +90,10 @@ func (p *plan) check() error {
 }
 
 func errDuplicateHost(host string) error {
-	return fmt.Errorf(`%s is listed twice, but a machine runs one node. "phonond dev" runs a cluster on one machine`, host)
+	return fmt.Errorf(`%s is listed twice, but each machine runs only one node. To run a cluster on one machine, use "phonond dev"`, host)
 }
 
-// add adds the nodes that the plan does not have, and updates the addresses of the others.
+// add adds new nodes to the plan and updates the addresses of existing ones.
 func (p *plan) add(nodes []node, notes io.Writer) error {
 	all := slices.Concat(p.Nodes, nodes)
 	for i, n := range nodes {
@@ -112,7 +112,7 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 		}
 		old := &p.Nodes[at]
 		if old.Region != n.Region {
-			return fmt.Errorf("node %s is in region %s, not %s, and a node keeps its region", old.ID, old.Region, n.Region)
+			return fmt.Errorf("node %s is in region %s, not %s: a node cannot change its region", old.ID, old.Region, n.Region)
 		}
 		before := old.clientAddr()
 		if n.ID != "" {
@@ -130,7 +130,7 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 	return nil
 }
 
-// defaultID returns the first label of a host's name, or all of it if another node has the same first label.
+// defaultID returns the first DNS label of host, or the whole name if another node has the same first label.
 func defaultID(host string, all []node) string {
 	if net.ParseIP(host) != nil {
 		return strings.NewReplacer(".", "-", ":", "-").Replace(host)
@@ -159,7 +159,8 @@ func (p *plan) remove(id string) error {
 	return nil
 }
 
-// reservedSettings follow from the other arguments of init, or are secrets, which do not belong in a command line.
+// reservedSettings cannot be given with --set: init derives them from its other arguments, or they are secrets,
+// which do not belong on a command line.
 var reservedSettings = []string{"node", "region", "regions", "cluster.", "gossip.", "resp.listen", "resp.advertise", "resp.password", "resp.password_file", "resp.tls.cert", "resp.tls.key"}
 
 // set applies SETTING=VALUE. An empty value removes the setting.
@@ -175,7 +176,7 @@ func (p *plan) set(assignment string) error {
 	}
 	key := all[at].Key
 	if slices.ContainsFunc(reservedSettings, func(own string) bool { return key == own || strings.HasSuffix(own, ".") && strings.HasPrefix(key, own) }) {
-		return fmt.Errorf("--set: init chooses %s itself", key)
+		return fmt.Errorf("--set: %s is managed by init and cannot be set", key)
 	}
 	if p.Settings == nil {
 		p.Settings = map[string]string{}
@@ -196,7 +197,7 @@ func (p *plan) regions() (names []string) {
 	return names
 }
 
-// addressOn returns the node's port for clients on a host.
+// addressOn joins host with the node's RESP port.
 func (n node) addressOn(host string) string {
 	return net.JoinHostPort(host, strconv.Itoa(cmp.Or(n.Port, clientPort)))
 }

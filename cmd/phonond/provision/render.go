@@ -51,19 +51,20 @@ func (p *plan) nodeConfig(n node) []byte {
 	return append([]byte(header(b.Bytes())+"\n"), b.Bytes()...)
 }
 
-// header returns the first line of a configuration file. Its checksum reveals edits, which the next run would lose.
+// header returns the first line of a configuration file. Its checksum detects manual edits, which the next run
+// would overwrite.
 func header(body []byte) string {
 	sum := sha256.Sum256(body)
 	return fmt.Sprintf(`# Do not edit: "phonond init --set SETTING=VALUE" changes this file. Checksum %x`, sum[:6])
 }
 
-// edited reports whether a configuration file differs from what init has written, in more than its line ends.
+// edited reports whether a configuration file was edited since init wrote it, ignoring line endings.
 func edited(text []byte) bool {
 	first, body, _ := bytes.Cut(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), []byte("\n"))
 	return string(first) != header(body)
 }
 
-// list returns an address of each node of a region, as a list in JSON and YAML.
+// list formats one address per node of a region as a list that is valid JSON and YAML.
 func (p *plan) list(region string, address func(node) string) string {
 	var items []string
 	for _, n := range p.Nodes {
@@ -74,7 +75,7 @@ func (p *plan) list(region string, address func(node) string) string {
 	return "[" + strings.Join(items, ", ") + "]"
 }
 
-// clientHosts returns the regions and their addresses for clients, in JSON.
+// clientHosts returns the RESP addresses by region, as JSON.
 func (p *plan) clientHosts() []byte {
 	var lines []string
 	for _, region := range p.regions() {
@@ -86,7 +87,8 @@ func (p *plan) clientHosts() []byte {
 // needsClientCerts reports whether nodes accept only clients with a certificate.
 func (p *plan) needsClientCerts() bool { return p.Settings["resp.tls.client_ca"] != "" }
 
-// ctlConfig returns the defaults of phononctl on a node, which asks that node first. For a client, self is the zero node.
+// ctlConfig returns phononctl's defaults file for the node self, which is listed first. For a client, self is
+// the zero node.
 func (p *plan) ctlConfig(self node) []byte {
 	var addrs []string
 	if self.ID != "" {
@@ -112,7 +114,7 @@ func checkNodeDir(dir string, existing config.DataCheck) (warnings []string, err
 		return nil, err
 	}
 	moved := path + ".check"
-	quoted := strconv.Quote(dir + "/") // as the paths in the file are
+	quoted := strconv.Quote(dir + "/") // paths in the file are quoted too
 	if err := os.WriteFile(moved, bytes.ReplaceAll(text, []byte(installDir+"/"), []byte(quoted[1:len(quoted)-1])), 0o600); err != nil {
 		return nil, err
 	}

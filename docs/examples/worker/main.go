@@ -37,12 +37,11 @@ import (
 	"phonond/client"
 )
 
-// amounts is the record of a user: by part of the stream and number of the batch, the sum of the user's amounts in the
-// batch. A batch that is read again after a crash has the same number and the same sums, so merging it twice does no
-// harm.
+// amounts is a user's record: the sum of the user's amounts, by stream part and batch number. A batch that is
+// reread after a crash has the same number and sums, so merging is idempotent.
 type amounts map[string]map[int]int64
 
-// merge returns the batches of both records. It must not change them, because the cache may still use them.
+// merge returns the union of both records. It must not modify them, because the cache may still use them.
 func merge(before, from amounts) amounts {
 	all := amounts{}
 	for _, one := range []amounts{before, from} {
@@ -59,15 +58,15 @@ func merge(before, from amounts) amounts {
 // total is the content of a user's file.
 type total struct {
 	Amount     int64
-	Generation uint64         // the last generation that was added
-	Batches    map[string]int // by part: the last batch that was added
+	Generation uint64         // last generation added
+	Batches    map[string]int // last batch added, by part
 }
 
-// write adds the record of a completion to the user's file. A completion may be executed twice, and a batch may be in
-// the records of two generations. So write skips generations and batches that the file already has.
+// write adds a completion's record to the user's file. A completion may be executed twice, and a batch may
+// appear in two generations, so write skips generations and batches that the file already includes.
 func write(dir, user string, done client.Completion, record amounts) error {
-	// Two processes may execute the same completion at the same time, if the first one has lost its session and does
-	// not know it yet. The lock on this file lets them read and write the total one after the other.
+	// Two processes may execute the same completion concurrently if the first has not yet noticed that it lost
+	// its session. The file lock serializes their updates.
 	guard, err := os.OpenFile(filepath.Join(dir, user+".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
@@ -115,14 +114,13 @@ type worker struct {
 	cache       *client.Cache[amounts]
 	part, parts int
 	batch       int // number of lines in a batch
-	every       int // number of batches after which the position is stored
+	every       int // number of batches between checkpoints
 }
 
-// position returns the key that holds the number of the last batch whose sums are merged into the records of the
-// cluster.
+// position returns the key that stores the checkpoint: the last batch whose sums are merged into the cluster.
 func (w *worker) position() string { return fmt.Sprintf("worker:%d/%d", w.part, w.parts) }
 
-// run reads this part of the stream. It skips the batches up to the stored position.
+// run processes the worker's part of the stream, resuming after the checkpoint.
 func (w *worker) run(ctx context.Context, input string) error {
 	done, err := w.c.Redis().Get(ctx, w.position()).Int()
 	if err != nil && !errors.Is(err, redis.Nil) {
@@ -178,8 +176,8 @@ func (w *worker) run(ctx context.Context, input string) error {
 	return w.checkpoint(ctx, batch-1)
 }
 
-// checkpoint merges all sums of this process into the records of the cluster, and then stores the position. In this order a
-// crash between the two steps loses nothing: the batches are read again.
+// checkpoint flushes the cache to the cluster and then stores the position. A crash between the two steps loses
+// nothing: the batches are reread.
 func (w *worker) checkpoint(ctx context.Context, batch int) error {
 	if err := w.cache.ExpireAll(ctx); err != nil {
 		return err
@@ -187,8 +185,7 @@ func (w *worker) checkpoint(ctx context.Context, batch int) error {
 	return w.c.Redis().Set(ctx, w.position(), batch, 0).Err()
 }
 
-// drain waits until the records of all users are written. Meanwhile p executes completions that dead processes have
-// left.
+// drain waits until all users' records are written. Meanwhile p executes completions left by dead processes.
 func (w *worker) drain(ctx context.Context, p *client.Process) error {
 	for {
 		keys, err := w.c.Redis().Keys(ctx, "phonon_*").Result()
@@ -210,9 +207,9 @@ func main() {
 	addrs := flag.String("addrs", "127.0.0.1:6379", "`HOST:PORT[,HOST:PORT]` of nodes")
 	input := flag.String("input", "", "`FILE` with lines \"user amount\"")
 	out := flag.String("out", ".", "`DIRECTORY` for the totals")
-	part := flag.Int("part", 0, "the part of the lines that this process takes, from 0")
-	parts := flag.Int("parts", 1, "how many parts there are")
-	ttl := flag.Duration("ttl", 5*time.Second, "after what silence this process is taken for dead")
+	part := flag.Int("part", 0, "index of this worker's part of the input, from 0")
+	parts := flag.Int("parts", 1, "total number of parts")
+	ttl := flag.Duration("ttl", 5*time.Second, "session TTL: how long until an unresponsive worker is considered dead")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

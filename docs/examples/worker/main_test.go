@@ -22,8 +22,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestTotalsAreExactDespiteWorkerCrashes checks that the total of each user is the sum of the user's amounts in the input. Of eight
-// workers, two are killed and started again, and another one is suspended until its session has ended.
+// Each user's total must equal the sum of the user's input amounts. Of eight workers, two are killed and
+// restarted, and one is suspended until its session expires.
 func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 	const workers, lines, users = 8, 24_000, 60
 	dir := t.TempDir()
@@ -40,7 +40,7 @@ func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // it takes half a minute if no other program uses the processors
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // takes 30 s on an idle machine
 	defer cancel()
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -83,13 +83,13 @@ func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	// far waits until the stored position of a part is at least the given batch.
+	// awaitBatch waits until the checkpoint of a part reaches batch.
 	awaitBatch := func(part, batch int) {
 		t.Helper()
 		if err := proctest.Until(ctx, func() error {
 			n, err := cl.Redis().Get(ctx, fmt.Sprintf("worker:%d/%d", part, workers)).Int()
 			if err == nil && n < batch {
-				err = fmt.Errorf("part %d has come to %d", part, n)
+				err = fmt.Errorf("part %d is at batch %d", part, n)
 			}
 			return err
 		}); err != nil {
@@ -110,7 +110,7 @@ func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 	if err := proctest.Until(ctx, func() error {
 		sessions, err := cl.Admin().Sessions(ctx)
 		if slices.ContainsFunc(sessions, func(s client.SessionInfo) bool { return s.Meta == fmt.Sprintf("worker 7 of %d", workers) }) {
-			err = errors.New("the session of the worker that was stopped goes on")
+			err = errors.New("the suspended worker's session has not expired")
 		}
 		return err
 	}); err != nil {

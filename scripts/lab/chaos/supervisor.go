@@ -160,7 +160,7 @@ func (k *supervisor) checkExit(code int) (asked bool) {
 }
 
 // lateStop is the log message of a node that exceeded its shutdown deadline.
-const lateStop = "the node did not stop in time: the process ends as it is, which loses nothing"
+const lateStop = "graceful stop timed out; exiting anyway, which loses no data"
 
 // expected reports whether an injected fault explains the exit reason that the process logged.
 func (k *supervisor) expected(why, reason string) bool {
@@ -266,10 +266,10 @@ func (k *supervisor) signal(pid int, sig syscall.Signal) {
 }
 
 // exitMessages are the log messages that announce an exit. Other errors may be logged after them.
-var exitMessages = []string{"fatal: the process ends", "the node cannot start", lateStop, left}
+var exitMessages = []string{"fatal error; exiting", "failed to start node", lateStop, left}
 
 // left is the log message of a node that exits because it has left the cluster. It is not an error.
-const left = "the process ends"
+const left = "exiting after leaving the cluster"
 
 // exitReason returns the error with which a process exited or, failing that, its last logged error. It reads
 // the log from offset from.

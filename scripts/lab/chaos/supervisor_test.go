@@ -12,14 +12,14 @@ import (
 )
 
 func TestExitReasonComesFromLatestProcessLog(t *testing.T) {
-	before := `{"level":"ERROR","msg":"fatal: the process ends","error":"input/output error"}` + "\n"
+	before := `{"level":"ERROR","msg":"fatal error; exiting","error":"input/output error"}` + "\n"
 	for _, c := range []struct{ name, log, want string }{
 		{"nothing", "", "nothing was logged"},
 		{"no error", `{"level":"INFO","msg":"leading"}` + "\n", "nothing was logged"},
 		{"an error", `{"level":"ERROR","msg":"a","error":"b"}` + "\n" + `{"level":"ERROR","msg":"c","error":"d"}` + "\nno JSON\n", "c: d"},
-		{"an error after the fatal one", `{"level":"ERROR","msg":"fatal: the process ends","error":"it has hung"}` + "\n" + `{"level":"ERROR","msg":"a","error":"b"}`,
-			"fatal: the process ends: it has hung"},
-		{"a node that has left", `{"level":"INFO","msg":"the process ends","reason":"this node has left the cluster"}`, "the process ends: this node has left the cluster"},
+		{"an error after the fatal one", `{"level":"ERROR","msg":"fatal error; exiting","error":"it has hung"}` + "\n" + `{"level":"ERROR","msg":"a","error":"b"}`,
+			"fatal error; exiting: it has hung"},
+		{"a node that has left", `{"level":"INFO","msg":"exiting after leaving the cluster","reason":"this node has left the cluster"}`, "exiting after leaving the cluster: this node has left the cluster"},
 	} {
 		file := filepath.Join(t.TempDir(), "log")
 		if err := os.WriteFile(file, []byte(before+c.log), 0o600); err != nil {
@@ -51,10 +51,10 @@ func TestSupervisorSendsSIGTERMOnlyOnce(t *testing.T) {
 
 func TestExitIsExpectedOnlyIfReasonMatchesFault(t *testing.T) {
 	const (
-		eio     = "fatal: the process ends: group a: writing the log in /d failed: input/output error"
-		noStart = "the node cannot start: /d/node.json: sync /d/node.json.tmp: input/output error"
-		hangs   = "fatal: the process ends: group a: writing the log in /d has hung for 10s: the disk does not answer"
-		noSpace = "fatal: the process ends: group a: trimming the log in /d failed: 1.wal: no space left on device"
+		eio     = "fatal error; exiting: group a: writing the log in /d failed: input/output error"
+		noStart = "failed to start node: /d/node.json: sync /d/node.json.tmp: input/output error"
+		hangs   = "fatal error; exiting: group a: writing the log in /d has hung for 10s: the disk does not answer"
+		noSpace = "fatal error; exiting: group a: trimming the log in /d failed: 1.wal: no space left on device"
 	)
 	for _, c := range []struct {
 		impairments impairment
