@@ -44,10 +44,10 @@ func (b backend) serving() (r *route.Router, errReply resp.Value) {
 }
 
 // BatchKey separates calls that cannot be sent as one request, or that would delay the rest of their batch.
-func (b backend) BatchKey(calls []command.Call) (lane redisproto.BatchKey) {
+func (b backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	r, _ := b.serving()
 	if r == nil || slices.ContainsFunc(calls, b.n.localReads.WaitsForIntent) {
-		return lane
+		return key
 	}
 	group, kind := r.BatchKey(calls)
 	s := b.n.state.Load()
@@ -170,8 +170,8 @@ func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []i
 	return b.n.broker.Publish(ctx, messages)
 }
 
-func (b backend) QueryNodes(ctx context.Context, question [][]byte) []resp.Value {
-	return b.n.broker.Query(ctx, question)
+func (b backend) QueryNodes(ctx context.Context, args [][]byte) []resp.Value {
+	return b.n.broker.Query(ctx, args)
 }
 
 // rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If

@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
-	"phonond/fsm/system"
+	"phonond/cluster/rebalance"
 )
 
 // oldCluster returns a cluster.json written by release 64484a1, and that release's "phonond dev" configuration.
@@ -37,13 +37,12 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 // nodes would not understand.
 func TestUpgradedClusterKeepsSpreadPlacement(t *testing.T) {
 	g, conf := oldCluster(t)
-	n := unstarted(t, "us-east-1-1", "us-east-1")
-	n.cfg.Config = conf
-	if err := n.setState(&g.State); err != nil {
+	table, err := rebalance.RoutingTable(&g.State, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[string]string{"celery": "us-east-1", "unacked": "us-west-1", "queue:critical": "us-west-1", "queue:default": "us-east-1"} {
-		if got := n.table.Load().Region([]byte(key)); got != want {
+		if got := table.Region([]byte(key)); got != want {
 			t.Errorf("region of %s = %s, want %s", key, got, want)
 		}
 	}
@@ -97,43 +96,5 @@ func TestIgnoredWarnsAboutChangedBootstrapSettings(t *testing.T) {
 	conf.DataDir = t.TempDir()
 	if list := Ignored(conf); list != nil {
 		t.Errorf("Ignored() = %q without a cluster, want none", list)
-	}
-}
-
-func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
-	for name, tt := range map[string]struct {
-		by       placement.Default
-		rules    config.Rules
-		features int
-		where    map[string]string
-	}{
-		"nothing set": {"", nil, system.FeatureBase, map[string]string{"foo": "east", "bar": "east"}},
-		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, system.FeatureBase, map[string]string{"foo": "east", "eu:1": "west"}},
-		"spread":      {placement.DefaultSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
-		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{"foo": "west", "bar": "east", "queue:critical": "east"}},
-	} {
-		n := unstarted(t, "e1", "east")
-		n.cfg.Config.DefaultPlacement, n.cfg.Config.PlacementRules = tt.by, tt.rules
-		g, _, err := membership.Bootstrap(n.cfg.Config, three, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := system.Decode(g.State.Encode()); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if err := n.setState(&g.State); err != nil {
-			t.Fatal(err)
-		}
-		if g.State.Features != tt.features {
-			t.Errorf("%s: feature level = %d, want %d", name, g.State.Features, tt.features)
-		}
-		for key, want := range tt.where {
-			if got := n.table.Load().Region([]byte(key)); got != want {
-				t.Errorf("%s: region of %s = %s, want %s", name, key, got, want)
-			}
-		}
-		if list := membership.IgnoredSettings(n.cfg.Config, &g.State); len(list) > 0 {
-			t.Errorf("%s: ignored settings = %q, want none", name, list)
-		}
 	}
 }

@@ -2,11 +2,15 @@ package admin
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
+	"phonond/cluster/metrics"
+	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -107,7 +111,7 @@ func (c *Commands) groups([][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func showReplica(g *health.GroupView, r *health.ReplicaView) resp.Value {
+func showReplica(g *health.GroupView, r *health.Report) resp.Value {
 	suffrage, condition, lag, contact := "learner", r.State, int64(-1), int64(-1)
 	if r.Voter {
 		suffrage = "voter"
@@ -143,6 +147,40 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 				list = append(list, resp.Fields("group", g.Name, "node", r.Node, "index", r.Applied, "digest", fmt.Sprintf("%016x", r.Digest)))
 			}
 		}
+	}
+	return resp.List(list...)
+}
+
+// PHONON.HISTORY [SINCE unix-time]
+func (c *Commands) history(args [][]byte) resp.Value {
+	since := int64(0)
+	if len(args) > 1 {
+		n, err := strconv.ParseInt(string(args[len(args)-1]), 10, 64)
+		if len(args) != 3 || !strings.EqualFold(string(args[1]), "SINCE") || err != nil || n < 0 {
+			return resp.ErrSyntax
+		}
+		since = n
+	}
+	replies := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
+	var list []resp.Value
+	for _, node := range c.Membership.Nodes() {
+		h, answered := replies[node.ID]
+		if !answered {
+			continue // it is down, or runs an older release
+		}
+		var series, events []resp.Value
+		for _, s := range h.Series {
+			values := make([]resp.Value, len(s.Values))
+			for i, v := range s.Values {
+				values[i] = resp.Int64(v)
+			}
+			series = append(series, resp.Fields("what", s.What, "group", s.Group, "values", resp.List(values...)))
+		}
+		for _, e := range h.Events {
+			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
+		}
+		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(metrics.SampleInterval/time.Second),
+			"series", resp.List(series...), "events", resp.List(events...)))
 	}
 	return resp.List(list...)
 }

@@ -37,8 +37,8 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 		lines = append(lines, "the keys move back only once all groups are writable or recovered: "+why+". "+whileBlocked)
 	}
 	for _, g := range groups {
-		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r health.ReplicaView) bool { return r.Region == g.Home })
-		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r health.ReplicaView) bool { return r.Reported }) {
+		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r health.Report) bool { return r.Region == g.Home })
+		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r health.Report) bool { return r.Reported }) {
 			lines = append(lines, fmt.Sprintf("keys that move back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
 		}
 	}
@@ -52,7 +52,7 @@ const whileBlocked = "Until then, each key is served by its current group, excep
 func blockingGroups(groups []health.GroupView) string {
 	var reasons []string
 	for _, g := range groups {
-		i := slices.IndexFunc(g.Replicas, func(r health.ReplicaView) bool { return r.Node == g.Leader })
+		i := slices.IndexFunc(g.Replicas, func(r health.Report) bool { return r.Node == g.Leader })
 		full := 0
 		for _, r := range g.Replicas {
 			if r.Voter && r.Space.Level == storage.SpaceFull {

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
 	"phonond/cluster/mirror"
 	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
@@ -96,6 +96,12 @@ func (c *InfoCommands) infoServer() []redisproto.Field {
 		field("run_id", c.RunID), field("tcp_port", port), field("server_time_usec", now.UnixMicro()), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
 		field("executable", executable), field("config_file", ""),
 	}
+}
+
+// processUsage holds the process's memory and CPU usage.
+type processUsage struct {
+	resident, machine int64 // bytes; 0 if unknown
+	system, user      time.Duration
 }
 
 // infoMemory reports the memory of the whole process, not only of the dataset.
@@ -214,25 +220,14 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
 	var sizes [fsm.Databases]struct{ keys, expires, ttls int64 }
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, name := range c.owners() {
-		wg.Go(func() {
-			replies, err := router.Run(ctx, name, fsm.Call("KEYSPACE"))
-			if err != nil || replies[0].IsError() {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for _, db := range replies[0].Elems { // database, keys, keys with a TTL, mean TTL
-				size := &sizes[db.Elems[0].Int]
-				size.keys += db.Elems[1].Int
-				size.expires += db.Elems[2].Int
-				size.ttls += db.Elems[2].Int * db.Elems[3].Int
-			}
-		})
+	for _, reply := range tasks.Map(c.owners(), func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
+		for _, db := range reply.Elems { // database, keys, keys with a TTL, mean TTL
+			size := &sizes[db.Elems[0].Int]
+			size.keys += db.Elems[1].Int
+			size.expires += db.Elems[2].Int
+			size.ttls += db.Elems[2].Int * db.Elems[3].Int
+		}
 	}
-	wg.Wait()
 	var list []redisproto.Field
 	for db, s := range sizes {
 		if s.keys > 0 {

@@ -62,9 +62,9 @@ func (c *InfoCommands) shards() []shard {
 }
 
 // members returns the shard's nodes, the leader first.
-func (s *shard) members() []health.ReplicaView {
+func (s *shard) members() []health.Report {
 	list := slices.Clone(s.Replicas)
-	slices.SortStableFunc(list, func(a, b health.ReplicaView) int {
+	slices.SortStableFunc(list, func(a, b health.Report) int {
 		switch {
 		case a.Node == s.Leader:
 			return -1

@@ -28,7 +28,7 @@ type InfoCommands struct {
 	Peers   *rpc.Peers
 	Survey  *health.Survey
 	Router  func() *route.Router   // returns nil until the node is running
-	Nodes   func() []system.Node   // with their latest addresses, sorted by region
+	Nodes   func() []system.Node   // all nodes with their latest addresses, sorted by region
 	Gossip  func() []gossip.Member // the nodes as seen by gossip
 	Process func() (now redisproto.Memory, peak, limit int64)
 }

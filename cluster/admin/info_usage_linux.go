@@ -8,12 +8,6 @@ import (
 	"time"
 )
 
-// processUsage is what the process uses of its machine.
-type processUsage struct {
-	resident, machine int64 // bytes; 0 if unknown
-	system, user      time.Duration
-}
-
 func readUsage() (u processUsage) {
 	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if fields := bytes.Fields(text); len(fields) > 1 {

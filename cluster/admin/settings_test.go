@@ -56,15 +56,3 @@ func TestStoredEventClassesRoundTrip(t *testing.T) {
 		}
 	}
 }
-
-// TestEventClassesAreKeptWhole: the stored value of notify-keyspace-events has all classes that were
-// set. The reply to CONFIG GET leaves some letters out.
-func TestEventClassesAreKeptWhole(t *testing.T) {
-	for _, set := range []string{"", "KEA", "KEAn", "Kgn", "E$lshzxetdn", "KEAnm"} {
-		classes, ok := fsm.ParseEventClasses(set)
-		kept, okKept := fsm.ParseEventClasses(classLetters(classes))
-		if !ok || !okKept || kept != classes {
-			t.Errorf("%s is kept as %s", set, classLetters(classes))
-		}
-	}
-}

@@ -122,7 +122,7 @@ func (c *Commands) configProblem() string {
 
 // badConfigs returns the nodes that would fail to restart with their current files. Older releases are not checked.
 func (c *Commands) badConfigs() (list []health.NeededNode) {
-	if c.CheckConfig == nil { // the nodes run in one process, and have no files
+	if c.CheckConfig == nil { // a dev cluster runs in one process without configuration files
 		return nil
 	}
 	replies := rpc.CallAllJSON[string](c.Peers, "config", nil)

@@ -82,7 +82,7 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 
 // noLeaderAdvice explains what to do about a group without a leader.
 func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.GroupView) string {
-	hasData := slices.ContainsFunc(g.Replicas, func(r health.ReplicaView) bool { return r.Reported && r.LastLog > 0 })
+	hasData := slices.ContainsFunc(g.Replicas, func(r health.Report) bool { return r.Reported && r.LastLog > 0 })
 	if from := state.Group(g.Name); from != nil && from.RecoveredFrom != "" && !hasData {
 		if node := placement.ReplicaNode(from.RecoveredFrom); slices.Contains(g.UnreachableNodes, node) {
 			return fmt.Sprintf("it was recovered from the replica of node %s, which no other node has copied yet; restart %s with its old data directory, or check the network if it is running; if it is lost, restore a backup", node, node)

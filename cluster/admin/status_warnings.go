@@ -34,9 +34,9 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView) (lis
 		list = append(list, replicaWarnings(state, &g)...)
 		list = append(list, leaderWarnings(state, groups, &g)...)
 	}
-	if refusals := c.Membership.Rejections.Load(); refusals != nil {
-		for _, addr := range slices.Sorted(maps.Keys(*refusals)) {
-			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*refusals)[addr]))
+	if rejections := c.Membership.Rejections.Load(); rejections != nil {
+		for _, addr := range slices.Sorted(maps.Keys(*rejections)) {
+			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*rejections)[addr]))
 		}
 	}
 	list = append(list, c.migrationWarnings(state, groups)...)

@@ -6,11 +6,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Uptime returns the time since the machine was started, with the time for which it has slept.
+// Uptime returns the time since boot, including time spent suspended.
 func Uptime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic(err) // every Linux that Go runs on has this clock
+		panic(err) // every kernel that Go supports has CLOCK_BOOTTIME
 	}
 	return time.Duration(t.Nano())
 }

@@ -6,5 +6,5 @@ import "time"
 
 var started = time.Now()
 
-// Uptime returns the time since the process was started. It may stop while the machine sleeps.
+// Uptime returns the time since the process started. It may not advance while the machine is suspended.
 func Uptime() time.Duration { return time.Since(started) }

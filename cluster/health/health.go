@@ -25,9 +25,9 @@ const (
 	legacyMaxLag = 1000
 )
 
-// Report is the input to [Evaluate] for one replica.
+// Report is what a [Survey] has learned about one replica.
 type Report struct {
-	Node         string
+	Node, Region string
 	Voter        bool
 	Unreachable  bool // the node did not respond to the evaluating node
 	Reported     bool // the node returned the status of this replica

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -131,27 +132,20 @@ func (p *Probes) problems() (list []Problem) {
 func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*group.Status {
 	ctx, cancel := context.WithTimeout(p.Tasks.Ctx, leaderTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	queried, leaders := map[string]bool{"": true}, map[string]*group.Status{}
+	nodes := map[string]bool{}
 	for _, g := range groups {
-		id := g.Leader()
-		if queried[id] {
-			continue
-		}
-		queried[id] = true
-		wg.Go(func() {
-			all, _ := p.Survey.Node(ctx, id) // without a response, readiness is unknown
-			mu.Lock()
-			defer mu.Unlock()
-			for i := range all {
-				if all[i].Serving {
-					leaders[all[i].Group] = &all[i]
-				}
-			}
-		})
+		nodes[g.Leader()] = true
 	}
-	wg.Wait()
+	delete(nodes, "")
+	leaders := map[string]*group.Status{}
+	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []group.Status {
+		all, _ := p.Survey.Node(ctx, id) // without a response, readiness is unknown
+		return all
+	})...) {
+		if s.Serving {
+			leaders[s.Group] = &s
+		}
+	}
 	return leaders
 }
 

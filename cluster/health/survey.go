@@ -2,13 +2,16 @@ package health
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
+	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/fsm"
 	"phonond/fsm/system"
 )
 
@@ -23,22 +26,13 @@ type Survey struct {
 	Paused func() error
 }
 
-// ReplicaView is the status of one replica, as reported by its node.
-type ReplicaView struct {
-	Node, Region string
-	Voter        bool
-	group.Status // zero unless Reported
-	Reported     bool
-	Unreachable  bool // the node did not respond; if neither flag is set, it has not opened the replica yet
-}
-
 // GroupView is the status of a group, assembled from the reports of its replicas.
 type GroupView struct {
 	Name, Home, Leader string
 	Term, Epoch        uint64
 	LastLog            uint64 // the leader's last log index
 	Token              uint64 // the highest fencing token on any replica
-	Replicas           []ReplicaView
+	Replicas           []Report
 	Voters, DownVoters []string // the current voters, and those of them that did not report
 	UnreachableNodes   []string // all unreachable nodes of the cluster, with or without a replica of this group
 	Removed            []string // nodes that have a replica but were removed from the cluster
@@ -91,7 +85,8 @@ func (s *Survey) Groups() []GroupView {
 		for _, id := range ids {
 			g.add(state, id, statuses)
 		}
-		g.evaluate(gated)
+		g.Health = Evaluate(g.Name, g.Leader, g.Replicas)
+		g.Health.RejectAll(gated)
 		if err := s.Paused(); err != nil {
 			g.Health.RejectWrites(fmt.Sprintf("node %s: %v", s.Peers.Self, err))
 		}
@@ -103,7 +98,7 @@ func (s *Survey) Groups() []GroupView {
 // add adds a node's replica to the view.
 func (g *GroupView) add(state *system.State, id string, statuses map[string][]group.Status) {
 	all, up := statuses[id]
-	r := ReplicaView{Node: id, Voter: slices.Contains(g.Voters, id), Unreachable: !up}
+	r := Report{Node: id, Voter: slices.Contains(g.Voters, id), Unreachable: !up}
 	if node := state.Node(id); node != nil {
 		r.Region = node.Region
 	} else {
@@ -114,6 +109,7 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]gr
 			r.Status, r.Reported = s, true
 		}
 	}
+	r.Opening = up && !r.Reported
 	g.Replicas = append(g.Replicas, r)
 	g.Epoch = max(g.Epoch, r.Epoch)
 	g.Token = max(g.Token, r.Token)
@@ -148,17 +144,6 @@ func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]group.S
 		}
 	}
 	return latest
-}
-
-// evaluate sets Health once all replicas have been added. gated is why the group rejects client commands, or
-// nil.
-func (g *GroupView) evaluate(gated error) {
-	reports := make([]Report, len(g.Replicas))
-	for i, r := range g.Replicas {
-		reports[i] = Report{Node: r.Node, Voter: r.Voter, Unreachable: r.Unreachable, Reported: r.Reported, Opening: !r.Unreachable && !r.Reported, Status: r.Status}
-	}
-	g.Health = Evaluate(g.Name, g.Leader, reports)
-	g.Health.RejectAll(gated)
 }
 
 // Spare returns how many more voters can fail before no leader can be elected. It is negative if quorum is
@@ -205,4 +190,64 @@ func (g *GroupView) WhyNoLease() string {
 		why += " yet, which takes a moment after a leader change"
 	}
 	return why
+}
+
+// NodeWarnings returns a warning for each node that is out of memory, or that pauses or rejects its clients.
+func NodeWarnings(groups []GroupView) (list []string) {
+	seen := map[string]bool{}
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if !r.Reported || seen[r.Node] {
+				continue
+			}
+			seen[r.Node] = true
+			if r.MemoryFull {
+				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so any group that it leads "+
+					"rejects writes with OOM: delete keys, or raise max_memory on all nodes", r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20))
+			}
+			if r.ClientRefusal != "" {
+				list = append(list, fmt.Sprintf("node %s: %s", r.Node, r.ClientRefusal))
+			}
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// CheckCommand returns an error unless every node confirms that it supports a command, and none can roll back
+// to a release that does not. A node exits if it finds an unknown command in its log.
+func (s *Survey) CheckCommand(command string) error {
+	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
+		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
+		return struct{}{}, err
+	})
+	state := s.State.Load()
+	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { _, ok := know[id]; return ok })
+	if len(missing) > 0 {
+		slices.Sort(missing)
+		return fmt.Errorf("all nodes must be up and run a release that supports this; these do not answer or run an older release: %s", strings.Join(missing, ", "))
+	}
+	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
+}
+
+// knows handles the "knows" RPC. It answers no with an error, because that is also what releases without the
+// RPC return. Release b77a793 queries phonon.restore|hold before an in-place restore, whose held phase this
+// node honors: see package backup.
+func knows(command []byte) error {
+	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
+		return errors.New("unsupported command")
+	}
+	return nil
+}
+
+// LastToken returns the highest fencing token of any group that any reachable node has seen.
+func (s *Survey) LastToken() (last uint64) {
+	for _, replicas := range s.Nodes() {
+		for _, r := range replicas {
+			if r.Group != placement.System { // it issues no tokens, though it has a token epoch
+				last = max(last, r.Token)
+			}
+		}
+	}
+	return last
 }

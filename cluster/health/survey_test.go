@@ -47,15 +47,15 @@ func TestAdviceNeverSuggestsRestartingRemovedNodes(t *testing.T) {
 }
 
 func TestLeaseWarningNamesVotersThatGrantNoLease(t *testing.T) {
-	voter := func(node string, unreachable, leases bool) ReplicaView {
-		return ReplicaView{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: group.Status{Leases: leases}}
+	voter := func(node string, unreachable, leases bool) Report {
+		return Report{Node: node, Voter: true, Unreachable: unreachable, Reported: !unreachable, Status: group.Status{Leases: leases}}
 	}
-	for want, others := range map[string][]ReplicaView{
+	for want, others := range map[string][]Report{
 		"these do not answer: a2, a3":                                {voter("a2", true, false), voter("a3", true, false), voter("a4", false, true)},
 		"these do not answer: a2; these do not have the setting: a3": {voter("a2", true, false), voter("a3", false, false)},
 		"a lease yet, which takes a moment after a leader change":    {voter("a2", false, true), voter("a3", false, true)},
 	} {
-		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), ReplicaView{Node: "b1", Unreachable: true})}
+		g := &GroupView{Leader: "a1", Replicas: append(others, voter("a1", false, true), Report{Node: "b1", Unreachable: true})}
 		if why := g.WhyNoLease(); !strings.HasSuffix(why, want) {
 			t.Errorf("WhyNoLease() = %q, want suffix %q", why, want)
 		}

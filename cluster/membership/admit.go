@@ -87,7 +87,7 @@ func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.St
 	if old == nil || old.Identity == node.Identity {
 		return "", true
 	}
-	m.Learn(*old) // it may have joined a moment ago
+	m.Learn(*old) // the old process may have joined too recently to be in the address book
 	if addr, up := m.upWith(node.ID, old.Identity); up {
 		a.Rejected = fmt.Sprintf("node %s is up at %s with its data directory: give the new node another id", node.ID, addr)
 		return "", false

@@ -1,10 +1,15 @@
 package membership
 
 import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
+	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 )
 
@@ -30,4 +35,78 @@ func (m *Membership) CompleteChanges() {
 		}
 		back.check(m)
 	}
+}
+
+// RaiseLevel raises the feature level to the highest one that all nodes support.
+func (m *Membership) RaiseLevel() {
+	level := m.Supported("")
+	if level < system.FeatureMembers || level <= m.State.Load().Features {
+		return
+	}
+	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { metadata.RaiseFeatureLevel(s, level); return nil })
+	switch {
+	case err != nil:
+		m.Log.Warn("failed to raise the feature level", "error", err)
+	case s.Features >= level: // otherwise an operator has just put the upgrade on hold
+		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", level)
+	}
+}
+
+// Supported returns the highest feature level that all nodes support, ignoring the node named lost, if any.
+func (m *Membership) Supported(lost string) int {
+	return m.Levels(lost).Supported(m.State.Load(), lost)
+}
+
+// Levels queries the feature level that each node supports, skipping the node named lost.
+func (m *Membership) Levels(lost string) metadata.FeatureLevels {
+	return rpc.CallAll(m.Peers, func(ctx context.Context, node string) (int, error) {
+		switch node {
+		case lost:
+			return 0, metadata.ErrStarting
+		case m.Self().ID:
+			return system.Features, nil
+		}
+		return rpc.CallJSON[int](ctx, m.Peers, node, "features", nil)
+	})
+}
+
+// rejoinWatcher tracks which nodes are up during a recovery.
+type rejoinWatcher struct {
+	up      []string // at the previous check
+	planned []string // the nodes that were up when the recovered groups were last planned
+}
+
+// check replans the recovered groups when nodes have returned. A node must be up at two consecutive checks,
+// because one that has just started may still exit.
+func (b *rejoinWatcher) check(m *Membership) {
+	s := m.State.Load()
+	if !slices.ContainsFunc(s.Groups, func(g system.Group) bool { return g.RecoveredFrom != "" }) {
+		*b = rejoinWatcher{}
+		return
+	}
+	replies := m.Survey.Nodes()
+	now := slices.Sorted(maps.Keys(replies))
+	steady := slices.Equal(now, b.up)
+	if b.up = now; !steady || !slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) }) {
+		return
+	}
+	generations := map[string]uint64{} // of the groups that are serving again
+	for _, r := range slices.Concat(slices.Collect(maps.Values(replies))...) {
+		if spec := s.Group(r.Group); spec != nil && r.Serving {
+			generations[r.Group] = spec.RecoveryGen
+		}
+	}
+	if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
+		for _, g := range s.Groups {
+			if generation, leads := generations[g.Name]; g.RecoveredFrom != "" && (!leads || generation != g.RecoveryGen) {
+				return fmt.Errorf("group %s is not serving yet", g.Name)
+			}
+		}
+		return metadata.ReplanRecovered(s, now, m.Config.Mirror.Has)
+	}); err != nil {
+		m.Log.Warn("failed to assign replicas of the recovered groups to the nodes that are up", "error", err)
+		return
+	}
+	b.planned = now
+	m.Log.Info("assigned replicas of the recovered groups to the nodes that are up", "up", now)
 }

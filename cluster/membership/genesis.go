@@ -60,15 +60,9 @@ func Bootstrap(conf *config.Config, nodes []system.Node, users map[string]string
 // range, which every release understands.
 func placeKeys(s *system.State, conf *config.Config) {
 	regions := conf.Homes()
-	deal := func(regions []string) (ranges []system.Slots) {
-		for _, r := range placement.Slots(regions) {
-			ranges = append(ranges, system.Slots(r))
-		}
-		return ranges
-	}
-	s.Slots = deal(regions[:1])
+	s.Slots = metadata.SlotRanges(regions[:1])
 	if conf.DefaultPlacement == placement.DefaultSpread {
-		s.Slots = deal(regions)
+		s.Slots = metadata.SlotRanges(regions)
 	}
 	for _, r := range conf.PlacementRules {
 		if r.Region == placement.Everywhere && !slices.Contains(regions, r.Region) {
@@ -77,7 +71,7 @@ func placeKeys(s *system.State, conf *config.Config) {
 		}
 		s.Rules = append(s.Rules, system.Rule(r))
 		if r.Region == "" {
-			s.Spread, s.Features = deal(regions), max(s.Features, system.FeatureSpread)
+			s.Spread, s.Features = metadata.SlotRanges(regions), max(s.Features, system.FeatureSpread)
 		}
 	}
 	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older releases reject this configuration

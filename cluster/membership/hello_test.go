@@ -45,7 +45,7 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 	}
 }
 
-// newGenesis returns the genesis of a three-node cluster.
+// made returns the genesis of a three-node cluster.
 func made(t *testing.T) *Genesis {
 	t.Helper()
 	g, _, err := Bootstrap(unstarted(t, three[0]).Config, three, nil)

@@ -89,7 +89,7 @@ func GossipMember(s system.Node) gossip.Member {
 	}
 }
 
-// Nodes returns the nodes of the cluster, sorted by region and id, with the last address that is known
+// Nodes returns the nodes of the cluster, sorted by region and id, with the last known address
 // of each.
 func (m *Membership) Nodes() []system.Node {
 	state := m.State.Load()

@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -58,28 +58,20 @@ func (s *State) AwaitAll(ctx context.Context, epoch uint64) (missing []string) {
 func (s *State) Propagate(ctx context.Context, epoch uint64) (missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, FollowTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	for _, node := range s.Load().Nodes {
-		if node.ID == s.Peers.Self {
-			continue
-		}
-		wg.Go(func() {
-			if _, err := s.Peers.Call(ctx, node.ID, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
-				s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up", "other", node.ID, "error", err)
-				mu.Lock()
-				defer mu.Unlock()
-				missing = append(missing, node.ID)
+	others := slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
+	missing = tasks.Map(append(others, s.Peers.Self), func(node string) string {
+		if node == s.Peers.Self {
+			if !s.Await(ctx, epoch) {
+				return node
 			}
-		})
-	}
-	applied := s.Await(ctx, epoch)
-	wg.Wait()
-	if !applied {
-		missing = append(missing, s.Peers.Self)
-	}
+		} else if _, err := s.Peers.Call(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
+			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up", "other", node, "error", err)
+			return node
+		}
+		return ""
+	})
 	slices.Sort(missing)
-	return missing
+	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
 }
 
 // Handlers returns the RPC handlers of this package by method name.

@@ -149,13 +149,18 @@ func CancelMigration(s *system.State, mirrors HasMirror) error {
 }
 
 // spreadSlots divides the slots among the groups that are homed in their own region.
-func spreadSlots(s *system.State) (ranges []system.Slots) {
+func spreadSlots(s *system.State) []system.Slots {
 	var groups []string
 	for _, region := range s.Homes() {
 		if s.Group(region).Home == region {
 			groups = append(groups, region)
 		}
 	}
+	return SlotRanges(groups)
+}
+
+// SlotRanges divides the slots evenly among groups.
+func SlotRanges(groups []string) (ranges []system.Slots) {
 	for _, r := range placement.Slots(groups) {
 		ranges = append(ranges, system.Slots(r))
 	}

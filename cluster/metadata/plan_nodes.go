@@ -163,7 +163,7 @@ func revoke(s *system.State, n system.Node) {
 	s.Revoked = s.Revoked[max(len(s.Revoked)-maxRevoked, 0):]
 }
 
-// assignNumber gives a node's replica of a group a number that has never been used.
+// number gives a node's replica of a group a number that has never been used.
 func number(s *system.State, g *system.Group, node string) {
 	g.Numbers = maps.Clone(g.Numbers)
 	if g.Numbers == nil {

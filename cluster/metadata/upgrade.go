@@ -8,7 +8,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// UpgradeHeldSetting, while not empty, holds an upgrade open: the feature level is not raised, so nodes can
+// UpgradeHeldSetting holds an upgrade open while it is not empty: the feature level is not raised, so nodes can
 // still roll back. Every release stores it, but only those that support [system.FeatureChunks] honor it.
 const UpgradeHeldSetting = "upgrade-held"
 

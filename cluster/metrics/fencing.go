@@ -11,7 +11,7 @@ import (
 // reference.
 type FencingRejects struct{ atomic.Int64 }
 
-// Observe counts the replies that report a loss.
+// Observe counts the replies that report a lost lock, permit or reference.
 func (f *FencingRejects) Observe(calls []command.Call, replies []resp.Value) {
 	for i, c := range calls {
 		v := replies[i]

@@ -19,7 +19,7 @@ const (
 // Missing marks a value that was not measured, because the node was down or the series did not apply.
 const Missing = -1
 
-// SeriesKey identifies a series. Group is "" for node-wide series.
+// Name identifies a series. Group is "" for node-wide series.
 type Name struct {
 	What  string `json:"what"`
 	Group string `json:"group"`

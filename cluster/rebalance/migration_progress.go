@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"phonond/cluster/placement"
 	"phonond/cluster/rpc"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -30,12 +30,7 @@ func (m *Migrator) Progress(move uint64) Progress {
 
 func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 	names := m.State.Load().RegionNames()
-	states := make([]resp.Value, len(names))
-	var wg sync.WaitGroup
-	for i, name := range names {
-		wg.Go(func() { states[i] = m.Router().RunOne(ctx, 0, name, "move.state") })
-	}
-	wg.Wait()
+	states := tasks.Map(names, func(name string) resp.Value { return m.Router().RunOne(ctx, 0, name, "move.state") })
 	p := Progress{Least: fsm.AllSlots, Idle: true}
 	for i, v := range states {
 		done := 0

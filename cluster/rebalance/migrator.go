@@ -138,13 +138,7 @@ func (m *Migrator) send(name string, c command.Call) (resp.Value, error) {
 
 // forEach calls f concurrently for each group, and joins the errors.
 func forEach(names []string, f func(name string) error) error {
-	errs := make([]error, len(names))
-	var running sync.WaitGroup
-	for i, name := range names {
-		running.Go(func() { errs[i] = f(name) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
+	return errors.Join(tasks.Map(names, f)...)
 }
 
 // resolveRecovered completes the last migration in locally led groups that were recovered from a state before
@@ -153,9 +147,9 @@ func (m *Migrator) resolveRecovered(s *system.State) {
 	if s.LastMigration == 0 {
 		return
 	}
-	settled := *s
-	settled.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
-	text := encodePlan(&settled)
+	final := *s
+	final.Migration = &system.Migration{KeyPlacement: s.KeyPlacement()}
+	text := encodePlan(&final)
 	for name, g := range m.Groups() {
 		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
 			continue

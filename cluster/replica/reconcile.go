@@ -196,7 +196,7 @@ func (m *Manager) fullyReplicated(name string) bool {
 	}
 	for _, g := range m.Survey.Groups() {
 		if g.Name == name {
-			return g.Leader != "" && !slices.ContainsFunc(g.Replicas, func(r health.ReplicaView) bool {
+			return g.Leader != "" && !slices.ContainsFunc(g.Replicas, func(r health.Report) bool {
 				return r.Unreachable || r.Node == g.Leader && (!r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas()))
 			})
 		}

@@ -42,3 +42,14 @@ func (m *Mutex) Lock() {
 
 // Unlock releases m.
 func (m *Mutex) Unlock() { <-m.held }
+
+// Map calls f concurrently for each item, waits for all calls, and returns their results in the order of items.
+func Map[T, R any](items []T, f func(T) R) []R {
+	results := make([]R, len(items))
+	var wg sync.WaitGroup
+	for i, item := range items {
+		wg.Go(func() { results[i] = f(item) })
+	}
+	wg.Wait()
+	return results
+}

@@ -3,12 +3,14 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
+	"phonond/cluster/metadata"
 	"phonond/cluster/route"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -103,25 +105,34 @@ func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value 
 // sumOfGroups runs one command per group concurrently. It replies with the sum of the replies, or with an error
 // if any group fails.
 func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
-	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex
-		total = resp.Int(0)
-	)
-	for group, args := range calls {
-		wg.Go(func() {
-			reply := c.Router().RunOne(c.Peers.Ctx, 0, group, args...)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case total.IsError():
-			case reply.IsError():
-				total = reply
-			default:
-				total.Int += reply.Int
-			}
-		})
+	run := func(group string) resp.Value { return c.Router().RunOne(c.Peers.Ctx, 0, group, calls[group]...) }
+	total := resp.Int(0)
+	for _, reply := range tasks.Map(slices.Sorted(maps.Keys(calls)), run) {
+		if reply.IsError() {
+			return reply
+		}
+		total.Int += reply.Int
 	}
-	wg.Wait()
 	return total
+}
+
+// PHONON.RAISE-TOKENS token
+func (c *Commands) raiseTokens(args [][]byte) resp.Value {
+	token, err := strconv.ParseUint(string(args[1]), 10, 64)
+	if err != nil {
+		return resp.ErrNotInteger
+	}
+	return c.raiseTokensAbove(token)
+}
+
+// raiseTokensAbove makes every group issue fencing tokens above last, the highest token of another cluster.
+func (c *Commands) raiseTokensAbove(last uint64) resp.Value {
+	token, err := fsm.TokensAbove(last)
+	if err != nil {
+		return resp.Err("ERR " + err.Error())
+	}
+	if err := metadata.CheckFeatureLevel(c.State.Load(), metadata.RequiredFeatureLevel(fsm.RaiseTokens)); err != nil {
+		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
+	}
+	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(token, 10))
 }

@@ -246,7 +246,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 // reopen ends a restore and opens the gate, unless the restore was stopped. It returns the epoch of the
 // resulting metadata.
 func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
-	defer c.loads.begin(id)() // before the look at the id: see followUntil
+	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
 	if reply := c.checkLoading(id); reply.IsError() {
 		return 0, reply
 	}

@@ -28,7 +28,7 @@ const (
 	maxID     = 32
 )
 
-// inPlaceStep is the progress of an in-place restore.
+// Step is the progress of an in-place restore.
 type Step string
 
 const (

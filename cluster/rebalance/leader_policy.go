@@ -9,6 +9,75 @@ import (
 	"phonond/cluster/storage"
 )
 
+// transferBackoff is the delay between attempts to give up leadership. Each attempt blocks writes.
+const transferBackoff = 10 * time.Second
+
+// ShedUnfit transfers leadership to voters with more free space while the local disk is low or full. A node in
+// a witness region always transfers: it may be elected after a leader fails, but it may be small and far from
+// all clients.
+func (l *Leader) ShedUnfit() {
+	notBefore := map[string]time.Time{}
+	for l.Tasks.Pause(checkInterval, false) {
+		level := l.Space().Level
+		witness := slices.Contains(l.State.Load().Witnesses, l.Region)
+		if level == storage.SpaceOK && !witness {
+			continue
+		}
+		for name, g := range l.Groups() {
+			if !g.IsLeader() || time.Now().Before(notBefore[name]) {
+				continue
+			}
+			target, err := l.pickTarget(g, l.State.Load().Group(name).Leaders, max(level, storage.SpaceLow)-1)
+			if err != nil {
+				continue
+			}
+			l.Log.Warn("transferring leadership because this node is a witness or low on disk space", "group", name, "to", target, "disk", level, "witness", witness)
+			l.transferTo(g, target)
+			notBefore[name] = time.Now().Add(transferBackoff)
+		}
+	}
+}
+
+// PreferHome transfers locally led groups back to their home region, until the node stops. It does so
+// immediately if this node is the group's first leader since startup, and otherwise once a home voter has been
+// healthy for HomeDelay.
+func (l *Leader) PreferHome() {
+	notBefore := map[string]time.Time{} // by group
+	for l.Tasks.Pause(checkInterval, false) {
+		for name, g := range l.Groups() {
+			if !g.IsLeader() || l.Region == l.State.Load().Group(name).Home {
+				delete(notBefore, name)
+				continue
+			}
+			target := l.homeTarget(name, g)
+			if _, known := notBefore[name]; target == "" || !known && !g.IsFirstLeader() {
+				notBefore[name] = time.Now().Add(l.HomeDelay)
+			}
+			if time.Now().Before(notBefore[name]) {
+				continue
+			}
+			l.Log.Info("transferring leadership back to the home region", "group", name, "to", target)
+			l.transferTo(g, target)
+			// Even a failed attempt blocks writes, so do not retry immediately.
+			notBefore[name] = time.Now().Add(l.HomeDelay)
+		}
+	}
+}
+
+// homeTarget returns the best transfer target in the group's home region, or "" if there is none.
+func (l *Leader) homeTarget(name string, g *group.Group) string {
+	state := l.State.Load()
+	spec := state.Group(name)
+	var home []string
+	for _, id := range spec.Leaders {
+		if node := state.Node(id); node != nil && node.Region == spec.Home {
+			home = append(home, id)
+		}
+	}
+	target, _ := l.pickTarget(g, home, storage.SpaceOK)
+	return target
+}
+
 const (
 	// maxDiskWait is how long clients may be kept waiting solely by the leader's disk before it transfers
 	// leadership to a voter with a clearly faster one.
