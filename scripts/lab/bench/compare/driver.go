@@ -165,7 +165,7 @@ func (c *connection) receive() (replied bool, err error) {
 		return false, nil
 	}
 	if !bytes.HasPrefix(c.reply, []byte(c.requests[c.next%len(c.requests)].reply)) {
-		return false, fmt.Errorf("the reply to %q is %q", c.sent, c.reply)
+		return false, fmt.Errorf("unexpected reply to %q: %q", c.sent, c.reply)
 	}
 	c.next++
 	return true, nil

@@ -10,7 +10,7 @@ require (
 	go.etcd.io/etcd/server/v3 v3.7.2
 	go.uber.org/zap v1.27.1
 	golang.org/x/sys v0.50.0
-	phonond v0.0.0-00010101000000-000000000000
+	phonond v0.0.0
 )
 
 require (
@@ -68,5 +68,8 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	gopkg.in/natefinch/lumberjack.v2 v2.2.1 // indirect
 	k8s.io/utils v0.0.0-20260108192941-914a6e750570 // indirect
+	phonond/scripts/lab v0.0.0
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
+
+replace phonond/scripts/lab => ../..

@@ -126,7 +126,7 @@ func (s *syncs) contention(ctx context.Context) error {
 		return err
 	}
 	if got, err := s.rdb.Get(ctx, "redsync:count").Result(); err != nil || got != strconv.Itoa(workers*rounds) {
-		return fmt.Errorf("the counter is %q (%v)", got, err)
+		return fmt.Errorf("increments under the mutex were lost: counter = %q (%v)", got, err)
 	}
 	return nil
 }

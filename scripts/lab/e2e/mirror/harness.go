@@ -142,7 +142,7 @@ func (l *harness) caughtUp(ctx context.Context) error {
 				continue
 			}
 			if writers++; s.state != "ok" || s.lag > 0 || s.waiting > 0 {
-				return fmt.Errorf("%s copies %s to the target of %s: %s, %d entries behind, %d keys wait; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
+				return fmt.Errorf("writer %s of group %s for the mirror of %s: state %s, %d entries behind, %d keys pending; last error: %q", s.node, s.group, s.region, s.state, s.lag, s.waiting, s.err)
 			}
 		}
 		if want := l.groups * len(l.targets); writers != want {
