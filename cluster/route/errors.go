@@ -101,8 +101,8 @@ func ErrorReply(err error) resp.Value {
 var (
 	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
 	// The partial errors are for commands that some groups have already applied.
-	errPartialMigrating = resp.Err("TIMEOUT some keys of this command are being moved to another region, and only the others were changed")
-	errPartialRestoring = resp.Err("TIMEOUT some keys of this command are being restored, and only those in other regions were changed")
+	errPartialMigrating = resp.Err("TIMEOUT partially applied: some keys of this command are being moved to another region, and only the others were changed")
+	errPartialRestoring = resp.Err("TIMEOUT partially applied: some keys of this command are being restored, and only the keys in other regions were changed")
 )
 
 // noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix

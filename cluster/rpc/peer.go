@@ -83,7 +83,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	l.next++
 	id = l.next
 	if len(l.pending) == 0 && l.conn != nil {
-		l.conn.seen = time.Now() // an idle peer is not a silent one
+		l.conn.seen = time.Now() // the peer was idle, so its silence starts only now
 	}
 	l.expectReply()
 	start := l.queued

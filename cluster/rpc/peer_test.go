@@ -16,7 +16,7 @@ import (
 
 // sendCall sends a call frame with a raw payload and returns a channel for the reply.
 func sendCall(p *Peers, to, text string) <-chan Reply {
-	got := make(chan Reply, 2) // room for a second answer, which would be a bug
+	got := make(chan Reply, 2) // a second reply would be a bug, but must not block
 	p.Peer(to).send(frameCall, func(b []byte) []byte { return append(b, text...) }, func(a Reply) { got <- a })
 	return got
 }

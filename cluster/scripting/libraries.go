@@ -59,7 +59,7 @@ func (c *Commands) Command() redisproto.Command {
 	}
 }
 
-// Handlers returns the answers to what these commands ask other nodes.
+// Handlers returns the RPC handlers that these commands call on other nodes.
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
 		// the longest-running function on this node
@@ -86,7 +86,7 @@ func (c *Commands) change(ctx context.Context, change func(list []system.Library
 		case errReply.IsError():
 			return replyError{errReply}
 		case size > system.MaxLibraries:
-			return replyError{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, at most %d are possible", size, system.MaxLibraries))}
+			return replyError{resp.Err(fmt.Sprintf("ERR the libraries would take %d bytes together, the limit is %d", size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
 			metadata.RaiseFeatureLevel(s, level)
