@@ -338,8 +338,8 @@ var All = []Defect{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
 		File: "cluster/replica/recovery.go",
 		Edits: []Edit{{
-			"		if metadata.Outdated(s, name, g.Replica()) {\n",
-			"		if metadata.Outdated(s, name, g.Replica()) && false {\n",
+			"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n",
+			"		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n",
 		}},
 		Faults: "recover", MaxSeeds: 50,
 	},
@@ -347,7 +347,7 @@ var All = []Defect{
 		Name: "empty-replica-wins", What: "cluster metadata from before a recovery makes a node discard a recovered replica",
 		File: "cluster/replica/reconcile.go",
 		Edits: []Edit{{
-			"	case old != nil && !metadata.Outdated(s, spec.Name, old.Replica()):",
+			"	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()):",
 			"	case false:",
 		}},
 		Faults: "recover", MaxSeeds: 200,
@@ -367,7 +367,7 @@ var All = []Defect{
 		Sign: `may-restart approved`,
 		File: "cluster/health/health.go",
 		Edits: []Edit{{
-			"		if !r.Voter || r.away {\n",
+			"		if !r.Voter || r.down {\n",
 			"		if true {\n",
 		}},
 		Faults: "may-restart", MaxSeeds: 20,
