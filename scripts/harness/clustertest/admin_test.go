@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/config"
 )
 
-// admin connects the client package to a node.
+// admin returns an admin client for a node, and a function that closes it.
 func (c *Cluster) admin(to string, protocol int) (client.Admin, func()) {
 	c.t.Helper()
 	cl, err := c.Operator(to, protocol)
@@ -23,9 +23,9 @@ func (c *Cluster) admin(to string, protocol int) (client.Admin, func()) {
 	return cl.Admin(), func() { cl.Redis().Close() }
 }
 
-// TestAdminViews reads the reports for operators with the client package, from every node and in
-// both protocols. Every field has to be parsed.
-func TestAdminViews(t *testing.T) {
+// TestAdminClientParsesAllReports reads the admin reports with the Go client, from every node and in both RESP2
+// and RESP3, and checks every field.
+func TestAdminClientParsesAllReports(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		c.CheckDigests() // so every replica has applied an entry
 		for i, to := range c.Names() {
@@ -105,9 +105,9 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 	}
 }
 
-// TestAdminSeesWhatIsWrong: the reports show a node that is down, and a leader outside its home
-// region.
-func TestAdminSeesWhatIsWrong(t *testing.T) {
+// TestAdminReportsShowCrashedNode checks that an invalid leadership transfer is rejected, and that the member,
+// group and status reports show a crashed node.
+func TestAdminReportsShowCrashedNode(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin, done := c.admin("west-1", 3)
 		defer done()
@@ -155,8 +155,8 @@ func TestAdminSeesWhatIsWrong(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestInfoIsWhatToolsRead parses INFO as tools do: sections with lines name:value.
-func TestInfoIsWhatToolsRead(t *testing.T) {
+// TestInfoHasFieldsThatToolsParse parses INFO as monitoring tools do, into sections of name:value lines.
+func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
@@ -226,9 +226,9 @@ func TestInfoIsWhatToolsRead(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestLoadingUntilTheClusterIsFound: a node that cannot reach the others answers LOADING, but
+// TestNodeRepliesLoadingUntilClusterForms checks that a node that cannot reach its peers replies LOADING, but
 // executes commands that need no cluster.
-func TestLoadingUntilTheClusterIsFound(t *testing.T) {
+func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 2}, Region{"west", 1})
 		c.Start("east-1")
@@ -255,9 +255,9 @@ func TestLoadingUntilTheClusterIsFound(t *testing.T) {
 	})
 }
 
-// TestMaxMemory: a leader without free memory still executes commands that need no more, whichever
-// node the client is connected to.
-func TestMaxMemory(t *testing.T) {
+// TestMaxMemoryRejectsOnlyAllocatingCommands checks that a leader above maxmemory still executes commands that
+// do not allocate, whichever node the client is connected to.
+func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client(c.Leader("east"))
 		defer cl.Close()
@@ -282,7 +282,7 @@ func TestMaxMemory(t *testing.T) {
 				t.Errorf("%s: %+v", step[0], v)
 			}
 		}
-		// The memory of other nodes makes no difference: the leader refuses the transaction.
+		// The client's node has free memory, but the leader rejects the transaction.
 		far := c.Client("west-2")
 		defer far.Close()
 		for _, want := range []string{"EXECABORT Transaction discarded because of: " + oom, ""} {
@@ -302,9 +302,9 @@ func TestMaxMemory(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestOneRedisForClients: by default a node does not claim to be a Redis Cluster. A client that is
-// configured for Redis Cluster still finds the node that leads the keys.
-func TestOneRedisForClients(t *testing.T) {
+// TestNodeReportsStandaloneModeByDefault checks that a node does not claim to be a Redis Cluster, and that a
+// Redis Cluster client still finds the leader.
+func TestNodeReportsStandaloneModeByDefault(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
@@ -326,15 +326,15 @@ func TestOneRedisForClients(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestClusterViews: with resp.cluster_enabled any node describes the cluster to tools, in the forms
-// of Redis Cluster.
-func TestClusterViews(t *testing.T) {
+// TestClusterCommandsDescribeTopology checks that with resp.cluster_enabled, every node describes the cluster
+// in Redis Cluster's formats.
+func TestClusterCommandsDescribeTopology(t *testing.T) {
 	enabled := func(c *config.Config) { Spread(c); c.RESP.ClusterEnabled = true }
 	configured(t, enabled, func(t *testing.T, c *Cluster) {
 		for _, region := range []string{"east", "west"} { // the first leader may be in the other region
 			c.Transfer(region, region+"-1")
 		}
-		time.Sleep(time.Second) // the leaders tell the other nodes
+		time.Sleep(time.Second) // for the leaders to announce themselves
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			if text := cl.Do("CLUSTER", "INFO").Str; !strings.Contains(text, "cluster_enabled:1\r\n") || !strings.Contains(text, "cluster_state:ok\r\n") ||

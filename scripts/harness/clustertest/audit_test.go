@@ -21,7 +21,8 @@ const consolePort = 8379
 
 func withConsole(c *config.Config) { c.HTTP.Listen = addr(c.Node, consolePort) }
 
-// browse returns a page of a node's console, or where a form leads, and the address of the browser. The user's password is "pw".
+// browse requests a console page as user, with the password "pw", or posts form if it is not nil. It returns
+// the body followed by the redirect target, and the browser's address.
 func (c *Cluster) browse(node, user, path string, form url.Values) (text, from string) {
 	c.t.Helper()
 	conn, err := c.Net.Host("browser", "").Dial(context.Background(), addr(node, consolePort))
@@ -51,7 +52,8 @@ func (c *Cluster) browse(node, user, path string, form url.Values) (text, from s
 	return string(body) + to, conn.LocalAddr().String()
 }
 
-// login makes a user with the password "pw", and returns its connection to a node.
+// login creates a user with the password "pw", and returns a connection to node that is authenticated as that
+// user.
 func (c *Cluster) login(node, user, rules string) *Client {
 	c.t.Helper()
 	client := c.Client(node)
@@ -63,7 +65,7 @@ func (c *Cluster) login(node, user, rules string) *Client {
 	return client
 }
 
-// audited returns the events of all nodes that name a user, as "user address what".
+// auditEvents returns the audit events of all nodes, each as "user address command".
 func audited(admin *Client) (list []string) {
 	for _, node := range admin.Do("PHONON.HISTORY").Elems {
 		for _, e := range node.Field("events").Elems {
@@ -75,8 +77,9 @@ func audited(admin *Client) (list []string) {
 	return list
 }
 
-// TestAuditLog: each administrative or destructive command is recorded once, with its user, address and outcome, and without secrets.
-func TestAuditLog(t *testing.T) {
+// TestAuditLogRecordsAdminCommands checks that each administrative or destructive command is recorded once,
+// with its user, address and outcome, and without secrets.
+func TestAuditLogRecordsAdminCommands(t *testing.T) {
 	configured(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -165,8 +168,9 @@ func TestAuditLog(t *testing.T) {
 	}, Region{"us", 3})
 }
 
-// TestEveryAdminCommandIsAudited sends each administrative command as a user without rights. The two lists name the commands whose rows
-// depart from the default, so that each exception is a decision.
+// TestEveryAdminCommandIsAudited sends each administrative command as a user without permissions. The two
+// patterns list the commands that are not audited and those whose arguments are not hidden, so that each
+// exception is deliberate.
 func TestEveryAdminCommandIsAudited(t *testing.T) {
 	queries := regexp.MustCompile(`^(acl\|(getuser|list|users|dryrun|save|log)|client\|(list|no-evict)|config\|get|module\|list|slowlog\|(get|len)|` +
 		`latency\|(doctor|graph|histogram|history|latest)|save|bgsave|bgrewriteaof|lastsave|role|pfselftest|lock\.audit|` +
@@ -187,7 +191,7 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 				n = 2 - n // with options
 			}
 			args = append(args, slices.Repeat([]string{"s3cret"}, int(n)-len(args))...)
-			time.Sleep(time.Second) // within the limit for denied commands
+			time.Sleep(time.Second) // to stay within the rate limit for logging denied commands
 			said := len(c.Logs())
 			guest.Do(args...)
 			log := c.Logs()[said:]
@@ -201,7 +205,7 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 	}, Region{"us", 1})
 }
 
-// shows reports whether a text occurs anywhere in a reply.
+// replyContains reports whether text occurs anywhere in a reply.
 func shows(v resp.Value, text string) bool {
 	return strings.Contains(v.Str, text) || slices.ContainsFunc(v.Elems, func(e resp.Value) bool { return shows(e, text) })
 }

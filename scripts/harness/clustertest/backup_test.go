@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// job returns a job of phononctl that asks a node.
+// backupJob returns a backup job that is connected to a node, as phononctl creates it.
 func (c *Cluster) job(to string) (j *backup.Job, done func()) {
 	c.t.Helper()
 	cl, err := c.Operator(to, 0)
@@ -26,7 +26,7 @@ func (c *Cluster) job(to string) (j *backup.Job, done func()) {
 	return &backup.Job{Client: cl}, func() { cl.Close() }
 }
 
-// save makes a backup through a node.
+// save writes a backup to w through a node.
 func (c *Cluster) save(via string, w io.Writer) (backup.Summary, error) {
 	j, done := c.job(via)
 	defer done()
@@ -46,7 +46,7 @@ func (c *Cluster) fill(client *Client, size int) (keys int) {
 	return 60
 }
 
-// checkFilled checks that the keys from fill are still there.
+// checkFilled checks that the keys written by fill still exist.
 func (c *Cluster) checkFilled(client *Client, keys int) {
 	c.t.Helper()
 	for i := range keys {
@@ -56,8 +56,8 @@ func (c *Cluster) checkFilled(client *Client, keys int) {
 	}
 }
 
-// pair runs a test with two clusters in virtual time: one that spreads its keys over two regions, and an empty one of
-// another shape.
+// withTwoClusters runs a test with two clusters in virtual time: one that spreads its keys over two regions,
+// and an empty one with a single region.
 func pair(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -71,8 +71,9 @@ func pair(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 	})
 }
 
-// TestRestoreIntoAnotherShape also checks that locks are still held, and that later tokens are higher.
-func TestRestoreIntoAnotherShape(t *testing.T) {
+// TestRestoreIntoDifferentTopology checks that a restore keeps all keys and held locks, and that later fencing
+// tokens are higher.
+func TestRestoreIntoDifferentTopology(t *testing.T) {
 	pair(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
@@ -89,9 +90,9 @@ func TestRestoreIntoAnotherShape(t *testing.T) {
 		if at := old.Do("PHONON.STATUS").Field("last_backup").Int; at != s.TimeMs/1000 {
 			t.Errorf("the cluster says that the last backup was made at %d, want %d", at, s.TimeMs/1000)
 		}
-		lost := old.Do("LOCK.ACQUIRE", "after", "me", "60000").Elems[0].Int // the backup does not know this token
+		lost := old.Do("LOCK.ACQUIRE", "after", "me", "60000").Elems[0].Int // a token granted after the backup
 
-		time.Sleep(11 * time.Second) // the lock lasts for ten, which begin anew
+		time.Sleep(11 * time.Second) // longer than the lock's TTL, which restarts at the restore
 		j, done := to.job("solo-1")
 		defer done()
 		r, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
@@ -118,7 +119,7 @@ func TestRestoreIntoAnotherShape(t *testing.T) {
 	})
 }
 
-// broken fails after some bytes.
+// failingReader fails after a number of bytes.
 type broken struct {
 	*bytes.Reader
 	left int
@@ -134,8 +135,9 @@ func (b *broken) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestInterruptedRestore: clients must not see half of a backup. The next restore begins anew.
-func TestInterruptedRestore(t *testing.T) {
+// TestInterruptedRestoreStaysInvisible checks that clients never see a partial restore, and that the next
+// restore starts over.
+func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 	pair(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -172,7 +174,7 @@ func TestInterruptedRestore(t *testing.T) {
 			t.Errorf("%d keys after the cancel", v.Int)
 		}
 		half()
-		to.Crash("solo-2") // the id of the restore is in the state of the cluster
+		to.Crash("solo-2") // the restore's ID is replicated, so it survives a restart
 		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they shut out clients during the restore: solo-2") {
 			t.Errorf("with a node down: %v", err)
 		}
@@ -192,7 +194,7 @@ func TestInterruptedRestore(t *testing.T) {
 	})
 }
 
-// hooked calls f after some bytes.
+// hookedReader calls f after a number of bytes.
 type hooked struct {
 	*bytes.Reader
 	left int
@@ -208,9 +210,9 @@ func (h *hooked) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestCancelWhileLoading: either the cancel wins, and nothing of the backup stays, or the restore, and all of it does.
-// Meanwhile there is no backup of the cluster, which would replace a good one.
-func TestCancelWhileLoading(t *testing.T) {
+// TestCancelDuringRestoreIsAtomic checks that either the cancellation wins and no key remains, or the restore
+// wins and all do. A backup during the restore must fail, because it could replace a good one.
+func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 	pair(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -223,7 +225,7 @@ func TestCancelWhileLoading(t *testing.T) {
 		j, done := to.job("solo-1")
 		defer done()
 		wins := map[bool]int{}
-		for part := 2; part < 10; part++ { // the later the cancel, the more likely is it that the restore wins
+		for part := 2; part < 10; part++ { // the later the cancellation, the more likely the restore wins
 			cancelled := make(chan string, 1)
 			in := &hooked{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
 				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
@@ -248,8 +250,8 @@ func TestCancelWhileLoading(t *testing.T) {
 	})
 }
 
-// TestTwoRestoresAtOnce: one of them wins, and the cluster has its keys once.
-func TestTwoRestoresAtOnce(t *testing.T) {
+// TestOnlyOneConcurrentRestoreSucceeds also checks that no key is restored twice.
+func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 	pair(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -284,7 +286,7 @@ func TestTwoRestoresAtOnce(t *testing.T) {
 	})
 }
 
-// between calls f between the first and the second block.
+// hookedBuffer calls f between the first and the second write.
 type between struct {
 	bytes.Buffer
 	f func()
@@ -298,9 +300,9 @@ func (b *between) Write(p []byte) (int, error) {
 	return b.Buffer.Write(p)
 }
 
-// TestBackupDuringAChangeOfLeader: the content stays with the node that led the group at the beginning. Without that
-// node there is no backup.
-func TestBackupDuringAChangeOfLeader(t *testing.T) {
+// TestBackupSurvivesLeadershipTransfer checks that a backup keeps reading from the node that led the group when
+// it started, and fails if that node crashes.
+func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()

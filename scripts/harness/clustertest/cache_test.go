@@ -14,7 +14,7 @@ import (
 	"phonond/client"
 )
 
-// written keeps the records that a cache has executed, in order, each as "name:updates".
+// recorder collects the records that a cache has executed, in order, each as "name:updates".
 type written struct {
 	mu   sync.Mutex
 	list []string
@@ -55,10 +55,9 @@ func (w *written) got() string {
 	return strings.Join(w.list, " ")
 }
 
-// TestCacheKeepsWhatIsUsed: if there are too many records, the one that was not used for the
-// longest time is removed. Others are removed at the end of their soft or hard sessions, and the
-// rest when the cache is closed.
-func TestCacheKeepsWhatIsUsed(t *testing.T) {
+// TestCacheEvictsByLRUAndExpiry checks that a full cache evicts the least recently used record, that other
+// records are evicted at their soft or hard expiry, and the rest on Close.
+func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{})
@@ -124,9 +123,9 @@ func TestCacheKeepsWhatIsUsed(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheWhenFunctionsFail: a record that cannot be executed is tried again, and its name is
-// reported. If a record cannot be read, its local copy stays, and the error is returned at once.
-func TestCacheWhenFunctionsFail(t *testing.T) {
+// TestCacheHandlesExecuteAndDecodeErrors checks that a record whose Execute fails is retried and reported by
+// name. If a record cannot be decoded, the local copy is kept and the error is returned immediately.
+func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{TTL: 4 * time.Second})
@@ -176,8 +175,8 @@ func TestCacheWhenFunctionsFail(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheWaitsForWhatItExecutes: Close waits for records that are being executed.
-func TestCacheWaitsForWhatItExecutes(t *testing.T) {
+// TestCacheCloseWaitsForExecute checks that Close waits for records that are being executed.
+func TestCacheCloseWaitsForExecute(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{})

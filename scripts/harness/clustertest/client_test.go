@@ -15,12 +15,11 @@ import (
 	"phonond/client"
 )
 
-// shaky breaks a connection at one of so many writes. The data may have arrived or not, and there
-// is no reply.
+// flakyNet breaks a connection at random writes. The data may or may not arrive, and there is no reply.
 type shaky struct {
 	mu  sync.Mutex
 	rnd *rand.Rand
-	one int // one in so many writes; 0 for none
+	one int // one in this many writes fails; 0 for none
 }
 
 func (s *shaky) wrap(conn net.Conn) (net.Conn, error) { return shakyConn{conn, s}, nil }
@@ -51,9 +50,9 @@ func (c shakyConn) Write(b []byte) (int, error) {
 	return 0, errors.New("the connection is broken")
 }
 
-// TestWhatIsGivenUpIsGivenBack: a process stops waiting for locks, permits and references at random
-// moments, over connections that break. What it does not hold must be free soon after.
-func TestWhatIsGivenUpIsGivenBack(t *testing.T) {
+// TestAbandonedAcquireLeaksNothing cancels acquisitions of locks, permits and references at random times, over
+// flaky connections. Whatever the process does not hold must be released soon after.
+func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("west")
 		c.Net.Latency("process", "east", 10*time.Millisecond)
@@ -127,9 +126,9 @@ func TestWhatIsGivenUpIsGivenBack(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheOverBrokenConnections: each update that Set has accepted is executed exactly once, even
-// if a reply was lost or nobody waited for it, and while new updates arrive.
-func TestCacheOverBrokenConnections(t *testing.T) {
+// TestCacheExecutesOnceOverFlakyConnections checks that each update that Set accepted is executed exactly once,
+// despite lost replies, cancelled calls and concurrent updates.
+func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
 		update := merging
@@ -159,7 +158,7 @@ func TestCacheOverBrokenConnections(t *testing.T) {
 						mu.Unlock()
 					}
 					if rnd.IntN(5) == 0 {
-						cache.Expire(ctx, name) // it may fail, then the cache tries again in the background
+						cache.Expire(ctx, name) // on failure, the cache retries in the background
 					}
 					cancel()
 				}
@@ -197,9 +196,9 @@ func TestCacheOverBrokenConnections(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWhatIsAlwaysInUseIsWritten: two processes hold a reference in turns, so that there always is
-// one. The updates are written all the same.
-func TestWhatIsAlwaysInUseIsWritten(t *testing.T) {
+// TestCacheExecutesRecordThatIsAlwaysReferenced checks that updates are executed at their hard expiry although
+// the application holds a reference throughout.
+func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{})
@@ -245,9 +244,9 @@ func TestWhatIsAlwaysInUseIsWritten(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestProcessInAnOutage: while no node can be reached, a process is in jeopardy. Its locks stay
-// valid until its session ends. Then everything is lost for good, and a new process begins.
-func TestProcessInAnOutage(t *testing.T) {
+// TestProcessEntersJeopardyDuringOutage checks that a process is in jeopardy while no node is reachable. Its
+// locks stay valid until its session expires. Then they are lost for good, and a new process can acquire them.
+func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		const ttl = 10 * time.Second
 		ctx := context.Background()
@@ -266,7 +265,7 @@ func TestProcessInAnOutage(t *testing.T) {
 			if !errors.Is(err, client.ErrSessionLost) {
 				t.Error(err)
 			}
-			p.Close(ctx) // as programs do at their end
+			p.Close(ctx) // as an application does on exit
 			close(closed)
 		}})
 		if err != nil {
@@ -289,7 +288,7 @@ func TestProcessInAnOutage(t *testing.T) {
 			for _, name := range c.Names() {
 				c.Net.Cut("process", name)
 			}
-			operator.Do("LOCK.FORCE", "forced", fmt.Sprint(forced.Token())) // the process cannot be notified of it
+			operator.Do("LOCK.FORCE", "forced", fmt.Sprint(forced.Token())) // the process cannot be notified
 			time.Sleep(d)
 			c.Net.HealAll()
 		}
@@ -337,9 +336,9 @@ func TestProcessInAnOutage(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionOutlivesASilentNode: the node of the process stops answering without closing
-// connections, while the application uses all other connections.
-func TestSessionOutlivesASilentNode(t *testing.T) {
+// TestSessionSurvivesUnresponsiveNode partitions the process from its node without closing connections, while
+// the application occupies the whole connection pool.
+func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{TTL: 5 * time.Second})
@@ -376,9 +375,9 @@ func TestSessionOutlivesASilentNode(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestClientThatIsClosed: Close ends the processes of the client, the calls that wait, and all work
-// in the background.
-func TestClientThatIsClosed(t *testing.T) {
+// TestClientCloseStopsProcessesAndWaiters checks that Close stops the client's processes, blocked calls and
+// background work.
+func TestClientCloseStopsProcessesAndWaiters(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{TTL: time.Hour})

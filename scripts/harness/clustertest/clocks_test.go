@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// checkTime compares TIME on all running nodes with the right time.
+// checkTime compares TIME on all running nodes with the true time.
 func (c *Cluster) checkTime(when string) {
 	c.t.Helper()
 	for _, name := range c.Names() {
@@ -33,23 +33,23 @@ func (c *Cluster) checkTime(when string) {
 	}
 }
 
-// warns reports whether PHONON.STATUS of a node has a warning with a text.
+// warns reports whether a node's PHONON.STATUS contains text.
 func (c *Cluster) warns(name, text string) bool {
 	client := c.Client(name)
 	defer client.Close()
 	return strings.Contains(fmt.Sprintf("%+v", client.Do("PHONON.STATUS")), text)
 }
 
-// TestOneClockMovesNobodysTime: the clock of one node after the other is an hour ahead, then behind, while that node
-// leads each group.
-func TestOneClockMovesNobodysTime(t *testing.T) {
+// TestOneWrongClockDoesNotShiftClusterTime sets each node's wall clock an hour ahead, then an hour behind,
+// while that node leads each group.
+func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, wrong := range c.Names() {
 			for _, by := range []time.Duration{time.Hour, -time.Hour} {
 				client := c.Client(wrong)
 				end := time.Now().Add(40 * time.Second).Truncate(time.Second)
 				client.Do("SET", "k", "v", "EXAT", strconv.FormatInt(end.Unix(), 10))
-				c.SetWall(wrong, by) // it jumps while the node may lead
+				c.SetWall(wrong, by) // the node may be the leader during the jump
 				c.checkTime("after a jump")
 				for _, group := range []string{"system", "east"} {
 					c.Transfer(group, wrong)
@@ -79,13 +79,13 @@ func TestOneClockMovesNobodysTime(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// TestTimeAfterADayOff: the time catches up at once when all nodes were off, whoever leads. If the first two clocks
-// differ, it does so when the third node is there.
-func TestTimeAfterADayOff(t *testing.T) {
+// TestClusterTimeCatchesUpAfterDowntime checks that the cluster wall time catches up immediately after all
+// nodes were down, whoever leads. If the first two clocks disagree, it catches up when the third node starts.
+func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 	for _, tt := range []struct {
 		what  string
 		wrong string
-		late  bool // the third node comes later
+		late  bool // the third node starts later
 	}{{"all clocks are right", "", false}, {"one is wrong", "east-1", false}, {"only two are there", "", true}, {"one of two is wrong", "east-1", true}} {
 		t.Run(tt.what, func(t *testing.T) {
 			bubble(t, func(t *testing.T, c *Cluster) {
@@ -115,16 +115,16 @@ func TestTimeAfterADayOff(t *testing.T) {
 					c.WaitReady("east-3")
 					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
 				}
-				time.Sleep(10 * time.Millisecond) // the time moves with the clock of the new leader
+				time.Sleep(10 * time.Millisecond) // the new leader's clock advances the time
 				c.checkTime("after a day off")
 			}, Region{"east", 3})
 		})
 	}
 }
 
-// TestWrongTimeIsSetRight: all clocks were an hour ahead, and were corrected. The time of day follows by a command only,
-// which leaves times to live alone.
-func TestWrongTimeIsSetRight(t *testing.T) {
+// TestClockSetCorrectsClusterTime corrects wall clocks that were all an hour ahead. The cluster wall time
+// follows only on PHONON.CLOCK SET, which leaves TTLs unchanged.
+func TestClockSetCorrectsClusterTime(t *testing.T) {
 	all := func(c *Cluster, by time.Duration) {
 		for _, name := range c.Names() {
 			c.SetWall(name, by)

@@ -10,25 +10,25 @@ import (
 	"phonond/cluster/config"
 )
 
-// bubble runs a test with a cluster in virtual time.
+// withCluster runs a test with a started cluster in virtual time.
 func bubble(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	bubbleOf(t, func(*Cluster) {}, test, regions...)
 }
 
-// spreading does the same with keys spread over all regions.
+// withSpreadKeys is like withCluster, but spreads keys over all regions.
 func spreading(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	configured(t, Spread, test, regions...)
 }
 
-// configured does the same with other settings of the nodes.
+// withConfig is like withCluster, but lets configure change each node's settings.
 func configured(t *testing.T, configure func(*config.Config), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	bubbleOf(t, func(c *Cluster) { c.Configure = configure }, test, regions...)
 }
 
-// bubbleOf does the same with a cluster that is prepared before its nodes start.
+// withSetup is like withCluster, but calls prepare before the nodes start.
 func bubbleOf(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -63,7 +63,7 @@ func TestEveryNodeServesEveryKey(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestIncrementsSurviveTheLossOfLeaders(t *testing.T) {
+func TestIncrementsSurviveLeaderCrashes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		const clients, increments = 8, 60
 		var wg sync.WaitGroup

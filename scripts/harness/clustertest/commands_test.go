@@ -10,10 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestEveryCommandOfRedisIsThereOrListed compares the commands of a node with those of a real
-// server. A command that a node does not have must be in the list of missing commands, and get the
-// reply that Redis gives to an unknown command.
-func TestEveryCommandOfRedisIsThereOrListed(t *testing.T) {
+// TestEveryRedisCommandIsImplementedOrListed compares a node's commands with those of a real Redis. An
+// unimplemented command must be in command.Missing, and get Redis's reply to an unknown command.
+func TestEveryRedisCommandIsImplementedOrListed(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	list, err := proctest.Call(addr, "COMMAND", "LIST")
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The state of a connection also works across nodes: transactions, waiting for keys, subscriptions.
-func TestConnectionsAcrossNodes(t *testing.T) {
+// TestConnectionStateWorksAcrossNodes checks transactions, blocking commands and subscriptions between clients
+// of different nodes.
+func TestConnectionStateWorksAcrossNodes(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		a, b := c.Client("east-1"), c.Client("west-2")
 		defer a.Close()
@@ -74,7 +75,7 @@ func expect(t *testing.T, got []resp.Value, want string) {
 	}
 }
 
-// short returns a short text for a reply.
+// formatReply returns a compact text form of a reply.
 func short(v resp.Value) string {
 	switch v.Kind {
 	case resp.Nil, resp.NilArray:

@@ -9,10 +9,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestCutOffNodeSaysWhatWasNotApplied cuts off one node after the other, while clients of it count in different ways. A write
-// of which the node says that it was not applied must never count. Soon the node says so at once.
-func TestCutOffNodeSaysWhatWasNotApplied(t *testing.T) {
-	ways := map[string][][]string{ // each counts key with its last command
+// TestPartitionedNodeReportsNotApplied partitions each node in turn while its clients increment counters in
+// different ways. A write rejected as not applied must never take effect, and the node must soon fail fast.
+func TestPartitionedNodeReportsNotApplied(t *testing.T) {
+	ways := map[string][][]string{ // the last command of each increments the key
 		"call":        {{"INCR", "call"}},
 		"script":      {{"EVAL", "return redis.call('INCR', KEYS[1])", "1", "script"}},
 		"transaction": {{"MULTI"}, {"INCR", "transaction"}, {"EXEC"}},
@@ -20,7 +20,7 @@ func TestCutOffNodeSaysWhatWasNotApplied(t *testing.T) {
 	}
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, node := range c.Names() {
-			c.Leader("solo") // waits for one
+			c.Leader("solo") // the leader before the partition
 			var clients sync.WaitGroup
 			cut := time.Now().Add(3 * time.Second)
 			for key, commands := range ways {
@@ -51,7 +51,7 @@ func TestCutOffNodeSaysWhatWasNotApplied(t *testing.T) {
 					c.Net.HealAll()
 					var v resp.Value
 					c.Wait("the node to serve", func() bool { v = client.Do("STRLEN", key); return !v.IsError() })
-					time.Sleep(time.Minute) // what is still on its way arrives
+					time.Sleep(time.Minute) // for requests in flight to arrive
 					n := client.Do("INCRBY", key, "0").Int
 					if n < int64(done) || n > int64(done+unknown) || refused < 500 || unknown > 2 {
 						t.Errorf("%s over %s counts %d: %d were done, %d unknown, %d refused", key, node, n, done, unknown, refused)

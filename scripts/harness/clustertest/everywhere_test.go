@@ -15,10 +15,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// westRTT is the round-trip time between the regions of a [localReads] cluster.
+// westRTT is the round-trip time between the regions of an [everywhereCluster].
 const westRTT = 70 * time.Millisecond
 
-// localReads is a cluster whose keys live in the east. The keys with the prefix "config:" are read everywhere.
+// everywhereCluster is a cluster whose keys live in the east. Keys with the prefix "config:" are everywhere
+// keys.
 type localReads struct {
 	*Cluster
 	home    *Client // connected to the leader
@@ -26,7 +27,7 @@ type localReads struct {
 	clients []*Client
 }
 
-// withLocalReads runs a test once the west answers reads itself. prepare may be nil.
+// withEverywhereKeys runs a test once the west serves reads locally. prepare may be nil.
 func withLocalReads(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *localReads)) {
 	t.Helper()
 	bubbleOf(t, func(c *Cluster) {
@@ -56,7 +57,7 @@ func (c *localReads) connect(node string) *Client {
 	return c.clients[len(c.clients)-1]
 }
 
-// follower returns a node in the east that does not lead.
+// follower returns a follower in the east.
 func (c *localReads) follower() string {
 	names := c.Names()
 	return names[slices.IndexFunc(names, func(name string) bool { return name != c.Leader("east") })]
@@ -99,8 +100,9 @@ func (c *Client) latency(commands ...string) time.Duration {
 	return time.Since(began)
 }
 
-// TestLocalReadFollowsAnyObservation: once a client has observed a write in any way, no region returns an older value.
-func TestLocalReadFollowsAnyObservation(t *testing.T) {
+// TestLocalReadSeesAnyObservedWrite checks that once a client has observed a write in any way, no region
+// returns an older value.
+func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 	push := func(client *Client) {
 		if _, err := client.Next(); err != nil {
 			client.t.Error(err)
@@ -155,7 +157,8 @@ func TestLocalReadFollowsAnyObservation(t *testing.T) {
 	})
 }
 
-// TestTransactionIsAtomicDuringPartition: no effect of a transaction is visible while a partitioned leaseholder serves the old value.
+// TestTransactionIsAtomicDuringPartition checks that no effect of a transaction is visible while a partitioned
+// leaseholder serves the old value.
 func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		c.home.run("MSET config:k old version old")
@@ -172,7 +175,8 @@ func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 	})
 }
 
-// TestLockHandOffGuardsEverywhereKey: the next holder of a lock reads what the previous one wrote with its release.
+// TestLockHandOffGuardsEverywhereKey checks that the next holder of a lock reads what the previous holder wrote
+// in the transaction that released it.
 func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
 	const rounds = 5
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
@@ -199,7 +203,8 @@ func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
 	})
 }
 
-// TestSortPatternsSeeOwnWrite: SORT of an everywhere key reads ordinary keys through its patterns.
+// TestSortPatternsSeeOwnWrite checks that SORT of an everywhere key sees the client's own writes to the
+// ordinary keys that its patterns refer to.
 func TestSortPatternsSeeOwnWrite(t *testing.T) {
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		c.home.run("RPUSH config:ids 1 2", "SET weight:2 0")
@@ -225,9 +230,9 @@ func TestSortPatternsSeeOwnWrite(t *testing.T) {
 	})
 }
 
-// TestExpiredKeyStaysExpired: an entry deletes 256 expired keys and only hides the others. A replica that received the last entry
-// late has a clock that lags.
-func TestExpiredKeyStaysExpired(t *testing.T) {
+// TestExpiredEverywhereKeyStaysExpired checks that a replica whose clock lags, because it received the last
+// entry late, does not serve an expired key. An entry deletes at most 256 expired keys and only hides the rest.
+func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 	const ttl = 9 * time.Second
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		var sets []string
@@ -257,7 +262,8 @@ func TestExpiredKeyStaysExpired(t *testing.T) {
 	})
 }
 
-// TestOtherKeysDoNotWaitForEverywhereWrite: commands on ordinary keys take exactly as long as they do alone.
+// TestOtherKeysDoNotWaitForEverywhereWrite checks that commands on ordinary keys are no slower during a write
+// to an everywhere key.
 func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		for _, node := range []string{c.Leader("east"), c.follower()} {
@@ -295,7 +301,8 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 	})
 }
 
-// TestEverywhereWriteAddsOneRoundTrip: also when the log is busy with other writes, at any phase of their replication.
+// TestEverywhereWriteAddsOneRoundTrip checks that a write to an everywhere key costs at most one extra round
+// trip, even while other writes are being replicated.
 func TestEverywhereWriteAddsOneRoundTrip(t *testing.T) {
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		other := c.connect(c.follower())
@@ -334,7 +341,8 @@ func repeat(interval time.Duration, f func()) (stop func()) {
 	}
 }
 
-// TestFullDiskDelaysEverywhereWritesOnce: a replica that reaches the leader but cannot append gets no new lease.
+// TestFullDiskDelaysEverywhereWritesOnce checks that a replica that reaches the leader but cannot append gets
+// no new lease.
 func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 	var full atomic.Bool
 	withLocalReads(t, func(c *Cluster) {
@@ -367,7 +375,8 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 	})
 }
 
-// TestGracefulRestartDoesNotStallEverywhereKeys: nobody waits for the lease of a node that stops. Only writes may wait for a new leader.
+// TestGracefulRestartDoesNotStallEverywhereKeys checks that no request waits for the lease of a node that stops
+// gracefully. Only writes may wait for a new leader.
 func TestGracefulRestartDoesNotStallEverywhereKeys(t *testing.T) {
 	const limit = everywhere.LeaseDuration / 4
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {

@@ -18,7 +18,7 @@ import (
 	"phonond/scripts/harness/simdisk"
 )
 
-// requests returns how many requests a group has applied, according to the statuses.
+// appliedRequests returns how many requests the named group has applied.
 func requests(all []group.Status, name string) int64 {
 	for _, s := range all {
 		if s.Group == name {
@@ -28,8 +28,8 @@ func requests(all []group.Status, name string) int64 {
 	return 0
 }
 
-// entries returns how many entries all replicas of the regions' groups have applied. The system
-// group does not count, because nodes write their addresses there at any time.
+// appliedEntries returns the total number of entries applied by all replicas of the regions' groups. It
+// excludes the system group, to which nodes write their addresses at any time.
 func entries(c *Cluster) (n int64) {
 	for _, name := range c.Names() {
 		if running := c.nodes[name].running.Load(); running != nil {
@@ -43,9 +43,9 @@ func entries(c *Cluster) (n int64) {
 	return n
 }
 
-// TestDeposedLeaderServesNothingStale cuts a leader off from the other voters, but not from its
-// client. The old leader must not answer reads without the writes that the others accept meanwhile.
-func TestDeposedLeaderServesNothingStale(t *testing.T) {
+// TestDeposedLeaderServesNoStaleReads partitions a leader from the other voters, but not from its client. Its
+// reads must not miss writes that the new leader has accepted.
+func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		old := c.Leader("east")
@@ -63,7 +63,7 @@ func TestDeposedLeaderServesNothingStale(t *testing.T) {
 		if v := after.Do("SET", key, "new"); v.Str != "OK" {
 			t.Fatalf("SET at the new leader: %+v", v)
 		}
-		// While it is cut off, it cannot know the value, and must not answer.
+		// The partitioned node cannot know the value, so it must return an error.
 		if v := before.Do("GET", key); !v.IsError() {
 			t.Errorf("the deposed leader answered %+v", v)
 		}
@@ -73,9 +73,9 @@ func TestDeposedLeaderServesNothingStale(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWriteCutOffIsOfUnknownOutcome: if a leader could not complete a write, the error must not say
-// that the write was not applied.
-func TestWriteCutOffIsOfUnknownOutcome(t *testing.T) {
+// TestWriteAtPartitionedLeaderHasUnknownOutcome checks that the error for a write that the leader could not
+// commit does not claim that it was not applied.
+func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		leader := c.Leader("east")
@@ -88,7 +88,7 @@ func TestWriteCutOffIsOfUnknownOutcome(t *testing.T) {
 		if !v.IsError() || v.Str[:7] != "TIMEOUT" {
 			t.Errorf("INCR at a leader that is cut off: %+v", v)
 		}
-		// The node has learned that it does not lead, and cannot reach the leader.
+		// The node has stepped down, and cannot reach the new leader.
 		v = client.Do("INCR", key)
 		if !v.IsError() {
 			t.Errorf("INCR at a node that is cut off: %+v", v)
@@ -99,8 +99,8 @@ func TestWriteCutOffIsOfUnknownOutcome(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestAllNodesMove restarts all nodes with new addresses.
-func TestAllNodesMove(t *testing.T) {
+// TestClusterRestartsWithNewAddresses changes the addresses of all nodes at the same time.
+func TestClusterRestartsWithNewAddresses(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v")
@@ -119,9 +119,9 @@ func TestAllNodesMove(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestLeadReturnsHome: a region gets the lead of its group back when its voters have worked for a
-// while without faults.
-func TestLeadReturnsHome(t *testing.T) {
+// TestLeadershipReturnsToHomeRegion checks that leadership returns to the home region once a voter there has
+// been healthy for a while.
+func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Crash("east-1")
 		c.Transfer("east", "west-1")
@@ -142,8 +142,8 @@ func TestLeadReturnsHome(t *testing.T) {
 	}, Region{"east", 2}, Region{"west", 1})
 }
 
-// TestPollersOfAHeldLockShareEntries: refusing a lock needs no entry.
-func TestPollersOfAHeldLockShareEntries(t *testing.T) {
+// TestPollingHeldLockWritesNoRequests checks that a failed attempt to acquire a lock is not written to the log.
+func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond) // so that polls are sent at the same time
 		key := c.keyIn("east")
@@ -175,8 +175,8 @@ func TestPollersOfAHeldLockShareEntries(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPipelineKeepsItsOrder: the reads of a pipeline see the writes before them.
-func TestPipelineKeepsItsOrder(t *testing.T) {
+// TestPipelinePreservesOrder checks that the reads in a pipeline see the writes before them.
+func TestPipelinePreservesOrder(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		for _, via := range c.Names() {
 			client := c.Client(via)
@@ -196,9 +196,9 @@ func TestPipelineKeepsItsOrder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCommandsOverSeveralGroups: commands with keys in several groups give the same replies as one
-// server.
-func TestCommandsOverSeveralGroups(t *testing.T) {
+// TestMultiKeyCommandsSpanGroups checks that commands with keys in several groups reply as a single server
+// does.
+func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -245,12 +245,12 @@ func TestCommandsOverSeveralGroups(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestNodeStopsThoughNoMajorityTakesEntries: the outcome of the entries in flight is unknown then.
-// A node that stops waits for it only for a limited time.
-func TestNodeStopsThoughNoMajorityTakesEntries(t *testing.T) {
+// TestStopIsBoundedWithoutWritableQuorum checks that a stopping node waits only a limited time for entries in
+// flight that no quorum can append.
+func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
-		var roomy atomic.Pointer[string] // the only node with space on its disk, nil for all
+		var roomy atomic.Pointer[string] // the only node with free disk space; nil if all have some
 		c.Space = func(node string) (free, total uint64, err error) {
 			if only := roomy.Load(); only != nil && *only != node {
 				return 1 << 20, 1 << 40, nil
@@ -263,7 +263,7 @@ func TestNodeStopsThoughNoMajorityTakesEntries(t *testing.T) {
 		client.Do("SET", "k", "v")
 		roomy.Store(&leader)
 		var asking sync.WaitGroup
-		for range 10 { // until the leader knows about the disks of the others
+		for range 10 { // until the leader learns that the other disks are full
 			writer := c.Client(leader)
 			defer writer.Close()
 			asking.Go(func() { writer.Try("SET", "k", "w") })
@@ -280,16 +280,16 @@ func TestNodeStopsThoughNoMajorityTakesEntries(t *testing.T) {
 	})
 }
 
-// TestNodeStopsThoughItsWaitsAreElsewhere: a client waits at a leader that cannot be reached, so
-// the outcome of the wait is unknown. A node that stops waits for it only for a limited time.
-func TestNodeStopsThoughItsWaitsAreElsewhere(t *testing.T) {
+// TestStopIsBoundedWithUnreachableLeader checks that a stopping node waits only a limited time for the outcome
+// of a command that is blocked at an unreachable leader.
+func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key, name := c.keyIn("east"), "west-1"
 		client := c.Client(name)
 		defer client.Close()
 		var waiting sync.WaitGroup
 		waiting.Go(func() { client.Try("BLPOP", key, "0") })
-		time.Sleep(time.Second) // virtual time, in which the wait reaches the leader
+		time.Sleep(time.Second) // for BLPOP to reach the leader
 		for _, other := range c.Names() {
 			if other != name {
 				c.Net.Cut(name, other)
@@ -306,8 +306,9 @@ func TestNodeStopsThoughItsWaitsAreElsewhere(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestNodeStopsWhileItWritesASnapshot: the node transfers the lead and aborts the snapshot.
-func TestNodeStopsWhileItWritesASnapshot(t *testing.T) {
+// TestStopAbortsSnapshot checks that a node that stops while writing a snapshot transfers leadership and aborts
+// the snapshot.
+func TestStopAbortsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		disks := map[string]*simdisk.Disk{}
@@ -342,7 +343,7 @@ func TestNodeStopsWhileItWritesASnapshot(t *testing.T) {
 	})
 }
 
-// writeWithout ends the process of a leader, and returns how long a client's next write takes.
+// failoverTime crashes the leader, and returns how long the client's next write takes.
 func (c *Cluster) writeWithout(leader string, client *Client) time.Duration {
 	began := time.Now()
 	c.Crash(leader)
@@ -350,8 +351,9 @@ func (c *Cluster) writeWithout(leader string, client *Client) time.Duration {
 	return time.Since(began)
 }
 
-// TestDeadLeaderIsReplacedAtOnce ends the process of a leader. The other voters need not wait for the election timeout.
-func TestDeadLeaderIsReplacedAtOnce(t *testing.T) {
+// TestCrashedLeaderIsReplacedBeforeElectionTimeout kills the leader's process, which the other voters detect
+// without waiting for the election timeout.
+func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 	for name, limit := range map[string]time.Duration{config.ReadsQuorum: 600 * time.Millisecond, config.ReadsLease: time.Second} {
 		t.Run(name, func(t *testing.T) {
 			configured(t, func(c *config.Config) { c.Reads = name }, func(t *testing.T, c *Cluster) {
@@ -364,7 +366,7 @@ func TestDeadLeaderIsReplacedAtOnce(t *testing.T) {
 						}
 					}
 					client.Do("SET", "k", "v")
-					time.Sleep(time.Second) // virtual time: until all voters have made their promises
+					time.Sleep(time.Second) // for all voters to grant their leases
 					if took := c.writeWithout(old, client); took > limit {
 						t.Errorf("round %d: a write took %v", round, took)
 					}
@@ -377,9 +379,9 @@ func TestDeadLeaderIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
-// TestOldConnectionsDelayNoElection has a replica lead a group, follow again, and then ask for votes. It has kept connections to the
-// third replica, which has started again meanwhile.
-func TestOldConnectionsDelayNoElection(t *testing.T) {
+// TestStaleConnectionsDoNotDelayElection makes a replica lead, follow, and then campaign. It still has
+// connections to the third replica from before that replica restarted.
+func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		const settled = 3 * time.Second
 		c.Net.Latency("eu", "us", time.Millisecond)
@@ -402,9 +404,9 @@ func TestOldConnectionsDelayNoElection(t *testing.T) {
 	}, Region{Name: "eu", Nodes: 2}, Region{Name: "us", Nodes: 1})
 }
 
-// TestVotersTakeTurns ends the process of a leader, which both other voters notice at the same moment. A request takes 20 ms
-// from one of them to the other. If both asked for votes at once, neither would be elected.
-func TestVotersTakeTurns(t *testing.T) {
+// TestVotersStaggerElections kills the leader, which both other voters notice at the same time. They are 20 ms
+// apart, so campaigning concurrently would split the vote.
+func TestVotersStaggerElections(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("eu-1", "us-1", time.Millisecond)
 		c.Net.Latency("eu-2", "us-1", 40*time.Millisecond)

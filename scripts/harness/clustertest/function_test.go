@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// library returns the code of a library with one function that has the same name.
+// library returns the source of a library with one function of the same name.
 func library(name, body string) string {
 	return "#!lua name=" + name + "\nredis.register_function('" + name + "', function(keys, args) " + body + " end)"
 }
@@ -24,13 +24,13 @@ func (c *Client) load(t *testing.T, name, body string) {
 	}
 }
 
-// TestFunctionsOnAllNodes: a function that was loaded on one node can be called on each, with keys of each region, also after
-// all nodes were restarted, and in a region that is new.
-func TestFunctionsOnAllNodes(t *testing.T) {
+// TestFunctionIsCallableOnAllNodes checks that a function loaded on one node can be called on every node, with
+// keys of every region, before and after a restart of all nodes.
+func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("west-1")
 		defer first.Close()
-		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // also if the cluster has just begun
+		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // even right after the cluster has started
 		first.load(t, "take", "return redis.call('getdel', keys[1])")
 		check := func(nodes ...string) {
 			t.Helper()
@@ -62,8 +62,8 @@ func TestFunctionsOnAllNodes(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestFunctionOfAJoinedNode: a node that joins knows the functions.
-func TestFunctionOfAJoinedNode(t *testing.T) {
+// TestJoinedNodeHasFunctions checks that a new node can list and call the functions loaded before it joined.
+func TestJoinedNodeHasFunctions(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -82,8 +82,9 @@ func TestFunctionOfAJoinedNode(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestFunctionsNeedAllNodes: no library is loaded before all nodes have said that they run a release with functions.
-func TestFunctionsNeedAllNodes(t *testing.T) {
+// TestFunctionLoadIsVersionGated checks that no library is loaded until all nodes have confirmed that their
+// release supports functions.
+func TestFunctionLoadIsVersionGated(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -105,9 +106,9 @@ func TestFunctionsNeedAllNodes(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestFunctionLoadedBehindTheLeader: the leader of the keys cannot be reached while a function is loaded. It has to find the
-// function all the same when it is called.
-func TestFunctionLoadedBehindTheLeader(t *testing.T) {
+// TestLeaderFindsFunctionLoadedDuringPartition loads a function while the keys' leader is partitioned, and then
+// calls it on that leader.
+func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("solo-1")
 		defer first.Close()
@@ -133,8 +134,9 @@ func TestFunctionLoadedBehindTheLeader(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestFunctionsAreReplacedWhileTheyAreCalled: each call gets the old or the new function, and after FUNCTION LOAD the new one.
-func TestFunctionsAreReplacedWhileTheyAreCalled(t *testing.T) {
+// TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
+// one once FUNCTION LOAD has returned.
+func TestFunctionReplaceIsAtomic(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -176,9 +178,9 @@ func TestFunctionsAreReplacedWhileTheyAreCalled(t *testing.T) {
 	}, Region{"eu", 3}, Region{"us", 1})
 }
 
-// TestLoadsAtOnce: libraries that are loaded on all nodes at the same time are all there, and of two with the same function one
-// is refused.
-func TestLoadsAtOnce(t *testing.T) {
+// TestConcurrentFunctionLoads checks that libraries loaded concurrently on all nodes all exist afterwards, and
+// that only one of those that register the same function is accepted.
+func TestConcurrentFunctionLoads(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		replies := make(chan resp.Value)
 		for _, node := range c.Names() {
@@ -209,8 +211,9 @@ func TestLoadsAtOnce(t *testing.T) {
 	}, Region{"solo", 5})
 }
 
-// TestTooManyFunctions: all libraries together have a limit, and those that are there stay.
-func TestTooManyFunctions(t *testing.T) {
+// TestFunctionLibrariesHaveSizeLimit checks that the total size of libraries is limited, and that loaded
+// libraries survive a rejected load.
+func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -231,8 +234,8 @@ func TestTooManyFunctions(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestRightsOfFunctions: a function has the rights of the user who calls it.
-func TestRightsOfFunctions(t *testing.T) {
+// TestFunctionRunsWithCallersPermissions applies the caller's ACL rules to the commands of a function.
+func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin, bob := c.Client("us-1"), c.Client("us-1")
 		defer admin.Close()
@@ -260,8 +263,8 @@ func TestRightsOfFunctions(t *testing.T) {
 	}, Region{"eu", 3}, Region{"us", 1})
 }
 
-// TestFunctionsInABackup: a restored cluster has the functions of the backup instead of its own.
-func TestFunctionsInABackup(t *testing.T) {
+// TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
+func TestRestoreReplacesFunctions(t *testing.T) {
 	pair(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()

@@ -12,10 +12,10 @@ import (
 	"phonond/client"
 )
 
-// promptly is how long the cluster may take to say what has changed.
+// reportDelay is how long the cluster may take to report a change.
 const promptly = 10 * time.Second
 
-// says waits until a node's status is as wanted, and fails if that takes too long.
+// waitStatus waits until a node's status satisfies ok, and fails the test after reportDelay.
 func (c *Cluster) says(node, what string, ok func(s client.Status) bool) {
 	c.t.Helper()
 	admin, done := c.admin(node, 3)
@@ -30,7 +30,7 @@ func (c *Cluster) says(node, what string, ok func(s client.Status) bool) {
 	c.t.Errorf("%s does not say that %s: %+v", node, what, last)
 }
 
-// needed lists the nodes that must not stop.
+// neededNodes lists those of nodes that are not safe to restart.
 func needed(s client.Status, nodes ...string) (list string) {
 	for _, n := range nodes {
 		if s.Needs(n) != nil {
@@ -40,7 +40,7 @@ func needed(s client.Status, nodes ...string) (list string) {
 	return strings.TrimSpace(list)
 }
 
-// complete waits until exactly the given nodes of those that run have what they are to have.
+// waitReadySet waits until the ready nodes are exactly those in want, a space-separated list.
 func (c *Cluster) complete(want string) {
 	c.t.Helper()
 	got := ""
@@ -58,9 +58,9 @@ func (c *Cluster) complete(want string) {
 	c.t.Errorf("%q are ready, want %q", got, want)
 }
 
-// TestOneJudgement: the disk of one of three nodes is full, and another node stops. Every report says the same, before and
-// afterwards.
-func TestOneJudgement(t *testing.T) {
+// TestStatusAndReadinessAgree fills the disk of one of three nodes and crashes another. Status and readiness
+// probes must agree at each stage.
+func TestStatusAndReadinessAgree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var full atomic.Bool
@@ -89,7 +89,7 @@ func TestOneJudgement(t *testing.T) {
 				t.Errorf("the probe of %s for the group: %v", name, err)
 			}
 		}
-		c.complete("east-1") // that others are in trouble does not make it unready
+		c.complete("east-1") // failures of other nodes do not make it unready
 
 		full.Store(false)
 		c.Start("east-3")
@@ -107,8 +107,9 @@ func TestOneJudgement(t *testing.T) {
 	})
 }
 
-// TestCutNetworkIsNoDeadNode: a node that only this one cannot reach is not to be started again.
-func TestCutNetworkIsNoDeadNode(t *testing.T) {
+// TestPartitionIsNotReportedAsDeadNode checks that status does not advise restarting a node that only the
+// reporting node cannot reach.
+func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		var others []string
@@ -119,7 +120,7 @@ func TestCutNetworkIsNoDeadNode(t *testing.T) {
 		}
 		c.Transfer("system", leader)
 		c.Net.Cut(others[0], others[1])
-		time.Sleep(time.Minute) // in which a dead node would be found out
+		time.Sleep(time.Minute) // long enough to detect a dead node
 		c.says(others[0], "the network is cut", func(s client.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
 			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && needed(s, leader) != ""
@@ -128,8 +129,8 @@ func TestCutNetworkIsNoDeadNode(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// TestEmptyNodeIsNotReady: a node that comes with an empty disk is not ready before it votes again.
-func TestEmptyNodeIsNotReady(t *testing.T) {
+// TestWipedNodeIsNotReadyUntilItVotes restarts each node with an empty disk.
+func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.complete("east-1 east-2 east-3")
 		for _, name := range c.Names() {
@@ -156,9 +157,9 @@ func TestEmptyNodeIsNotReady(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// TestFirstProbeDuringAnOutage: a node stays ready while no leader can tell whether it has everything, also if nobody has asked
-// before.
-func TestFirstProbeDuringAnOutage(t *testing.T) {
+// TestNodeStaysReadyWithoutLeader checks that a node stays ready while no leader can confirm that it has caught
+// up, even if it was never probed before.
+func TestNodeStaysReadyWithoutLeader(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		time.Sleep(time.Minute)
 		c.Crash("east-2")
@@ -170,9 +171,9 @@ func TestFirstProbeDuringAnOutage(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// TestNodesThatStartOneByOne: an orchestrator may start each node only when the one before is ready. After a stop of all nodes,
-// the first one has no leader to compare itself with.
-func TestNodesThatStartOneByOne(t *testing.T) {
+// TestNodesBecomeReadyOneByOne starts each node only when the previous one is ready, as an orchestrator may.
+// After a full stop, the first node has no leader to catch up with.
+func TestNodesBecomeReadyOneByOne(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			c.Crash(name)
@@ -185,9 +186,9 @@ func TestNodesThatStartOneByOne(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// TestMayRestartAfterAnEmptyDisk: somebody follows the first word that a node may be restarted, just after another one has started
-// with an empty disk. All groups go on.
-func TestMayRestartAfterAnEmptyDisk(t *testing.T) {
+// TestSafeToRestartAccountsForWipedNode crashes a node as soon as status calls that safe, just after another
+// node has started with an empty disk. All groups must keep their quorum.
+func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 	for _, asked := range []string{"east-1", "east-2", "east-3"} {
 		bubble(t, func(t *testing.T, c *Cluster) {
 			c.complete("east-1 east-2 east-3")
@@ -208,9 +209,9 @@ func TestMayRestartAfterAnEmptyDisk(t *testing.T) {
 	}
 }
 
-// TestRecoveredWithoutNodes: groups go on from the only node that is up. The others are to be started again, and are not ready
-// before they vote, whether they come with their disks or without.
-func TestRecoveredWithoutNodes(t *testing.T) {
+// TestStatusAfterRecoveryAsksForRestarts recovers the groups from the only running node. Status must advise
+// restarting the others, which are not ready until they vote, whether or not their disks were wiped.
+func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 	for _, wiped := range []bool{false, true} {
 		bubble(t, func(t *testing.T, c *Cluster) {
 			operator := c.Client("east-1")
@@ -254,8 +255,8 @@ func TestRecoveredWithoutNodes(t *testing.T) {
 	}
 }
 
-// TestRestoreIsReported: while clients are rejected because of a restore, every report says so.
-func TestRestoreIsReported(t *testing.T) {
+// TestStatusReportsRestore checks that status shows all groups as unavailable while a restore rejects clients.
+func TestStatusReportsRestore(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
 		defer operator.Close()

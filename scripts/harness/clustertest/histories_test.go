@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/backupdiff"
 )
 
-// contentOf makes a backup through a node, and reads it.
+// takeBackup creates a backup through a node, and returns the file and its parsed content.
 func (c *Cluster) contentOf(via string) (file []byte, has *backupdiff.Content) {
 	c.t.Helper()
 	var b bytes.Buffer
@@ -25,8 +25,8 @@ func (c *Cluster) contentOf(via string) (file []byte, has *backupdiff.Content) {
 	return b.Bytes(), has
 }
 
-// restoredAs restores a backup of the cluster into a new one with other regions, and checks that it has the same keys and that
-// later tokens are higher. spread says whether the new cluster spreads its keys over the regions.
+// restoreInto restores a backup of c into a new cluster with the given regions, and checks that it has the same
+// keys and grants higher fencing tokens. If spread is true, the new cluster spreads its keys over its regions.
 func (c *Cluster) restoredAs(what, via string, spread bool, regions ...Region) *Cluster {
 	c.t.Helper()
 	file, has := c.contentOf(via)
@@ -59,8 +59,9 @@ func (c *Cluster) restoredAs(what, via string, spread bool, regions ...Region) *
 	return next
 }
 
-// TestBackupsAfterAnyHistory: a backup is restored elsewhere after all that changes the tokens of a group or where keys live.
-func TestBackupsAfterAnyHistory(t *testing.T) {
+// TestRestoreAfterRecoveryAndMigration restores a backup into a new cluster after each kind of operation that
+// changes a group's fencing tokens or the placement of keys.
+func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		c.Configure = Spread

@@ -11,8 +11,8 @@ import (
 	"phonond/client"
 )
 
-// referee records who holds what, as the holders see it: from the moment at which they learn of a
-// grant until they release it or learn that it is lost.
+// exclusionChecker tracks grants from the holders' point of view: from when they learn of a grant until they
+// release it or learn that it is lost.
 type referee struct {
 	mu       sync.Mutex
 	writers  map[string]int
@@ -74,7 +74,8 @@ func (r *referee) enter(kind, key string, n int, token uint64) (leave func()) {
 	}
 }
 
-// hold keeps a grant for a while. The client must see its end no later than the cluster.
+// hold keeps a grant for a random time. The client must notice a loss no later than the cluster releases the
+// grant.
 func (r *referee) hold(ctx context.Context, rnd *rand.Rand, kind, key string, n int, token uint64, valid context.Context, release func(context.Context) error) {
 	leave := r.enter(kind, key, n, token)
 	t := time.NewTimer(time.Duration(rnd.Int64N(int64(1500 * time.Millisecond))))
@@ -91,10 +92,10 @@ func (r *referee) hold(ctx context.Context, rnd *rand.Rand, kind, key string, n 
 	release(ctx)
 }
 
-// TestHoldersExcludeEachOther: the client library takes locks, read and write locks, and permits,
-// while processes die, leaders crash and nodes are cut off. Two clients must never believe at the
-// same time that they hold an exclusive lock, and tokens must grow.
-func TestHoldersExcludeEachOther(t *testing.T) {
+// TestLocksAreMutuallyExclusiveUnderFaults acquires locks, read-write locks and permits with the Go client
+// while processes die, leaders crash and nodes are partitioned. Two clients must never both believe that they
+// hold an exclusive lock, and fencing tokens must increase.
+func TestLocksAreMutuallyExclusiveUnderFaults(t *testing.T) {
 	for seed := range *holdersSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { holdersExclude(t, uint64(seed)) })
 	}
@@ -143,7 +144,7 @@ func holdersExclude(t *testing.T, seed uint64) {
 	}, twoByTwo...)
 }
 
-// holder runs a process, which may die at its end.
+// runHolder runs a client process that acquires random grants, and may die instead of closing.
 func (c *Cluster) holder(r *referee, rnd *rand.Rand, keys []string, end time.Time) {
 	m := &mortal{}
 	cl, p, err := c.process(m, client.ProcessOptions{TTL: 3 * time.Second})

@@ -8,8 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// waiting sends a command that waits, from a new client of a node, and returns the channel for its
-// reply.
+// startWaiter sends a blocking command on a new connection to node, and returns the channel for its reply.
 func (c *Cluster) waiting(node string, args ...string) <-chan resp.Value {
 	client, got := c.Client(node), make(chan resp.Value, 1)
 	go func() {
@@ -21,7 +20,7 @@ func (c *Cluster) waiting(node string, args ...string) <-chan resp.Value {
 	return got
 }
 
-// soon returns a reply, which has to arrive within a second.
+// awaitReply returns the reply from got, and fails the test if it takes more than a second.
 func soon(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 	t.Helper()
 	select {
@@ -33,10 +32,9 @@ func soon(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 	}
 }
 
-// TestWaitersOfAHungNodeArePassedOver: a node hangs, and its connections stay open. Keys that
-// become free meanwhile go to the clients of other nodes. When the node works again, its client has
-// its old place in the queue.
-func TestWaitersOfAHungNodeArePassedOver(t *testing.T) {
+// TestWaitersOnHungNodeAreSkipped hangs a node whose connections stay open. Keys that become ready meanwhile go
+// to clients of other nodes. When the node resumes, its clients keep their positions in the queue.
+func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		list := "{" + key + "}-list"
@@ -73,9 +71,9 @@ func TestWaitersOfAHungNodeArePassedOver(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestClientOfAHungNodeAsksElsewhere: the lock was granted to a client through a node that hangs.
-// The client has asked another node meanwhile, and gets the grant there.
-func TestClientOfAHungNodeAsksElsewhere(t *testing.T) {
+// TestRetryOnAnotherNodeReceivesGrant checks that a client that waits for a lock through a hung node, and
+// retries through another node, receives the grant there.
+func TestRetryOnAnotherNodeReceivesGrant(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key, hung, other := c.keyIn("east"), "west-1", "west-2"
 		holder := c.Client(c.Leader("east"))

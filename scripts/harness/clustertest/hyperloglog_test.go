@@ -7,9 +7,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestHyperLogLogsAfterAnUpgrade: no command that the first release does not know comes into a log before all nodes have
-// confirmed that they know it. In a new cluster, such commands work from the start.
-func TestHyperLogLogsAfterAnUpgrade(t *testing.T) {
+// TestHyperLogLogCommandsAreVersionGated checks that commands unknown to the first release stay out of the log
+// until all nodes have confirmed support. In a new cluster they work from the start.
+func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
 	const script = "return redis.call('PFADD', KEYS[1], 'a')"
 	for _, level := range []int{0, 1} {
 		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {

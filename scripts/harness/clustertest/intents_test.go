@@ -11,7 +11,8 @@ import (
 	"phonond/fsm"
 )
 
-// TestEveryKindOfWriteIsVisibleEverywhere: also writes whose keys the leader cannot predict. Afterwards reads are local again.
+// TestEveryKindOfWriteIsVisibleEverywhere includes writes whose keys the leader cannot predict. Afterwards,
+// reads must be local again.
 func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
@@ -36,7 +37,8 @@ func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	})
 }
 
-// TestBlockedMovesIntoEverywhereKeyAreServedOnce: the push does not wait for the intent of the waiters that it wakes.
+// TestBlockedMovesIntoEverywhereKeyAreServedOnce checks that a push does not wait for the write intents of the
+// waiters that it wakes.
 func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	const waiters = 5
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
@@ -64,8 +66,9 @@ func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	})
 }
 
-// TestSessionEndDoesNotWaitForAnotherSessionsIntent: while the west is cut off, an intent takes as long as a lease.
-func TestSessionEndDoesNotWaitForAnotherSessionsIntent(t *testing.T) {
+// TestSessionExpiryDoesNotWaitForOtherSessionsIntent expires two sessions while the west is partitioned, so
+// that a write intent takes as long as a lease.
+func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 	const locks = 2*fsm.DrainLimit + 1
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		covered, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
@@ -87,7 +90,8 @@ func TestSessionEndDoesNotWaitForAnotherSessionsIntent(t *testing.T) {
 	})
 }
 
-// TestWaiterForEverywhereKeyIsOvertakenOnce: a younger client competes for the ordinary key of the oldest waiter.
+// TestWaiterForEverywhereKeyIsOvertakenOnce lets a later client compete for the ordinary key that the oldest
+// waiter also needs.
 func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
 		c.home.run("SET mutex x")
@@ -114,7 +118,8 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 	})
 }
 
-// TestOrdinaryWritesDoNotRunOutOfRequestIDs: more requests pass a waiting write than a node may have unacknowledged.
+// TestOrdinaryWritesDoNotRunOutOfRequestIDs sends more writes past a blocked write than a node may have
+// unacknowledged requests.
 func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 	const clients = 400
 	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
@@ -141,8 +146,9 @@ func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 	})
 }
 
-// TestScriptWithMovingKeyIsUndone: TRYAGAIN promises that nothing was applied, also if the script has written before.
-func TestScriptWithMovingKeyIsUndone(t *testing.T) {
+// TestScriptTouchingMigratingKeyIsRolledBack checks that TRYAGAIN means that nothing was applied, even if the
+// script had already written.
+func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
 		admin, client := c.Client("east-1"), c.Client("east-1")
 		defer admin.Close()

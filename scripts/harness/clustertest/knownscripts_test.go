@@ -8,15 +8,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestLockScriptsShareEntries has a client that releases locks with the script of a manual. The scripts of a pipeline
-// share an entry with the other commands, and answer as if each had been evaluated.
-func TestLockScriptsShareEntries(t *testing.T) {
+// TestBuiltInLockScriptsAreBatched releases locks with the script from the Redis manual. In a pipeline, the
+// scripts share a log entry with other commands, and reply as if each had been evaluated.
+func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1]  then return redis.call("del",KEYS[1]) else return 0 end`
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client(c.Leader("eu"))
 		defer client.Close()
 		client.Do("SET", "a", "me")
-		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // the group gets to know the text
+		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // caches the script in the group
 			t.Fatalf("%+v", v)
 		}
 		var pairs [][]string
@@ -40,7 +40,7 @@ func TestLockScriptsShareEntries(t *testing.T) {
 				t.Errorf("%v: %+v", args, v)
 			}
 		}
-		// A script that fails is executed in its place.
+		// A failing script keeps its position in the pipeline.
 		in := client.Pipeline([]string{"EVALSHA", sha, "1", "list", "me"}, []string{"DEL", "list"}, []string{"SET", "list", "me"}, []string{"GET", "list"})
 		if !strings.HasPrefix(in[0].Str, "WRONGTYPE ") || in[1].Int != 1 || in[3].Str != "me" {
 			t.Errorf("%+v", in)
@@ -56,7 +56,7 @@ func TestLockScriptsShareEntries(t *testing.T) {
 		if v := client.Do("EVALSHA", sha, "1", "a", "me"); v.IsError() || v.Int != 0 {
 			t.Errorf("%+v", v)
 		}
-		// The group has the client's text, and the known one that does the same.
+		// The group caches the client's script and the equivalent built-in script.
 		if info := client.Do("INFO", "memory").Str; !strings.Contains(info, "\r\nnumber_of_cached_scripts:2\r\n") {
 			t.Error(info)
 		}

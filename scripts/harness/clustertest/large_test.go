@@ -8,9 +8,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestReadsBehindAWriteTakeNoPlaceInTheLog: a pipeline that reads much data after a write gets all
-// of it in order, and the log stays small.
-func TestReadsBehindAWriteTakeNoPlaceInTheLog(t *testing.T) {
+// TestPipelinedReadsAfterWriteStayOutOfLog checks that a pipeline that reads much data after a write gets all
+// replies in order.
+func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		old, changed := strings.Repeat("o", 100<<10), strings.Repeat("n", 100<<10)
 		for _, via := range []string{c.Leader("east"), c.Leader("west")} {
@@ -41,9 +41,10 @@ func TestReadsBehindAWriteTakeNoPlaceInTheLog(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRepliesThatFitNoFrame: a long reply arrives in parts. The replies to a transaction that only reads have to fit into a
-// frame: else they are an error for its client only, not for other clients of the same link.
-func TestRepliesThatFitNoFrame(t *testing.T) {
+// TestRepliesLargerThanFrame checks that a large reply arrives in chunks. The replies of a read-only
+// transaction must fit in one frame; if they do not, only that client gets an error, not others that share the
+// peer connection.
+func TestRepliesLargerThanFrame(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")

@@ -11,8 +11,9 @@ import (
 
 func leases(c *config.Config) { c.Reads = config.ReadsLease }
 
-// TestReadsWithALeaseStayAtHome: no region has a majority, so a read by quorum takes a round trip between regions.
-func TestReadsWithALeaseStayAtHome(t *testing.T) {
+// TestLeaseReadsNeedNoRoundTrip uses a topology in which no region has a quorum, so that a quorum read would
+// cross regions.
+func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) {
 		c.Configure, c.Goal = leases, placement.GoalRegion
 		for _, pair := range [][2]string{{"east", "west"}, {"east", "north"}, {"west", "north"}} {
@@ -46,9 +47,9 @@ func TestReadsWithALeaseStayAtHome(t *testing.T) {
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
 }
 
-// TestOldLeaderWithALease: a leader is cut off from all others, and its client goes on reading there. It must not get an old
-// value after another client has got the reply to a write.
-func TestOldLeaderWithALease(t *testing.T) {
+// TestPartitionedLeaseholderServesNoStaleReads checks that a client of a partitioned leader never reads an old
+// value after another client's write was acknowledged.
+func TestPartitionedLeaseholderServesNoStaleReads(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Configure = leases }, func(t *testing.T, c *Cluster) {
 		for round := range 5 {
 			old := c.Leader("solo")

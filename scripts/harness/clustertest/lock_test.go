@@ -10,10 +10,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestLocksGoRoundInOrder: clients at all nodes wait for one lock. Some disconnect before they get
-// it, and the leader crashes meanwhile. All others get the lock in their order, one at a time, each
-// with a larger token.
-func TestLocksGoRoundInOrder(t *testing.T) {
+// TestLockIsGrantedInFIFOOrder queues clients of all nodes for one lock. Some disconnect, and the leader
+// crashes. The rest must get the lock in order, one at a time, with increasing fencing tokens.
+func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		first := c.Client("west-2")
@@ -38,7 +37,7 @@ func TestLocksGoRoundInOrder(t *testing.T) {
 				reply, _ := client.Try("LOCK.ACQUIRE", key, fmt.Sprint("owner-", i), "3600000", "WAIT", "0")
 				grants <- grant{i, reply}
 			}()
-			time.Sleep(100 * time.Millisecond) // so that their order is clear by the clocks of all nodes
+			time.Sleep(100 * time.Millisecond) // so that all nodes' clocks agree on the order
 		}
 		for _, i := range []int{0, 5, 11} {
 			lines[i].Close()
@@ -85,9 +84,9 @@ func TestLocksGoRoundInOrder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWhoTookALock: the report on a lock that was taken with SET NX names the client and its
-// address, whichever command it used and whatever name it has set.
-func TestWhoTookALock(t *testing.T) {
+// TestLockInfoNamesHoldingClient checks that LOCK.INFO reports the holder's address and client name, whichever
+// command acquired the lock, and that a client cannot forge them.
+func TestLockInfoNamesHoldingClient(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		client, other := c.Client("west-1"), c.Client("east-1")
 		defer client.Close()
@@ -145,7 +144,7 @@ func TestWhoTookALock(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// listed returns how many calls wait for a lock, as the list of locks has it.
+// listedWaiters returns the number of waiters that LOCK.LIST reports for key.
 func listed(c *Client, key string) (waiting int) {
 	for cursor := "0"; ; {
 		page := c.Do("LOCK.LIST", cursor, "MATCH", key, "COUNT", "1000")

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// TestLockCommandsRevealNoValues: a user with all lock commands, but without GET, finds no value in any reply or page.
+// TestLockCommandsRevealNoValues checks that a user with all lock commands but without GET sees no value in any
+// reply or console page.
 func TestLockCommandsRevealNoValues(t *testing.T) {
 	configured(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
@@ -88,8 +89,9 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 	}, Region{"us", 3})
 }
 
-// TestOrdinaryStringsDuringUpgrade: below feature level 5 the log keeps its meaning, and yet no value is shown, and the console deletes no data.
-func TestOrdinaryStringsDuringUpgrade(t *testing.T) {
+// TestLockCommandsOnPlainStringsDuringUpgrade checks that below feature level 5, log entries keep their old
+// meaning, yet no value is revealed and the console deletes no data.
+func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -111,8 +113,8 @@ func TestOrdinaryStringsDuringUpgrade(t *testing.T) {
 	}, Region{"us", 1})
 }
 
-// TestViewerChangesNothing takes the rules of a viewer from the manual.
-func TestViewerChangesNothing(t *testing.T) {
+// TestViewerRoleIsReadOnly tests the ACL rules that the manual gives for a console viewer.
+func TestViewerRoleIsReadOnly(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/users.md")
 	row := regexp.MustCompile("a viewer of the console.*`on >PASSWORD (.*)`").FindSubmatch(manual)
 	if row == nil {
@@ -160,8 +162,9 @@ func TestViewerChangesNothing(t *testing.T) {
 	}, Region{"us", 1})
 }
 
-// TestLongNamesAreRefused: the error states the limit, and a name at the limit is accepted.
-func TestLongNamesAreRefused(t *testing.T) {
+// TestOverlongNamesAreRejected checks that the error states the limit, and that a name at the limit is
+// accepted.
+func TestOverlongNamesAreRejected(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("us-1")
 		defer client.Close()

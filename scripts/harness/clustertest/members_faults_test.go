@@ -15,7 +15,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// members returns the names of a group's replicas as its leader knows them, nil without a leader.
+// members returns the nodes of a group's replicas according to its leader, or nil if there is no leader.
 func (c *Cluster) members(name string) []string {
 	leader := c.Leader(name)
 	if leader == "" {
@@ -29,8 +29,9 @@ func (c *Cluster) members(name string) []string {
 	return slices.Sorted(slices.Values(all[i].Replicas))
 }
 
-// TestNodeStays: a node that may stay keeps its replica and its vote if they were not removed yet, and else gets new ones.
-func TestNodeStays(t *testing.T) {
+// TestNodeStayCancelsLeave checks that after PHONON.NODE STAY a node keeps its replica and vote if they were
+// not removed yet, and otherwise gets new ones.
+func TestNodeStayCancelsLeave(t *testing.T) {
 	for after, left := time.Duration(0), false; !left; after += 500 * time.Millisecond {
 		bubble(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-2")
@@ -50,7 +51,7 @@ func TestNodeStays(t *testing.T) {
 			if v.IsError() {
 				t.Fatal(v.Str)
 			}
-			c.WaitReady("solo-1") // which must not be ready before it has its vote again
+			c.WaitReady("solo-1") // it must not be ready until it is a voter again
 			if names := c.members("solo"); after == 0 && names[0] != "solo-1" || !slices.Contains(c.voters("solo"), "solo-1") {
 				t.Errorf("after %v, solo-1 is ready, and the group has %v, with the voters %v", after, names, c.voters("solo"))
 			}
@@ -66,7 +67,7 @@ func TestNodeStays(t *testing.T) {
 	}
 }
 
-// voters returns the nodes of a group's voters as its leader knows them.
+// voters returns the nodes of a group's voters according to its leader.
 func (c *Cluster) voters(name string) []string {
 	if leader := c.Leader(name); leader != "" {
 		for _, s := range c.nodes[leader].running.Load().Statuses() {
@@ -78,9 +79,10 @@ func (c *Cluster) voters(name string) []string {
 	return nil
 }
 
-// TestDeletedReplicaStaysDeleted: a node that starts again knows at first only the state with which it came to the
-// cluster. It must not open a replica that it has deleted since: an empty one would vote as if it had never voted.
-func TestDeletedReplicaStaysDeleted(t *testing.T) {
+// TestRestartDoesNotReopenDeletedReplica restarts a node, which at first has only the metadata that it joined
+// with. It must not open a replica that it has deleted since: an empty replica would vote as if it had never
+// voted.
+func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	var deleted sync.Map // the replicas, as node/directory
 	bubbleOf(t, func(c *Cluster) {
 		c.Storage = func(node, dir string) (*storage.Storage, error) {
@@ -93,13 +95,13 @@ func TestDeletedReplicaStaysDeleted(t *testing.T) {
 		client := c.Client("east-1")
 		defer client.Close()
 		c.waitLevel(client)
-		for _, name := range []string{"east-2", "east-3"} { // so that they come to the cluster with a recent state
+		for _, name := range []string{"east-2", "east-3"} { // so that they join with recent metadata
 			c.Crash(name)
 			c.Wipe(name)
 			c.Start(name)
 			c.WaitReady(name)
 		}
-		for _, name := range []string{"west-2", "west-3"} { // which take the votes of region west from region east
+		for _, name := range []string{"west-2", "west-3"} { // they replace the east's voters in group west
 			c.Add(name, "west")
 			c.Start(name)
 			c.WaitReady(name)
@@ -115,15 +117,16 @@ func TestDeletedReplicaStaysDeleted(t *testing.T) {
 		c.Crash(name)
 		c.Net.Isolate(name)
 		c.Start(name)
-		time.Sleep(time.Minute) // whether the node does not open the replica can only be seen after a while
+		time.Sleep(time.Minute) // long enough for the node to open the replica, if it were to
 		c.Net.HealAll()
 		c.WaitReady(name)
 		c.CheckDigests()
 	}, Region{"east", 3}, Region{"west", 1})
 }
 
-// TestDiskLostBeforeUpgrade: a node that has lost its disk does not hold back the features that it needs to come back.
-func TestDiskLostBeforeUpgrade(t *testing.T) {
+// TestWipedNodeDoesNotBlockUpgrade checks that a node that lost its disk does not hold back the feature level
+// that it needs to rejoin.
+func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 	for _, remove := range []bool{false, true} {
 		bubbleOf(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
@@ -146,9 +149,9 @@ func TestDiskLostBeforeUpgrade(t *testing.T) {
 	}
 }
 
-// TestNeededDisk: a node that starts without its disk, while its group has no majority, must not take the seat of that
-// disk: with the disk, the group goes on.
-func TestNeededDisk(t *testing.T) {
+// TestWipedNodeWaitsWhileGroupLacksQuorum checks that a node that starts without its disk does not replace its
+// old member identity while its group has no quorum: the old disk could still restore the quorum.
+func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -174,16 +177,16 @@ func TestNeededDisk(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestEmptyReplicaHasNoVote: the replica on a new disk must not vote for a node that lacks what the lost replica had
-// acknowledged. Otherwise a lock is given twice, with the same token.
-func TestEmptyReplicaHasNoVote(t *testing.T) {
+// TestEmptyReplicaDoesNotVote checks that a replica on a new disk does not vote for a node that lacks entries
+// that the lost replica acknowledged. Otherwise a lock would be granted twice with the same fencing token.
+func TestEmptyReplicaDoesNotVote(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)
 		c.Transfer("solo", "solo-1")
 		c.Transfer("system", "solo-1")
-		c.Net.Isolate("solo-2") // which gets no entry from here on
+		c.Net.Isolate("solo-2") // it receives no more entries
 		token := client.Do("LOCK.ACQUIRE", "held", "me", "600000").Elems[0].Int
 		c.Crash("solo-1")
 		c.Crash("solo-3")
@@ -206,9 +209,9 @@ func TestEmptyReplicaHasNoVote(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestNewNodeWhileOneIsDown: a node that joins while one of three voters is down must not get a vote in addition. Four
-// voters, of which two are down, would take no writes.
-func TestNewNodeWhileOneIsDown(t *testing.T) {
+// TestJoinWhileVoterIsDownAddsNoVoter checks that a node that joins while one of three voters is down does not
+// become a fourth voter. Four voters with two down would have no quorum.
+func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -221,7 +224,7 @@ func TestNewNodeWhileOneIsDown(t *testing.T) {
 			defer other.Close()
 			return other.Do("INCR", "n").Kind == resp.Integer
 		})
-		time.Sleep(time.Minute) // in which it would get its vote
+		time.Sleep(time.Minute) // long enough for a promotion
 		c.Crash("solo-4")
 		c.Wait("writes go on", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
 		c.Start("solo-3")
@@ -231,13 +234,13 @@ func TestNewNodeWhileOneIsDown(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestNodeMovesAfterItHasJoinedAgain: other nodes must believe the addresses of a node that joined again, however often
-// its old process was started after the node had been removed.
-func TestNodeMovesAfterItHasJoinedAgain(t *testing.T) {
+// TestRejoinedNodeCanChangeAddress checks that peers accept the new addresses of a node that rejoined, however
+// often its old process was restarted after its removal.
+func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
-		var ends atomic.Int32 // of the present process of solo-3
+		var ends atomic.Int32 // fatal errors of solo-3's current process
 		c.Fatal = func(string, error) { ends.Add(1) }
 		if v := client.Do("PHONON.NODE", "LEAVE", "solo-3"); v.IsError() {
 			t.Fatal(v.Str)

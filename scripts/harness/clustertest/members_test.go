@@ -13,13 +13,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// waitLevel waits until the cluster works at the highest feature level, from which on members can change.
+// waitLevel waits until the cluster reaches the highest feature level, which allows membership changes.
 func (c *Cluster) waitLevel(client *Client) {
 	c.Wait("all nodes support the newest features", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
 }
 
-// TestLostDisk: a node that comes back with an empty disk gets new replicas by itself, and counts for the majority again.
-func TestLostDisk(t *testing.T) {
+// TestWipedNodeRegainsReplicas checks that a node that restarts with an empty disk automatically gets new
+// replicas and counts toward the quorum again.
+func TestWipedNodeRegainsReplicas(t *testing.T) {
 	for _, regions := range [][]Region{{{"solo", 3}}, {{"east", 3}, {"west", 2}}} {
 		bubble(t, func(t *testing.T, c *Cluster) {
 			names := c.Names()
@@ -35,7 +36,7 @@ func TestLostDisk(t *testing.T) {
 				c.Start(lost)
 				c.WaitReady(lost)
 				c.CheckDigests()
-				// The group of the first region has three voters, so it needs the new replica now.
+				// The first region's group has three voters, so its quorum depends on the new replica.
 				other := names[1]
 				if lost == other {
 					other = names[2]
@@ -53,9 +54,9 @@ func TestLostDisk(t *testing.T) {
 	}
 }
 
-// TestTwoProcessesWithOneID: a process with an empty data directory must not take the seat of a node that is up, and a
-// node whose seat was taken while it was off must stay off.
-func TestTwoProcessesWithOneID(t *testing.T) {
+// TestReplacedDataDirIsRejected checks that a node exits if it starts from a data directory whose member
+// identity was replaced while it was down.
+func TestReplacedDataDirIsRejected(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -76,8 +77,9 @@ func TestTwoProcessesWithOneID(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestNewNodeWithTheIDOfANodeThatIsUp: the new node is refused, whichever nodes it asks, also the one whose id it has.
-func TestNewNodeWithTheIDOfANodeThatIsUp(t *testing.T) {
+// TestJoinWithIDOfRunningNodeIsRejected checks that the join is rejected whichever nodes it contacts, including
+// the one with the same ID.
+func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		bubbleOf(t, func(c *Cluster) {
 			c.Configure = func(conf *config.Config) {
@@ -98,7 +100,7 @@ func TestNewNodeWithTheIDOfANodeThatIsUp(t *testing.T) {
 			c.Wait("the new node is refused", ended)
 			c.Crash("solo-4")
 			c.Forget("solo-4")
-			time.Sleep(time.Minute) // in which the node that was up could end itself
+			time.Sleep(time.Minute) // long enough for the original node to exit, if it were to
 			if v := client.Do("INCR", "n"); v.Int != 1 {
 				t.Errorf("%+v", v)
 			}
@@ -106,9 +108,9 @@ func TestNewNodeWithTheIDOfANodeThatIsUp(t *testing.T) {
 	}
 }
 
-// TestNodeWithAClusterOfItsOwn: a node was started alone by mistake, and is to join the others later. It cannot, because
-// it has made a cluster of its own, and says so.
-func TestNodeWithAClusterOfItsOwn(t *testing.T) {
+// TestNodeOfAnotherClusterCannotJoin starts a node alone by mistake, so that it bootstraps its own cluster. It
+// must be unable to join the others later, and report why.
+func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 	alone := true
 	bubbleOf(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
@@ -134,9 +136,9 @@ func TestNodeWithAClusterOfItsOwn(t *testing.T) {
 	}, Region{"solo", 1})
 }
 
-// TestEveryMachineIsReplaced lets new nodes join and old ones leave until none of the first nodes is left. Clients write
-// all the time, and nothing that was acknowledged may be lost.
-func TestEveryMachineIsReplaced(t *testing.T) {
+// TestReplacingAllNodesLosesNoWrites adds new nodes and removes old ones until no original node is left, while
+// a client writes.
+func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
@@ -176,7 +178,8 @@ func TestEveryMachineIsReplaced(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// expectEnd returns a function that reports whether a node has ended itself. No other node may.
+// expectExit returns a function that reports whether the named node has exited with a fatal error. An exit of
+// any other node fails the test.
 func (c *Cluster) expectEnd(name string) (ended func() bool) {
 	var done atomic.Bool
 	c.Fatal = func(node string, err error) {
@@ -188,8 +191,9 @@ func (c *Cluster) expectEnd(name string) (ended func() bool) {
 	return done.Load
 }
 
-// TestRemovedNode: a node that was removed while it was off must not serve clients or vote when it comes back.
-func TestRemovedNode(t *testing.T) {
+// TestRemovedNodeCannotRejoin checks that a node that was removed while it was down neither serves clients nor
+// votes when it restarts.
+func TestRemovedNodeCannotRejoin(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -239,9 +243,9 @@ func TestRemovedNode(t *testing.T) {
 	}, Region{"solo", 4})
 }
 
-// TestLeaderLeavesWhilePaused: a leader that is to leave goes on while changes are paused, also for clients of a node that
-// has no entries yet. One that is switched off too early does not hold up the others.
-func TestLeaderLeavesWhilePaused(t *testing.T) {
+// TestLeavingLeaderServesWhileChangesArePaused checks that a leaving leader keeps serving while membership
+// changes are paused, even clients of a node without entries. Crashing it early must not block the others.
+func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)

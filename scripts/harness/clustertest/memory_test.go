@@ -11,7 +11,8 @@ const memoryLimit = 64 << 30
 
 func limitMemory(c *config.Config) { c.MaxMemory = memoryLimit }
 
-// TestReplicaStatusReportsMemory: each node reports its own memory, and rejects writes as leader exactly while it reports it full.
+// TestReplicaStatusReportsMemory checks that each node reports its own memory, and that a leader rejects writes
+// exactly while it reports full memory.
 func TestReplicaStatusReportsMemory(t *testing.T) {
 	configured(t, limitMemory, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")

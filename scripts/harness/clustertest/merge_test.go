@@ -17,9 +17,9 @@ import (
 	"phonond/client"
 )
 
-// tap is the network of a client. It intercepts the request that commits a merge.
+// commitTap is a client's network that intercepts the request that commits a merge.
 type tap struct {
-	released bool         // the nodes seem to be of a release without REF.MERGE and DEFER
+	released bool         // emulate nodes of a release without REF.MERGE and DEFER
 	down     atomic.Bool  // no request gets through
 	writes   atomic.Int64 // requests and pipelines
 	// next is called once, for the next commit. send delivers the request. If next returns false, the
@@ -114,9 +114,10 @@ func newStore() (*store, client.Update[record]) {
 	return s, u
 }
 
-// TestMergeIsAppliedOnceWhateverHappensToIt crosses the fate of the request, of the reference, and of
-// the other references, for both kinds of servers. What the cache gives back goes to another one.
-func TestMergeIsAppliedOnceWhateverHappensToIt(t *testing.T) {
+// TestMergeIsAppliedOnceUnderFaults tries every combination of request loss, reference loss and other
+// references, against current and older servers. Updates that the cache returns unmerged are passed to another
+// cache.
+func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 	transports := map[string]func(send, fault func()) bool{
 		"fault, then delivered":  func(send, fault func()) bool { fault(); send(); return true },
 		"delivered, then fault":  func(send, fault func()) bool { send(); fault(); return true },
@@ -167,7 +168,7 @@ func TestMergeIsAppliedOnceWhateverHappensToIt(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestUpdatesOutliveTheirSession(t *testing.T) {
+func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, noticed := range []bool{false, true} {
 			stored := &written{}
@@ -190,7 +191,7 @@ func TestUpdatesOutliveTheirSession(t *testing.T) {
 			if n := len(maps.Collect(w.All())); n != 100 {
 				t.Errorf("All yields %d of 100 updates", n)
 			}
-			// The references have left completions without a payload, which are no records.
+			// The references left completions without a payload, which are not records.
 			next := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {
@@ -202,9 +203,9 @@ func TestUpdatesOutliveTheirSession(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestLostReplyAndOutage: the client cannot reach any node after its merge. It learns the outcome
-// while the receipt exists, and else reports that it does not know.
-func TestLostReplyAndOutage(t *testing.T) {
+// TestMergeOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a merge. The client learns the
+// outcome if the receipt still exists, and otherwise reports it as unknown.
+func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
 			outage       time.Duration
@@ -266,7 +267,7 @@ func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestFlushIsPipelined(t *testing.T) {
+func TestCacheFlushIsPipelined(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		const entries = 1500
 		s, u := newStore()
@@ -297,9 +298,9 @@ func TestFlushIsPipelined(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestFlushBehindAnOlderCompletion: the flush ends if another process executes its record, and also if
-// the older executor never finishes.
-func TestFlushBehindAnOlderCompletion(t *testing.T) {
+// TestFlushBehindOlderCompletionReturns checks that a flush returns if another process executes its record, and
+// also if the older executor never finishes.
+func TestFlushBehindOlderCompletionReturns(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		stored := &written{}
 		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
@@ -312,7 +313,7 @@ func TestFlushBehindAnOlderCompletion(t *testing.T) {
 
 		token := block("first")
 		w.set("a", "1")
-		time.AfterFunc(time.Second, func() { // one transaction, so that the cache cannot come between
+		time.AfterFunc(time.Second, func() { // one transaction, so that the cache cannot interleave
 			pipe := w.cl.Redis().TxPipeline()
 			pipe.Do(context.Background(), "REF.DONE", "phonon_a", token)
 			pipe.Del(context.Background(), "phonon_phonon_a.completions")
@@ -374,7 +375,7 @@ func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestBadUpdatesStayWithTheCaller(t *testing.T) {
+func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		stored := &written{}
@@ -483,7 +484,7 @@ func TestOnCompletionSurvivesALostSession(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestAllOmitsNothingWhileAnotherFlushRuns(t *testing.T) {
+func TestCacheAllYieldsEveryUpdateDuringFlush(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		_, u := newStore()
 		w := c.worker(t, &tap{}, u, client.CacheOptions{OnError: func(string, error) {}})
@@ -532,7 +533,7 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestPopUnblocksARecord(t *testing.T) {
+func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		stored, tooLong := &written{}, errors.New("too long")
 		u := stored.update()
@@ -561,8 +562,9 @@ func TestPopUnblocksARecord(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestUserOfAReleasedClient: its rights do not cover REF.MERGE, REF.INFO or the key of a receipt.
-func TestUserOfAReleasedClient(t *testing.T) {
+// TestCacheWorksWithACLOfOlderClient uses ACL rules that allow neither REF.MERGE, REF.INFO nor the key of a
+// receipt.
+func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		stored := &written{}
 		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{Prefix: "views."})

@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// subscribeEverywhere returns a subscriber at every node.
+// subscribeOnAllNodes returns one subscriber per node.
 func (c *Cluster) subscribeEverywhere(command string, channels ...string) map[string]*Subscriber {
 	c.t.Helper()
 	all := map[string]*Subscriber{}
@@ -25,7 +25,7 @@ func closeAll(all map[string]*Subscriber) {
 	}
 }
 
-// TestMessagesReachAllNodesInOrder publishes through every node, one after the other, in pipelines.
+// TestMessagesReachAllNodesInOrder publishes pipelines of messages through each node in turn.
 func TestMessagesReachAllNodesInOrder(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-1", "west-1", 80*time.Millisecond)
@@ -68,9 +68,9 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPublishersAtOnce: several clients publish at several nodes at the same time. The messages of
-// each one keep their order.
-func TestPublishersAtOnce(t *testing.T) {
+// TestConcurrentPublishersKeepTheirOrder publishes on all nodes concurrently. Each publisher's messages must
+// arrive in order.
+func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-2", "west-2", 30*time.Millisecond)
 		subscribers := c.subscribeEverywhere("SSUBSCRIBE", "news")
@@ -113,9 +113,9 @@ func TestPublishersAtOnce(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPublishersDoNotWaitForNodesThatAreAway: only one publisher waits for a node that cannot be
-// reached, and only once. The node gets messages again when it can be reached.
-func TestPublishersDoNotWaitForNodesThatAreAway(t *testing.T) {
+// TestPublishWaitsOnceForUnreachableNode checks that only one PUBLISH waits for an unreachable node, and that
+// the node receives messages again after the partition heals.
+func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		far := c.Subscribe("west-2", "SUBSCRIBE", "news")
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")
@@ -143,7 +143,7 @@ func TestPublishersDoNotWaitForNodesThatAreAway(t *testing.T) {
 			got := far.Got()
 			return v.Int == 2 && got[len(got)-1] == "news after"
 		})
-		last := -1 // messages that were on the way may arrive, in order
+		last := -1 // messages that were in flight may arrive, but in order
 		for _, text := range far.Got() {
 			var channel string
 			var i int
@@ -160,9 +160,8 @@ func TestPublishersDoNotWaitForNodesThatAreAway(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPublishWithoutANode: publishers do not wait for a node that is down. After its restart the
-// node gets messages again.
-func TestPublishWithoutANode(t *testing.T) {
+// TestPublishDoesNotWaitForCrashedNode also checks that the node receives messages again after its restart.
+func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		c.Crash("west-2")
 		client := c.Client("east-1")
@@ -186,8 +185,8 @@ func TestPublishWithoutANode(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPubSubAsksAllNodes: every node reports the subscriptions of all nodes.
-func TestPubSubAsksAllNodes(t *testing.T) {
+// TestPubSubIntrospectionCoversAllNodes checks that PUBSUB on any node reports the subscriptions of all nodes.
+func TestPubSubIntrospectionCoversAllNodes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		all := map[string]*Subscriber{
 			"a": c.Subscribe("east-1", "SUBSCRIBE", "one", "two"), "b": c.Subscribe("west-1", "SUBSCRIBE", "two"),

@@ -14,9 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestReadsStayNearTheirClients: after READONLY, or at the second port, reads from another region take no round trip. They see the
-// client's own writes, never go back in time, and end when the replies would be too old.
-func TestReadsStayNearTheirClients(t *testing.T) {
+// TestReadOnlyServesBoundedStaleReadsLocally checks that after READONLY, reads in a remote region need no round
+// trip. They see the client's own writes, are monotonic, and fail once they would exceed the staleness bound.
+func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 	const trip, bound = 70 * time.Millisecond, 2 * time.Second
 	bubbleOf(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness = bound }
@@ -57,7 +57,7 @@ func TestReadsStayNearTheirClients(t *testing.T) {
 			if quick < 150 {
 				t.Errorf("%s: only %d of 200 reads took no round trip", name, quick)
 			}
-			time.Sleep(time.Second) // then the replica has everything
+			time.Sleep(time.Second) // for the replica to catch up
 			client.Do("MULTI")
 			client.Do("GET", "n")
 			client.Do("STRLEN", "n")
@@ -97,8 +97,9 @@ func TestReadsStayNearTheirClients(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 3})
 }
 
-// TestGoClientReadsNear: client.Config.ReadNear has the same effect for a program's whole pool.
-func TestGoClientReadsNear(t *testing.T) {
+// TestGoClientReadNearReadsLocally checks that client.Config.ReadNear enables local reads on the whole
+// connection pool.
+func TestGoClientReadNearReadsLocally(t *testing.T) {
 	const trip = 70 * time.Millisecond
 	bubbleOf(t, func(c *Cluster) { c.Net.Latency("east", "west", trip) }, func(t *testing.T, c *Cluster) {
 		near, err := client.New(client.Config{
@@ -131,9 +132,9 @@ func TestGoClientReadsNear(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestKeysAreReadEverywhere: reads of chosen keys take no round trip in any region, and nobody gets an older value than another client
-// before. A region that is cut off delays writes for as long as a lease, and refuses reads then.
-func TestKeysAreReadEverywhere(t *testing.T) {
+// TestEverywhereKeysAreReadLocally checks that reads of everywhere keys are linearizable and need no round trip
+// in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
+func TestEverywhereKeysAreReadLocally(t *testing.T) {
 	const trip = 70 * time.Millisecond
 	bubbleOf(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
@@ -164,8 +165,8 @@ func TestKeysAreReadEverywhere(t *testing.T) {
 		slow := 0
 		for i := range 20 {
 			value := fmt.Sprint(i)
-			if took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value); took > 5*trip/2 { // there and back, and to all regions
-				slow++ // the leader was sending something else to the other region
+			if took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value); took > 5*trip/2 { // a round trip to the leader, and one to all regions
+				slow++ // the write queued behind other replication to the remote region
 			}
 			for _, name := range names {
 				if v := clients[name].Do("GET", "config:k"); v.Str != value {

@@ -9,8 +9,8 @@ import (
 	"phonond/cluster/group"
 )
 
-// TestExpiryEventsAreDeliveredAtMostOnce: 400 keys expire over four seconds, during which a fault occurs. No subscriber gets an event
-// twice, and only the events that were in flight are lost.
+// TestExpiryEventsAreDeliveredAtMostOnce injects a fault while 400 keys expire over four seconds. No subscriber
+// may get an event twice, and only events in flight may be lost.
 func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 	const keys, interval = 400, 10 * time.Millisecond
 	faults := []struct {

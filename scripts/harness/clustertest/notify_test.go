@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestKeyspaceEventsReachAllNodes: whichever node a write goes through, subscribers at every node
-// get its event, in the order of the writes, and see the change when they read the key then.
+// TestKeyspaceEventsReachAllNodes checks that subscribers on every node get the events of all writes in order,
+// whichever node a write goes through.
 func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
@@ -40,9 +40,9 @@ func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestEventsFollowTheSetting: after the reply to CONFIG SET, every later write has an event or has
-// none, whichever node leads. The setting survives a restart of the nodes.
-func TestEventsFollowTheSetting(t *testing.T) {
+// TestKeyspaceEventsFollowConfigSet checks that notify-keyspace-events applies to every write after CONFIG SET
+// returns, whichever node leads, and survives a restart.
+func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		s := c.Subscribe("east-1", "PSUBSCRIBE", "__keyevent@0__:*")
@@ -103,8 +103,8 @@ func TestEventsFollowTheSetting(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestEventsAfterAChangeOfLeader: the new leader sends the events of its own entries.
-func TestEventsAfterAChangeOfLeader(t *testing.T) {
+// TestKeyspaceEventsContinueAfterLeaderChange checks that a new leader publishes the events of its own entries.
+func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
@@ -139,9 +139,9 @@ func TestEventsAfterAChangeOfLeader(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestConfigSetOfEvents: an unknown class is refused and changes nothing. A node that cannot be
-// reached delays the command only for a limited time.
-func TestConfigSetOfEvents(t *testing.T) {
+// TestConfigSetKeyspaceEventsHandlesErrors checks that an unknown event class is rejected without effect, and
+// that an unreachable node delays CONFIG SET only for a limited time.
+func TestConfigSetKeyspaceEventsHandlesErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		const want = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."

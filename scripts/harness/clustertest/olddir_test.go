@@ -13,9 +13,9 @@ import (
 	"phonond/cluster/group"
 )
 
-// TestOwnDirectoryIsNeverRefused restarts nodes with their current data directories after all kinds
-// of faults. [Cluster.Close] fails if one of them ends itself.
-func TestOwnDirectoryIsNeverRefused(t *testing.T) {
+// TestCurrentDataDirIsNeverRejectedAsStale restarts nodes from their current data directories after various
+// faults. [Cluster.Close] fails the test if one exits.
+func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 	const victim = "east-1"
 	for _, tc := range []struct {
 		name   string
@@ -24,7 +24,7 @@ func TestOwnDirectoryIsNeverRefused(t *testing.T) {
 		{"killed in the middle of writes", func(t *testing.T, c *Cluster) {
 			for round := range 8 {
 				c.flood(victim, 3)
-				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // before, during and after a report of the positions
+				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // before, during and after a report of log positions
 				c.Crash(victim)
 				c.flood("east-2", 3)
 				c.Start(victim)
@@ -97,9 +97,9 @@ func TestOwnDirectoryIsNeverRefused(t *testing.T) {
 	}
 }
 
-// TestOldDirectoryHasNoVote starts a node alone. Only then it meets a node that has entries which
-// it lacks. These two of three nodes would be a majority.
-func TestOldDirectoryHasNoVote(t *testing.T) {
+// TestNodeWithStaleDataDirDoesNotVote starts a node alone, and then a peer that saw it acknowledge entries that
+// it lacks. These two of three nodes must not form a quorum.
+func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 	var ended sync.Map
 	bubbleOf(t, func(c *Cluster) {
 		c.Fatal = func(node string, err error) { ended.Store(node, err.Error()) }
@@ -129,7 +129,7 @@ func TestOldDirectoryHasNoVote(t *testing.T) {
 		if err, _ := ended.Load("east-2"); !strings.Contains(err.(string), "acknowledged entry 1000 of term 9") {
 			t.Errorf("the node reports: %v", err)
 		}
-		time.Sleep(30 * time.Second) // the real process would end at once, this one does not
+		time.Sleep(30 * time.Second) // a real process would exit immediately; this node keeps running
 		for _, g := range []string{"system", "east"} {
 			if leader := c.Leader(g); leader != "" {
 				t.Errorf("%s leads group %s", leader, g)
@@ -138,7 +138,7 @@ func TestOldDirectoryHasNoVote(t *testing.T) {
 	}, Region{"east", 3})
 }
 
-// flood writes a number of keys through a node.
+// writeKeys increments a number of keys through a node.
 func (c *Cluster) flood(via string, writes int) {
 	c.t.Helper()
 	client := c.Client(via)

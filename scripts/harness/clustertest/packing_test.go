@@ -2,9 +2,9 @@ package clustertest
 
 import "testing"
 
-// TestEncodingsFollowTheSettings: a setting that was changed at one node, under either name,
-// applies to every node, also after a restart of the cluster.
-func TestEncodingsFollowTheSettings(t *testing.T) {
+// TestEncodingSettingsApplyClusterWide checks that an encoding threshold set on one node, under either of its
+// names, applies to every node and survives a restart.
+func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-2")
 		client.Do("HSET", "h", "a", "1", "b", "2")
@@ -34,7 +34,7 @@ func TestEncodingsFollowTheSettings(t *testing.T) {
 				t.Errorf("CONFIG GET %s: %+v", name, v)
 			}
 		}
-		// Replies depend on this one, so it has one value.
+		// Replies depend on this setting, so its value is fixed.
 		if v := at.Do("CONFIG", "SET", "hll-sparse-max-bytes", "3000"); v.Str != "OK" {
 			t.Errorf("setting what is set: %+v", v)
 		}

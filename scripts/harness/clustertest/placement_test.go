@@ -10,12 +10,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// step is a command of a program that was written for a single Redis, with the reply of Redis.
+// step is a command of an application written for standalone Redis, with Redis's reply.
 type step struct{ command, want string }
 
-// oneRedis has typical commands of such programs: caches, job queues and their counters. |
-// separates the words of a command. ! marks commands whose keys are in both regions, in a cluster
-// of two regions that spreads its keys.
+// standaloneSteps are typical commands of such applications: caches, job queues and counters. "|" separates
+// arguments. "!" marks commands whose keys span both regions if keys are spread over two.
 var oneRedis = []step{
 	{"RPUSH|celery|a|b", "2"},
 	{"MULTI", "OK"}, {"LLEN|celery", "QUEUED"}, {"LLEN|unacked", "QUEUED"}, {"!EXEC", "[2 0]"},
@@ -50,8 +49,8 @@ func shown(v resp.Value) string {
 	return v.Str
 }
 
-// TestProgramsForOneRedis: programs for a single Redis work on any node of a new cluster.
-func TestProgramsForOneRedis(t *testing.T) {
+// TestStandaloneRedisWorkloadsRunOnAnyNode runs standaloneSteps with the default placement.
+func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
@@ -66,9 +65,9 @@ func TestProgramsForOneRedis(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSpreadKeysAreRefusedTogether: a cluster that spreads its keys names the keys that are in
-// different regions, and says what to do.
-func TestSpreadKeysAreRefusedTogether(t *testing.T) {
+// TestCrossRegionCommandsAreRejectedWithAdvice checks that with spread keys, the error names the keys that are
+// in different regions and says what to do.
+func TestCrossRegionCommandsAreRejectedWithAdvice(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
@@ -93,9 +92,9 @@ func TestSpreadKeysAreRefusedTogether(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRulesPlaceKeys: rules place keys in another region or in all regions. Commands on a whole
-// database still find all keys.
-func TestRulesPlaceKeys(t *testing.T) {
+// TestPlacementRulesAssignKeysToRegions places prefixes in one region or across all. Commands on a whole
+// database must still find all keys.
+func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 	rules := func(c *config.Config) {
 		c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}, {Prefix: "jobs:"}}
 	}

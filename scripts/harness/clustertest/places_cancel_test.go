@@ -13,12 +13,13 @@ import (
 
 var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their rollbacks at many more points")
 
-// TestCancelMoveAtEachStep cancels a move one entry of the target later each time, so that the halt meets keys in transit. The rollback is
-// paused before keys return: by then each key has to be served, and stored once.
-func TestCancelMoveAtEachStep(t *testing.T) {
+// TestCancelMigrationAtEachStep cancels a migration one target log entry later each time, so that the halt
+// catches keys in transit. The rollback is paused before keys return; by then each key must be served, and
+// stored exactly once.
+func TestCancelMigrationAtEachStep(t *testing.T) {
 	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
 		r.Transfer("east", "east-1")
-		r.Transfer("system", "east-2") // a node that leads both would complete its piece before the halt
+		r.Transfer("system", "east-2") // a node that leads both groups would finish its batch before the halt
 		for step := range uint64(8) {
 			h, checkCounters := r.hold("east-2"), r.count("west-2")
 			keys := r.must("DBSIZE").Int
@@ -33,7 +34,7 @@ func TestCancelMoveAtEachStep(t *testing.T) {
 			}
 			r.must("SESSION.CLOSE", h.closing)
 			r.each(func(key string) []string { return []string{"DEL", key + ":deleted"} })
-			if v := r.admin.Do("PHONON.PLACE", "CANCEL"); v.IsError() { // again, which ends the pause, unless there was nothing to return
+			if v := r.admin.Do("PHONON.PLACE", "CANCEL"); v.IsError() { // a second CANCEL ends the pause, unless no keys have to return
 				r.must("PHONON.PLACE", "RESUME")
 			}
 			r.rolledBack()
@@ -44,8 +45,9 @@ func TestCancelMoveAtEachStep(t *testing.T) {
 	})
 }
 
-// TestCancelMoveUnderFaults injects a fault at each step of a rollback. Only a partition has to end before the rollback does.
-func TestCancelMoveUnderFaults(t *testing.T) {
+// TestCancelMigrationUnderFaults injects a fault at each step of a rollback. The rollback must finish during
+// any fault but a partition.
+func TestCancelMigrationUnderFaults(t *testing.T) {
 	crash := func(node string) func(*moveRig) func() {
 		return func(r *moveRig) func() {
 			r.Crash(node)
@@ -78,7 +80,7 @@ func TestCancelMoveUnderFaults(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
-				for step := range 3 { // halt, settle, return
+				for step := range 3 { // halt, resolve keys in transit, return keys
 					for i, delay := range delays {
 						t.Logf("step %d, after %v", step, delay)
 						r.Transfer("system", []string{"east-1", "west-1"}[(step+i)%2])
@@ -109,11 +111,11 @@ func TestCancelMoveUnderFaults(t *testing.T) {
 	}
 }
 
-// TestMoveWithoutRoom: a move is refused if the target has no room. If the room ends half-way, all keys are served, and status says
-// what to do.
-func TestMoveWithoutRoom(t *testing.T) {
+// TestMigrationWithoutTargetCapacity checks that a migration is rejected if the target lacks capacity. If
+// capacity runs out halfway, all keys are still served and status says what to do.
+func TestMigrationWithoutTargetCapacity(t *testing.T) {
 	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
-		for _, resource := range []string{"memory", "disk"} { // in this order: a low disk sends the lead of west to the east
+		for _, resource := range []string{"memory", "disk"} { // in this order: a low disk moves the leadership of group west to the east
 			undo := r.limit(resource, "west-1", "west-2")
 			time.Sleep(2 * time.Second) // until the nodes have measured
 			number := r.list().Field("move").Int
@@ -142,8 +144,9 @@ func TestMoveWithoutRoom(t *testing.T) {
 	})
 }
 
-// TestMoveWithUnreachableSource: every node serves the keys that have moved, and none claims to know how far the move is.
-func TestMoveWithUnreachableSource(t *testing.T) {
+// TestMigrationWithUnreachableSource checks that every node serves the migrated keys, and that none claims to
+// know the migration's progress.
+func TestMigrationWithUnreachableSource(t *testing.T) {
 	withMoveRig(t, "west-1", func(t *testing.T, r *moveRig) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
@@ -166,7 +169,7 @@ func TestMoveWithUnreachableSource(t *testing.T) {
 			}
 			return n
 		}
-		time.Sleep(time.Second) // the time in which a node learns how far the move is
+		time.Sleep(time.Second) // for the nodes to learn the migration's progress
 		for _, node := range []string{"west-1", "west-2"} {
 			if n := served(node); n != moved {
 				t.Errorf("%s serves %d keys, and %d have moved", node, n, moved)
@@ -184,8 +187,9 @@ func TestMoveWithUnreachableSource(t *testing.T) {
 	})
 }
 
-// TestCancelMoveWithLostTarget: the cancel says what it waits for, and ends when the target is recovered.
-func TestCancelMoveWithLostTarget(t *testing.T) {
+// TestCancelMigrationWithLostTarget checks that the cancellation reports what it waits for, and finishes once
+// the target is recovered.
+func TestCancelMigrationWithLostTarget(t *testing.T) {
 	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
 		r.begin()
 		time.Sleep(4 * moveRTT)
@@ -206,8 +210,9 @@ func TestCancelMoveWithLostTarget(t *testing.T) {
 	})
 }
 
-// TestCancelMoveNeedsFeatureLevel: nodes of the last release would not understand a rollback.
-func TestCancelMoveNeedsFeatureLevel(t *testing.T) {
+// TestCancelMigrationIsVersionGated checks that CANCEL is rejected during an upgrade, because the previous
+// release does not support rollbacks.
+func TestCancelMigrationIsVersionGated(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		r := &moveRig{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
@@ -226,8 +231,9 @@ func TestCancelMoveNeedsFeatureLevel(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestMoveWithFullDisks: full disks hold up a move and its rollback, the rollback does not fill a disk, and both go on when there is room.
-func TestMoveWithFullDisks(t *testing.T) {
+// TestMigrationStallsOnFullDisks checks that full disks stall a migration and its rollback, that the rollback
+// does not fill a disk, and that it resumes once there is free space.
+func TestMigrationStallsOnFullDisks(t *testing.T) {
 	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
 		setFree := func(free uint64) {
 			r.free.Store("west-1", free)
@@ -250,7 +256,7 @@ func TestMoveWithFullDisks(t *testing.T) {
 	})
 }
 
-func TestMoveIsRefusedDuringRestoreOrOutage(t *testing.T) {
+func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		r := &moveRig{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()

@@ -13,11 +13,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// moveRig is a cluster of 2+2 nodes whose keys with the prefix eu: take a few pieces to move from east to west.
+// migrationCluster is a cluster of 2+2 nodes whose keys with the prefix "eu:" take several batches to migrate
+// from east to west.
 type moveRig struct {
 	*Cluster
 	admin *Client
-	free  sync.Map // the free bytes of disks by node, unless there is plenty
+	free  sync.Map // free disk bytes by node; absent means plenty
 }
 
 const (
@@ -50,7 +51,7 @@ func withMoveRig(t *testing.T, via string, test func(t *testing.T, r *moveRig)) 
 	}, twoByTwo...)
 }
 
-// must sends a command until it succeeds.
+// must retries a command until it succeeds, for up to a minute.
 func (r *moveRig) must(args ...string) (v resp.Value) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
@@ -62,7 +63,7 @@ func (r *moveRig) must(args ...string) (v resp.Value) {
 	}
 }
 
-// each sends a command for each of the keys, which are in different slots.
+// each sends one command per test key. The keys are in different slots.
 func (r *moveRig) each(command func(key string) []string) []resp.Value {
 	r.t.Helper()
 	var commands [][]string
@@ -90,13 +91,13 @@ func (r *moveRig) lastEntry(group string) (index uint64) {
 	return index
 }
 
-// begin begins the move, and returns when some of the keys have moved.
+// begin starts the migration, and returns once some keys have migrated.
 func (r *moveRig) begin() {
 	r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
 	r.Wait("some keys have moved", func() bool { return r.list().Field("moved_percent").Int > 0 })
 }
 
-// limit makes the disks of nodes low, or their memory full.
+// limit exhausts a resource, "disk" or "memory", on the given nodes.
 func (r *moveRig) limit(resource string, nodes ...string) (undo func()) {
 	for _, node := range nodes {
 		if resource == "disk" {
@@ -113,7 +114,7 @@ func (r *moveRig) limit(resource string, nodes ...string) (undo func()) {
 	}
 }
 
-// warned waits for a warning of PHONON.STATUS with a text, and returns it.
+// warned waits for a PHONON.STATUS warning that contains text, and returns it.
 func (r *moveRig) warned(text string) string {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
@@ -129,7 +130,7 @@ func (r *moveRig) warned(text string) string {
 	}
 }
 
-// rolledBack waits for the end of a rollback, and checks that all keys are whole, and in the east only.
+// rolledBack waits for a rollback to finish, and checks that all keys are intact and only in the east.
 func (r *moveRig) rolledBack() {
 	r.t.Helper()
 	r.keysMoved(r.admin)
@@ -146,12 +147,12 @@ func (r *moveRig) rolledBack() {
 	}
 }
 
-// holdings are locks and references of sessions, and clients that wait.
+// holdings are the session locks, references and blocked clients that must survive a rollback.
 type holdings struct {
 	*moveRig
 	open, closing string // sessions; the second one is closed during the rollback
 	locks, refs   []resp.Value
-	first, second <-chan resp.Value // wait for a lock
+	first, second <-chan resp.Value // waiters for a lock
 	pop           <-chan resp.Value
 }
 
@@ -199,7 +200,7 @@ func (h *holdings) check(t *testing.T) {
 	h.must("SESSION.CLOSE", h.open)
 }
 
-// count increments counters until check is called, which compares them with the replies.
+// count increments counters until check is called. check compares them with the acknowledged increments.
 func (r *moveRig) count(via string) (check func()) {
 	r.each(func(key string) []string { return []string{"SET", key + ":count", "0"} })
 	var acked, unknown [moveKeys]int

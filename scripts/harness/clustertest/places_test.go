@@ -13,12 +13,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// keysMoved waits until all keys have moved.
+// waitMigrated waits until all keys have migrated.
 func (c *Cluster) keysMoved(client *Client) {
 	c.Wait("all keys have moved", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
 }
 
-// place changes where keys live, and waits until they are there.
+// place runs PHONON.PLACE, and waits until the keys have migrated.
 func (c *Cluster) place(client *Client, args ...string) {
 	c.t.Helper()
 	if v := client.Do(append([]string{"PHONON.PLACE"}, args...)...); v.IsError() {
@@ -34,8 +34,9 @@ func (c *Cluster) keysIn(client *Client, group string) int {
 	return int(v.Field("keys").Int)
 }
 
-// TestKeysMove moves counters between regions and back while clients use them over all nodes.
-func TestKeysMove(t *testing.T) {
+// TestMigrationLosesNoWrites migrates counters between regions and back while clients of all nodes increment
+// them.
+func TestMigrationLosesNoWrites(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -64,7 +65,7 @@ func TestKeysMove(t *testing.T) {
 				}
 			})
 		}
-		working.Go(func() { // each scan finds all keys, wherever they move meanwhile
+		working.Go(func() { // each scan must find all keys despite the migration
 			client := c.Client("west-2")
 			defer client.Close()
 			for !stop.Load() {
@@ -110,8 +111,9 @@ func TestKeysMove(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestLocksMove moves a lock that a session holds, while another client waits for it over a node of each region.
-func TestLocksMove(t *testing.T) {
+// TestMigrationPreservesLockAndWaiters migrates a lock that a session holds, while a client in each region
+// waits for it.
+func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		holder, admin := c.Client("east-1"), c.Client("west-1")
 		defer admin.Close()
@@ -161,8 +163,9 @@ func TestLocksMove(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestOtherCommandsDuringAMove: commands that need all keys at one moment are refused or wait.
-func TestOtherCommandsDuringAMove(t *testing.T) {
+// TestWholeKeyspaceCommandsDuringMigration checks that commands that need a consistent view of all keys are
+// rejected or wait.
+func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -204,9 +207,9 @@ func TestOtherCommandsDuringAMove(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestMovedKeysOutliveTheirRegion: keys move to a region only while another region gets copies of them, so that they are still there
-// when the region is lost.
-func TestMovedKeysOutliveTheirRegion(t *testing.T) {
+// TestMigratedKeysSurviveRegionLoss checks that keys migrate to a region only while another region replicates
+// them, so that they survive the region's loss.
+func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
@@ -218,7 +221,7 @@ func TestMovedKeysOutliveTheirRegion(t *testing.T) {
 		if !slices.Contains(c.voters("west"), "east-1") {
 			c.t.Fatalf("the group west has the voters %v", c.voters("west"))
 		}
-		c.Crash("east-1") // the only node outside the region with a copy
+		c.Crash("east-1") // the only replica outside the region
 		if v := client.Do("PHONON.PLACE", "PREFIX", "job:", "west"); v.IsError() {
 			t.Fatal(v.Str)
 		}
@@ -240,9 +243,9 @@ func TestMovedKeysOutliveTheirRegion(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRecoveredGroupLearnsOfAMove: a group is recovered from a replica that was down while keys left the group. They are served where
-// they live, and only there.
-func TestRecoveredGroupLearnsOfAMove(t *testing.T) {
+// TestRecoveredGroupDropsMigratedKeys recovers a group from a replica that was down while keys migrated away.
+// Only their new group may serve them.
+func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()

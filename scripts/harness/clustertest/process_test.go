@@ -17,8 +17,8 @@ import (
 	"phonond/client"
 )
 
-// mortal is the network of a client process that may die. After that nothing reaches the nodes,
-// whatever the goroutines of the process do.
+// killableNet is the network of a client process that can die. Afterwards nothing reaches the nodes, whatever
+// the process's goroutines do.
 type mortal struct {
 	mu    sync.Mutex
 	dead  bool
@@ -37,7 +37,7 @@ func (m *mortal) die() {
 	}
 }
 
-// mortalConn counts writes.
+// killableConn counts writes.
 type mortalConn struct {
 	net.Conn
 	m *mortal
@@ -55,7 +55,7 @@ func (c mortalConn) Write(b []byte) (int, error) {
 		return 0, errDead
 	}
 	n, err := c.Conn.Write(b)
-	if last { // the data that it has sent still arrives
+	if last { // data already sent still arrives
 		c.m.die()
 	}
 	return n, err
@@ -73,12 +73,12 @@ func (m *mortal) wrap(conn net.Conn) (net.Conn, error) {
 	return mortalConn{conn, m}, nil
 }
 
-// process opens a process that may die.
+// killableProcess opens a client process that dies with m.
 func (c *Cluster) process(m *mortal, o client.ProcessOptions) (*client.Client, *client.Process, error) {
 	return c.processOver(m.wrap, o)
 }
 
-// processOver opens a process over a network that the test controls.
+// processOver opens a client process whose connections go through wrap.
 func (c *Cluster) processOver(wrap func(net.Conn) (net.Conn, error), o client.ProcessOptions) (*client.Client, *client.Process, error) {
 	regions := map[string][]string{}
 	for _, name := range c.Names() {
@@ -107,7 +107,7 @@ func (c *Cluster) processOver(wrap func(net.Conn) (net.Conn, error), o client.Pr
 	return cl, p, nil
 }
 
-// open opens a process that does not die.
+// openProcess opens a client process that does not die.
 func (c *Cluster) open(o client.ProcessOptions) (*client.Client, *client.Process) {
 	c.t.Helper()
 	cl, p, err := c.process(&mortal{}, o)
@@ -117,9 +117,8 @@ func (c *Cluster) open(o client.ProcessOptions) (*client.Client, *client.Process
 	return cl, p
 }
 
-// TestLockOfADeadProcess: the holder learns that it has lost the lock before another client gets
-// it.
-func TestLockOfADeadProcess(t *testing.T) {
+// TestHolderNoticesLossBeforeLockIsRegranted kills the network of a lock's holder.
+func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		m := &mortal{}
@@ -183,16 +182,16 @@ func TestLockOfADeadProcess(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// shortly returns a short context for calls that may fail.
+// shortContext returns a context with a short timeout, for calls that may fail.
 func shortly(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// TestLocksOfTheClient: locks are released, cancelled waits leave nothing, and holders notice when
-// a lock is taken from them.
-func TestLocksOfTheClient(t *testing.T) {
+// TestGoClientLockLifecycle checks that locks are released, that cancelled waits leave nothing behind, and that
+// holders notice a forced release.
+func TestGoClientLockLifecycle(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.open(client.ProcessOptions{TTL: 3 * time.Second})
@@ -231,7 +230,7 @@ func TestLocksOfTheClient(t *testing.T) {
 			t.Error(context.Cause(l.Context()))
 		}
 
-		// A lock taken by force: the holder is notified at once.
+		// A forced release: the holder is notified immediately.
 		l, err = p.Lock(ctx, "{r}k", client.LockOptions{})
 		check(err)
 		_, err = cl.Do(ctx, "LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()), "REASON", "test")
@@ -287,7 +286,7 @@ func TestLocksOfTheClient(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// record is the value in the cache of the test: the ids of its updates.
+// record is the cached value in these tests: the IDs of its updates.
 type record []string
 
 // store executes records. It skips generations that it has already executed.
@@ -314,15 +313,15 @@ func (s *store) execute(_ context.Context, name string, done client.Completion, 
 	return nil
 }
 
-var crashes = flag.Int("crashes", 60, "how many processes TestCacheExecutesOnce kills")
+var crashes = flag.Int("crashes", 60, "how many processes TestCacheExecutesOnceDespiteCrashes kills")
 
-var holdersSeeds = flag.Int("holders", 2, "how many clusters TestHoldersExcludeEachOther breaks")
+var holdersSeeds = flag.Int("holders", 2, "how many clusters TestLocksAreMutuallyExclusiveUnderFaults breaks")
 
 var merging = client.Update[record]{Merge: func(before, from record) record { return slices.Concat(before, from) }}
 
-// TestCacheExecutesOnce: processes die at any step, and so do leaders. Each update whose merge was
-// confirmed is executed, and no update or generation is executed twice.
-func TestCacheExecutesOnce(t *testing.T) {
+// TestCacheExecutesOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update
+// whose merge was confirmed must be executed, and no update or generation twice.
+func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
 		update := merging
@@ -369,7 +368,7 @@ func TestCacheExecutesOnce(t *testing.T) {
 		faults.Wait()
 		c.WaitReady()
 
-		// A process that does not die does the remaining completions.
+		// A surviving process executes the remaining completions.
 		cl, p := c.open(client.ProcessOptions{TTL: 2 * time.Second})
 		defer cl.Close()
 		cache, err := client.NewCache(p, update, client.CacheOptions{})
@@ -411,7 +410,7 @@ func TestCacheExecutesOnce(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// work runs a process until its network fails.
+// runCacheProcess runs a process that updates a cache until its network fails.
 func (c *Cluster) work(m *mortal, rnd *rand.Rand, update client.Update[record], id func() string, confirm func([]string)) {
 	cl, p, err := c.process(m, client.ProcessOptions{TTL: 2 * time.Second})
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestRandomReadsVary: draws are independent on every path by which a read is answered, for collections that are read in place and for
-// those that are read from a copy of the state.
-func TestRandomReadsVary(t *testing.T) {
+// TestRandomCommandsVaryOnEveryReadPath checks that random choices are independent on every read path, both for
+// collections that are read in place and for those read from a copy of the state.
+func TestRandomCommandsVaryOnEveryReadPath(t *testing.T) {
 	const draws = 20 // of 200 or more elements: ten repeats have a probability below 1e-8
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client, readOnly := c.Client("solo-1"), c.Client("solo-2")

@@ -11,8 +11,9 @@ import (
 	"phonond/cluster/group"
 )
 
-// staleReads is a cluster with a READONLY connection to south-1, a distant node with a replica of every group. east-1 leads the system
-// group and east-2 the east's, so a test can stall the replica of the east on south-1 while that node follows the system group.
+// staleReads is a cluster with a READONLY connection to south-1, a distant node with a replica of every group.
+// east-1 leads the system group and east-2 leads group east, so a test can stall south-1's replica of east
+// while that node keeps following the system group.
 type staleReads struct {
 	*Cluster
 	admin, reader *Client
@@ -24,7 +25,7 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness, conf.PlacementRules = time.Minute, rules }
 		c.LeaderReturnDelay = time.Hour // the leaders stay where the test puts them
 		c.Net.Latency("east", "south", 70*time.Millisecond)
-		c.Net.Latency("east", "west", 300*time.Millisecond) // the south sees each step of a restore or a move from the west
+		c.Net.Latency("east", "west", 300*time.Millisecond) // so that the south sees each step of a restore or migration from the west
 	}, func(t *testing.T, cluster *Cluster) {
 		c := &staleReads{cluster, cluster.Client("east-1"), cluster.Client("south-1")}
 		defer c.admin.Close()
@@ -39,14 +40,14 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 	}, Region{"east", 3}, Region{"west", 1}, Region{"south", 1})
 }
 
-// waitLocal waits until the replica has everything and answers the reader.
+// waitLocal waits until the replica has caught up and serves the reader.
 func (c *staleReads) waitLocal() {
 	c.t.Helper()
 	c.CheckDigests()
 	c.Wait("the replica answers", func() bool { return c.reader.latency("EXISTS probe") == 0 })
 }
 
-// replica returns the status of the east's replica on south-1.
+// replica returns the status of south-1's replica of group east.
 func (c *staleReads) replica() (status group.Status) {
 	for _, s := range c.Node("south-1").Statuses() {
 		if s.Group == "east" {
@@ -56,7 +57,7 @@ func (c *staleReads) replica() (status group.Status) {
 	return status
 }
 
-// stall stops the replication to that replica once its status meets a condition.
+// stall stops replication to south-1's replica of group east once its status satisfies when.
 func (c *staleReads) stall(what string, when func(group.Status) bool) {
 	c.t.Helper()
 	c.Wait(what, func() bool { return when(c.replica()) })
@@ -90,7 +91,7 @@ func (c *staleReads) expectKeys(readers map[string]*Client, want int) {
 	reading.Wait()
 }
 
-// readers returns a READONLY connection for each command. The replica is recent enough for all of them.
+// readers returns one READONLY connection per command, each served by the local replica.
 func (c *staleReads) readers(commands ...string) map[string]*Client {
 	c.CheckDigests()
 	readers := map[string]*Client{}
@@ -103,8 +104,9 @@ func (c *staleReads) readers(commands ...string) map[string]*Client {
 	return readers
 }
 
-// TestReadOnlySeesEffectsOfNodeCommands: a node executes SESSION.CLOSE itself, not as a data command.
-func TestReadOnlySeesEffectsOfNodeCommands(t *testing.T) {
+// TestReadOnlySeesOwnSessionClose checks read-your-writes for SESSION.CLOSE, which the node executes itself
+// instead of as a data command.
+func TestReadOnlySeesOwnSessionClose(t *testing.T) {
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		for _, form := range []string{
 			"SESSION.CLOSE %s",
@@ -126,8 +128,9 @@ func TestReadOnlySeesEffectsOfNodeCommands(t *testing.T) {
 	})
 }
 
-// TestReadOnlySeesOwnWriteOfTheSameInstant: a clock that does not advance between a read and a write does not order them.
-func TestReadOnlySeesOwnWriteOfTheSameInstant(t *testing.T) {
+// TestReadOnlySeesOwnWriteWithinOneClockTick checks read-your-writes when the clock does not advance between a
+// read and a write.
+func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("READONLY") // on a follower, without latency
 		for i := range 20 {
@@ -140,7 +143,8 @@ func TestReadOnlySeesOwnWriteOfTheSameInstant(t *testing.T) {
 	})
 }
 
-// TestReadOnlyNeverSeesPartialRestore: the node learns that the restore has ended while its replica is still in the middle of it.
+// TestReadOnlyNeverSeesPartialRestore lets the node learn that the restore has finished while its replica is
+// still in the middle of it.
 func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET a 1 b 2 c 3")
@@ -162,8 +166,9 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 	})
 }
 
-// TestReadOnlySeesAllKeysAfterMove: the node learns that the move has ended while its replica has only the beginning of it.
-func TestReadOnlySeesAllKeysAfterMove(t *testing.T) {
+// TestReadOnlySeesAllKeysAfterMigration lets the node learn that the migration has finished while its replica
+// has applied only the start of it.
+func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 	withStaleReads(t, config.Rules{{Prefix: "w:", Region: "west"}}, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET w:1 a w:2 b w:3 c", "RPUSH ids 1 2 3 1")
 		readers := c.readers("KEYS *", "DBSIZE", "SCAN 0 COUNT 100", "SORT_RO ids BY nosort GET w:*", "EXISTS w:1 w:2 w:3 ids")
@@ -174,7 +179,7 @@ func TestReadOnlySeesAllKeysAfterMove(t *testing.T) {
 			t.Error("the keys arrived before the replica was stalled")
 		}
 		c.keysMoved(c.admin)
-		time.Sleep(3 * time.Second) // all nodes follow the system group
+		time.Sleep(3 * time.Second) // for all nodes to catch up with the system group
 		c.expectKeys(readers, 4)
 	})
 }

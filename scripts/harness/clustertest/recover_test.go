@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// recover has a group go on without the majority of its voters, as an operator does.
+// recover forces a group to continue without its quorum, as an operator does with PHONON.RECOVER.
 func (c *Cluster) recover(client *Client, group string) {
 	c.t.Helper()
 	c.Wait("group "+group+" has no leader", func() bool { return client.Do("PHONON.RECOVER", group).Kind != resp.Error })
@@ -23,9 +23,10 @@ func (c *Cluster) recover(client *Client, group string) {
 	c.Wait("group "+group+" has a leader", func() bool { return c.Leader(group) != "" })
 }
 
-// TestLostRegion: the first region is lost, and with it the majority of the system group and of its own. Both go on in
-// the other region. The lost nodes take part again when they come back, one after the other, with their disks or without.
-func TestLostRegion(t *testing.T) {
+// TestRecoverAfterLossOfPrimaryRegion loses the first region, and with it the quorums of its own group and the
+// system group. Both are recovered in the other region. The lost nodes then rejoin one at a time, with or
+// without their disks.
+func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 	for _, wiped := range [][]string{nil, {"east-1"}, {"east-2"}, {"east-1", "east-2"}} {
 		configured(t, Spread, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
@@ -74,9 +75,9 @@ func TestLostRegion(t *testing.T) {
 	}
 }
 
-// TestSurvivorsWereRestarted: the nodes that are left were started again before the recovery, so that they have not applied
-// their logs. The cluster is so young that there are no snapshots either.
-func TestSurvivorsWereRestarted(t *testing.T) {
+// TestRecoverFromRestartedSurvivors restarts the surviving nodes before the recovery, so that they have not
+// applied their logs. The cluster is too young to have snapshots.
+func TestRecoverFromRestartedSurvivors(t *testing.T) {
 	configured(t, Spread, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		c.waitLevel(client)
@@ -107,10 +108,10 @@ func TestSurvivorsWereRestarted(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRegionIsCutOffAndRecovered: the first region is only cut off, and goes on serving its clients, while the other
-// region recovers its group. After the link is back, all nodes have the state of the recovered groups. Locks from
-// before are outranked, and their clients are told.
-func TestRegionIsCutOffAndRecovered(t *testing.T) {
+// TestRecoverWhilePartitionedRegionStillServes recovers the first region's group in the other region, while the
+// first is only partitioned and keeps serving. After the partition heals, all nodes must have the recovered
+// state. Earlier fencing tokens are invalid, and their holders are notified.
+func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 	configured(t, Spread, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
@@ -156,12 +157,12 @@ func TestRegionIsCutOffAndRecovered(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWatchedKeysOfALostLife: a client watches a key, and its group is recovered. The client has perhaps seen what is lost, so its
-// transaction is not executed, whether it comes after the recovery or waits for it.
-func TestWatchedKeysOfALostLife(t *testing.T) {
+// TestRecoveryAbortsWatchedTransaction recovers the group of a watched key. The client may have read lost
+// writes, so EXEC must abort, whether it is sent after the recovery or waits for it.
+func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 	patient := func(c *config.Config) {
 		Spread(c)
-		c.RequestTimeout = time.Minute // a node that is cut off refuses commands after half of it, and a recovery takes up to 9 s
+		c.RequestTimeout = time.Minute // a partitioned node fails fast after half of this, and a recovery takes up to 9 s
 	}
 	for _, early := range []bool{false, true} {
 		configured(t, patient, func(t *testing.T, c *Cluster) {
@@ -197,9 +198,9 @@ func TestWatchedKeysOfALostLife(t *testing.T) {
 	}
 }
 
-// TestCrashDuringARecovery: the nodes that are left are killed at any moment after the commands. They go on from where
-// they were, with all data.
-func TestCrashDuringARecovery(t *testing.T) {
+// TestRecoveryResumesAfterCrash kills the surviving nodes at various times after PHONON.RECOVER. They must
+// resume the recovery without losing data.
+func TestRecoveryResumesAfterCrash(t *testing.T) {
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {
 		configured(t, Spread, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
@@ -234,9 +235,9 @@ func TestCrashDuringARecovery(t *testing.T) {
 	}
 }
 
-// TestSeveralGroupsAreRecoveredAtOnce: the only node that is left goes on with all groups, whenever two operators give
-// their commands.
-func TestSeveralGroupsAreRecoveredAtOnce(t *testing.T) {
+// TestConcurrentRecoveriesOfSeveralGroups checks that the only surviving node recovers all groups, however two
+// operators' commands overlap.
+func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 	for after := time.Duration(0); after < 6*time.Second; after += 2 * time.Second {
 		configured(t, Spread, func(t *testing.T, c *Cluster) {
 			client, other := c.Client("east-1"), c.Client("east-1")
@@ -271,9 +272,9 @@ func TestSeveralGroupsAreRecoveredAtOnce(t *testing.T) {
 	}
 }
 
-// TestBothSidesOfACutAreRecovered: on each side of a cut, an operator recovers the groups that have no leader there. The side that has
-// recovered the system group wins. Groups that the other side has recovered go on from where this side has them.
-func TestBothSidesOfACutAreRecovered(t *testing.T) {
+// TestRecoveryOnBothSidesOfPartition recovers the leaderless groups on each side of a partition. The side that
+// recovered the system group wins, and its state replaces that of groups that the other side recovered.
+func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 	configured(t, Spread, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
@@ -299,9 +300,9 @@ func TestBothSidesOfACutAreRecovered(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRecoveredGroupHasVotersThatAreUp: a region is lost, but neither the group system nor the other regions. The recovered group gets as
-// many voters as any other among the nodes that are up.
-func TestRecoveredGroupHasVotersThatAreUp(t *testing.T) {
+// TestRecoveredGroupRefillsVotersFromLiveNodes loses one region, but not the system group's quorum. The
+// recovered group must get its full number of voters among the live nodes.
+func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
 	configured(t, Spread, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

@@ -20,24 +20,25 @@ import (
 
 const httpPort = 8379
 
-// faultRig is a cluster of 2+2 nodes with HTTP ports. All keys live in the group east, which east-1 leads.
+// faultCluster is a cluster of 2+2 nodes with HTTP ports. All keys live in group east, which east-1 leads.
 type faultRig struct {
 	*Cluster
-	free *sync.Map // the free bytes on the disks that have few, by node
+	free *sync.Map // free disk bytes by node; absent means plenty
 }
 
-// refusalCase is a fault, and what a client of one node gets for a write during it.
+// faultCase is a fault, and the reply that a client of one node gets to a write during it.
 type refusalCase struct {
 	name  string
 	via   string
 	fault func(r faultRig) (repair func())
-	reply string // how the reply to SET begins
-	why   string // part of the output of status
-	// serves is whether a load balancer should keep the node. It should while reads work, unless other nodes do better.
+	reply string // the prefix of the reply to SET
+	why   string // a substring of the status
+	// serves is whether a load balancer should keep the node: true while reads work, unless other nodes can
+	// serve more.
 	serves bool
 }
 
-// noReply is the reply of a write that is held, or whose connection is closed.
+// noReply stands for a write that blocks, or whose connection is closed.
 const noReply = "no reply"
 
 var refusalCases = []refusalCase{
@@ -59,12 +60,13 @@ var refusalCases = []refusalCase{
 	{"too many clients", "east-2", toggled("east-2", "CONFIG SET maxclients 1", "CONFIG SET maxclients 100"), "ERR max number of clients", "max number of clients", false},
 }
 
-// requestErrors are the errors of the manual that depend on the command, or on the moment at which it was sent, not on a
-// lasting state of a node or group.
+// requestErrors are the documented errors that depend on the command or its timing, not on a lasting state of a
+// node or group.
 var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION"}
 
-// TestEveryWriteErrorHasARefusalCase fails when the manual gets an error that [TestReportsAgreeWithWrites] does not provoke.
-func TestEveryWriteErrorHasARefusalCase(t *testing.T) {
+// TestEveryDocumentedErrorHasFaultCase fails if the manual lists an error that [TestReportsAgreeWithWrites]
+// does not provoke.
+func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/troubleshoot.md")
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +91,7 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			withFaultRig(t, func(r faultRig) {
 				repair := test.fault(r)
-				time.Sleep(promptly) // the time within which the reports have to be right
+				time.Sleep(promptly) // the reports must be correct by then
 				r.checkReports(test)
 				repair()
 				time.Sleep(promptly)
@@ -99,9 +101,9 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 	}
 }
 
-// TestServezAfterTheLossOfARegion: with the placement primary no other node can serve, whether it has a replica of the lost
-// group or not. If keys are spread, all others can serve some.
-func TestServezAfterTheLossOfARegion(t *testing.T) {
+// TestServezAfterRegionLoss checks that with the placement "primary" no surviving node serves, whether or not
+// it has a replica of the lost group. With spread keys, all of them serve some.
+func TestServezAfterRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		configured(t, func(conf *config.Config) {
 			conf.HTTP.Listen = addr(conf.Node, httpPort)
@@ -161,7 +163,7 @@ func (r faultRig) checkReports(test refusalCase) {
 
 	healthy, writable, text := r.status(test.via)
 	expect("writable in status", writable, works, text)
-	if !works || test.why == "" { // else another group may be down
+	if !works || test.why == "" { // otherwise another group may be down
 		expect("healthy in status", healthy, works, text)
 	}
 	expect("the reason in status", strings.Contains(text, test.why), true, text)
@@ -172,7 +174,7 @@ func (r faultRig) checkReports(test refusalCase) {
 		ok, text := r.get(test.via, path)
 		expect(path, ok, want, text)
 	}
-	if test.reply == "OOM" { // a Service has to keep its endpoints, or nobody can delete keys
+	if test.reply == "OOM" { // a Kubernetes Service must keep its endpoints, or no client could delete keys
 		ok, text := r.get(test.via, "/readyz")
 		expect("/readyz", ok, true, text)
 		expect("the success of DEL", !strings.HasPrefix(r.reply(test.via, "DEL", "k"), "OOM"), true, "")
@@ -210,7 +212,7 @@ func (r faultRig) reply(node string, args ...string) string {
 	return noReply
 }
 
-// status returns what phononctl status gets. Its exit code is 0 if healthy is true.
+// status returns the status as phononctl sees it. phononctl exits with 0 if healthy is true.
 func (r faultRig) status(node string) (healthy, writable bool, text string) {
 	operator, err := r.Operator(node, 3)
 	if err != nil {
@@ -304,7 +306,7 @@ func partitioned(a, b string) func(faultRig) func() {
 	}
 }
 
-// toggled returns a fault that one command begins and another ends, over the same connection.
+// toggled returns a fault that one command starts and another ends, on the same connection.
 func toggled(node, begin, end string) func(faultRig) func() {
 	return func(r faultRig) func() {
 		operator := r.Client(node)

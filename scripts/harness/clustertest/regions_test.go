@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// region changes a region, and returns the lines that say what moves.
+// region runs PHONON.REGION, and returns the lines that describe the changes.
 func (c *Cluster) region(client *Client, args ...string) (lines []string) {
 	c.t.Helper()
 	v := client.Do(append([]string{"PHONON.REGION"}, args...)...)
@@ -23,7 +23,7 @@ func (c *Cluster) region(client *Client, args ...string) (lines []string) {
 	return lines
 }
 
-// settled waits until each group has the members and the home that it should have.
+// waitBalanced waits until each group has its intended members and home region.
 func (c *Cluster) settled(client *Client) {
 	c.t.Helper()
 	var warnings []string
@@ -33,7 +33,7 @@ func (c *Cluster) settled(client *Client) {
 		}
 	}()
 	c.Wait("nothing is left to be done", func() bool {
-		time.Sleep(200 * time.Millisecond) // each question goes to all nodes
+		time.Sleep(200 * time.Millisecond) // each status request queries all nodes
 		warnings = nil
 		for _, w := range client.Do("PHONON.STATUS").Field("warnings").Elems {
 			warnings = append(warnings, w.Str)
@@ -42,9 +42,9 @@ func (c *Cluster) settled(client *Client) {
 	})
 }
 
-// TestRegionsChange adds a region, makes it the primary one, and removes the region with which the cluster began, while a
-// client writes. No key moves to another group, no lock is lost.
-func TestRegionsChange(t *testing.T) {
+// TestReplacingPrimaryRegionLosesNothing adds a region, makes it primary and removes the original region, while
+// a client writes. No key changes its group, and no lock is lost.
+func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -87,7 +87,7 @@ func TestRegionsChange(t *testing.T) {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
 		c.settled(client)
-		for _, name := range c.Names() { // all know the new region after a start, also without the group system
+		for _, name := range c.Names() { // all must remember the new region after a restart, even without the system group
 			c.Crash(name)
 		}
 		for _, name := range c.Names() {
@@ -124,8 +124,9 @@ func TestRegionsChange(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestSurvivalGoalChanges: a running cluster learns to survive the loss of any region.
-func TestSurvivalGoalChanges(t *testing.T) {
+// TestSurvivalGoalChangesOnline changes the survival goal of a running cluster to "region", and then crashes
+// whole regions.
+func TestSurvivalGoalChangesOnline(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, pair := range [][2]string{{"east", "west"}, {"east", "south"}, {"west", "south"}} {
 			c.Net.Latency(pair[0], pair[1], 30*time.Millisecond)
@@ -166,9 +167,9 @@ func TestSurvivalGoalChanges(t *testing.T) {
 	}, Region{"east", 2}, Region{"west", 2})
 }
 
-// TestAWitnessDoesNotKeepTheLead: when the home region of a group is lost, a node of a witness region may be elected. It gives
-// the lead to the other region, although the home region stays away.
-func TestAWitnessDoesNotKeepTheLead(t *testing.T) {
+// TestWitnessTransfersLeadershipAway checks that a witness that is elected after the loss of a group's home
+// region transfers leadership to the remaining region, although the home region stays down.
+func TestWitnessTransfersLeadershipAway(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -181,9 +182,9 @@ func TestAWitnessDoesNotKeepTheLead(t *testing.T) {
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("%+v", v)
 		}
-		for elected := false; !elected; { // which of the two regions wins the election is a matter of chance
+		for elected := false; !elected; { // either region may win the election
 			c.Wait("the home region leads", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
-			c.Net.Cut("west", "east") // after a crash, the node of another region would ask for votes first
+			c.Net.Cut("west", "east") // after a crash instead of a partition, the non-witness would campaign first
 			c.Net.Cut("west", "far")
 			began := time.Now()
 			c.Wait("the group is led by a node that has clients", func() bool {
@@ -199,8 +200,9 @@ func TestAWitnessDoesNotKeepTheLead(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestNamesWithAnotherUse: nobody could place keys in a region that is called as a word of PHONON.PLACE.
-func TestNamesWithAnotherUse(t *testing.T) {
+// TestReservedRegionNamesAreRejected checks that a region cannot be named after a PHONON.PLACE keyword, since
+// no keys could be placed in it, and that an overlong prefix is rejected.
+func TestReservedRegionNamesAreRejected(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()

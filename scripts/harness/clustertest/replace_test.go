@@ -23,12 +23,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// restoring is a restore in place through a node.
+// inPlaceRestore is an in-place restore through a node.
 type restoring struct {
 	*Cluster
 	file   []byte
 	prefix string
-	saved  bytes.Buffer // what the cluster had before
+	saved  bytes.Buffer // the backup of the keys that were replaced
 }
 
 func (r *restoring) save(write func(io.Writer) error) error {
@@ -42,7 +42,8 @@ func (r *restoring) run(to string) (backup.Replacement, bool, error) {
 	return j.Replace(context.Background(), bytes.NewReader(r.file), r.prefix, false, r.save)
 }
 
-// withBackup runs a test in a cluster of three nodes, which has keys with values of the given size, and a backup of them.
+// withBackup runs a test with a three-node cluster that has keys with values of the given size, and a backup of
+// them.
 func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admin *Client, file []byte)) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("solo-1")
@@ -54,9 +55,9 @@ func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admi
 	}, Region{"solo", 3})
 }
 
-// TestRestoreInPlace: somebody has deleted all keys, and clients go on. They get the old keys back, and nobody loses a lock or waits
-// for ever.
-func TestRestoreInPlace(t *testing.T) {
+// TestRestoreInPlaceKeepsLocks restores deleted keys while clients keep working. No client may lose a lock or
+// block forever.
+func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		admin, blocked := c.Client("east-1"), c.Client("west-2")
 		defer admin.Close()
@@ -116,7 +117,7 @@ func TestRestoreInPlace(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// cutAt ends a context at a moment: when a number of requests have been written.
+// countdownConn calls cut once a number of requests have been written.
 type cutAt struct {
 	net.Conn
 	left *atomic.Int64
@@ -130,7 +131,8 @@ func (c cutAt) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// interrupted runs a restore whose client calls fault before a given request. It returns whether the restore got that far.
+// interrupted runs a restore whose client calls fault before request number at. reached reports whether the
+// restore got that far.
 func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
 	left := new(atomic.Int64)
 	left.Store(at)
@@ -150,9 +152,9 @@ func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nod
 	return left.Load() <= 0, pending, err
 }
 
-// TestRestoreInPlaceEndsWithoutOperator: whatever fails at any request, the cluster ends with the old keys or the new ones, and
-// the command has said which.
-func TestRestoreInPlaceEndsWithoutOperator(t *testing.T) {
+// TestInterruptedRestoreInPlaceIsAtomic injects a fault at each request. Without intervention, the cluster must
+// end up with either the old keys or the new ones, and the command must report which.
+func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
 		withBackup(t, 100, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 			r, outcomes := &restoring{Cluster: c, file: file}, map[int64]int{}
@@ -189,7 +191,8 @@ func TestRestoreInPlaceEndsWithoutOperator(t *testing.T) {
 	}
 }
 
-// TestRestoreInPlaceBlocksOnlyItsPrefix looks at the cluster while the present keys are saved, for longer than the lease.
+// TestRestoreInPlaceBlocksOnlyItsPrefix inspects the cluster while the current keys are being saved, which
+// takes longer than the restore's lease.
 func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("SET", "key-lock", "me", "NX", "EX", "1000")
@@ -228,8 +231,9 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 	})
 }
 
-// TestRestoreInPlaceWithoutRoom: it is refused beforehand, also as a dry run. If room runs out later, it is rolled back or completed.
-func TestRestoreInPlaceWithoutRoom(t *testing.T) {
+// TestRestoreInPlaceWithoutCapacity checks that the restore is rejected up front, even as a dry run. If
+// capacity runs out later, it is rolled back or completed.
+func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 	const limit = 100 << 20
 	for _, short := range []string{"memory", "disk space"} {
 		var used atomic.Int64
@@ -238,7 +242,7 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 			c.Space = func(string) (free, total uint64, err error) { return uint64(2*limit - used.Load()), 100 * limit, nil }
 		}, func(t *testing.T, c *Cluster) {
 			for _, node := range c.Names() {
-				c.SetMemory(node, 1) // instead of the heap of the test
+				c.SetMemory(node, 1) // instead of the test's own heap size
 			}
 			use := func(bytes int64) {
 				if short == "disk space" {
@@ -262,7 +266,7 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 			damage()
 			for _, n := range []int64{limit - 1<<10, limit + 1<<20} {
 				use(n)
-				time.Sleep(time.Second) // a measurement is reused
+				time.Sleep(time.Second) // measurements are cached
 				for _, dry := range []bool{true, false} {
 					j, done := c.job("solo-1")
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
@@ -292,8 +296,9 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestWriteAcrossGroupsDuringRestore: LOADING would promise that nothing was applied.
-func TestWriteAcrossGroupsDuringRestore(t *testing.T) {
+// TestPartialCrossGroupWriteDuringRestoreTimesOut checks that a partly applied write does not return LOADING,
+// which would mean that nothing was applied.
+func TestPartialCrossGroupWriteDuringRestoreTimesOut(t *testing.T) {
 	configured(t, westPrefix, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -310,9 +315,9 @@ func TestWriteAcrossGroupsDuringRestore(t *testing.T) {
 
 func westPrefix(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "w:", Region: "west"}} }
 
-// TestRecoveryDuringRestore: west goes on from a replica that has missed the restore from some request on. It keeps its keys,
-// and the restore fails.
-func TestRecoveryDuringRestore(t *testing.T) {
+// TestRecoveryDuringRestoreFailsRestore recovers group west from a replica that missed the end of a restore.
+// The group keeps its keys, and the restore fails.
+func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 	outcomes := map[string]int{}
 	for _, lagsFrom := range []string{"OPEN", "STAGE"} {
 		for _, lostAt := range []string{"FENCE", "COMMIT", "STATE"} {
@@ -327,7 +332,7 @@ func TestRecoveryDuringRestore(t *testing.T) {
 				admin.Do("MSET", "w:1", "backup", "w:2", "backup")
 				file, _ := c.contentOf(near)
 				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
-				time.Sleep(time.Second) // for the far replica
+				time.Sleep(time.Second) // for the remote replica to catch up
 				var lags, lost atomic.Bool
 				cl, err := client.New(client.Config{Addrs: []string{addr(near, respPort)}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 					conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
@@ -361,7 +366,7 @@ func TestRecoveryDuringRestore(t *testing.T) {
 	}
 }
 
-// watchedConn shows each request to a function before it is sent.
+// watchedConn passes each request to a function before sending it.
 type watchedConn struct {
 	net.Conn
 	see func(request string)
@@ -372,8 +377,8 @@ func (c watchedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestReleasedCommandsRestoreInPlace sends what the phononctl of b77a793 sends.
-func TestReleasedCommandsRestoreInPlace(t *testing.T) {
+// TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release b77a793 sends.
+func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("SET", "key-new", "1")
@@ -402,7 +407,7 @@ func TestReleasedCommandsRestoreInPlace(t *testing.T) {
 	})
 }
 
-func TestRestoreInPlaceDuringAHeldUpgrade(t *testing.T) {
+func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 	for _, level := range []int{system.FeatureMembers, system.FeatureChunks} {
 		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
@@ -419,8 +424,9 @@ func TestRestoreInPlaceDuringAHeldUpgrade(t *testing.T) {
 	}
 }
 
-// TestTwoRestoresInPlaceAtOnce: the cluster has the keys of one of them.
-func TestTwoRestoresInPlaceAtOnce(t *testing.T) {
+// TestConcurrentRestoresInPlace checks that at least one succeeds, and that the cluster ends up with the
+// backup's keys.
+func TestConcurrentRestoresInPlace(t *testing.T) {
 	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		for late := range 20 {
 			admin.Do("FLUSHALL")
@@ -444,8 +450,9 @@ func TestTwoRestoresInPlaceAtOnce(t *testing.T) {
 	})
 }
 
-// TestDryRunOfARestoreInPlace: it reports the numbers of the restore, and changes nothing. Neither needs all nodes.
-func TestDryRunOfARestoreInPlace(t *testing.T) {
+// TestRestoreInPlaceDryRunChangesNothing checks that a dry run reports the same numbers as the restore. Both
+// work with a node down.
+func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 	withBackup(t, 500, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("MSET", "key-1", "1", "key-new", "2", "other", "3")

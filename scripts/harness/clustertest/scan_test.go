@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestScansGoOnThroughOtherNodesAndLeaders: a scan finds everything that exists from its start to
-// its end. Each page is requested from another node, leads move, and other keys and elements are
-// added and deleted meanwhile.
-func TestScansGoOnThroughOtherNodesAndLeaders(t *testing.T) {
+// TestScanCursorSurvivesNodeAndLeaderChanges checks that a scan returns everything that exists throughout it.
+// Each page is requested from a different node, while leadership moves and other keys and elements are added
+// and deleted.
+func TestScanCursorSurvivesNodeAndLeaderChanges(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		const lasting = 300
 		c.WaitReady(c.Names()...)

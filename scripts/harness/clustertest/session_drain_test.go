@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// largeSession is a session whose end takes several entries. It holds the locks big:00000 and so on,
+// largeSession is a session that takes several log entries to close. It holds the locks big:00000 and so on,
 // and a reference, which is released last.
 type largeSession struct {
 	*Cluster
@@ -24,8 +24,8 @@ const largeLocks = 32 * fsm.DrainLimit
 
 func largeLock(i int) string { return fmt.Sprintf("big:%05d", i) }
 
-// openLarge opens such a session through a node, with the id "large". Then it slows the network down, so
-// that a test can act between the entries.
+// openLarge opens a largeSession with the ID "large" through a node. It then adds network latency, so that a
+// test can act between the entries.
 func (c *Cluster) openLarge(node string, options ...string) largeSession {
 	s := largeSession{Cluster: c, owner: c.Client(node), other: c.Client("east-2")}
 	s.id = s.owner.Do(append([]string{"SESSION.OPEN", "20000", "ID", "large"}, options...)...).Str
@@ -86,8 +86,8 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 	return reply
 }
 
-// TestLargeSessionDrains: however the session ends, in its own group or in a part, other clients are
-// served between the entries, the session stays ended, and a waiter gets its last lock.
+// TestLargeSessionDrains checks that however a session ends, in its own group or as a sub-session, other
+// clients are served between the entries, the session stays closed, and a waiter gets its last lock.
 func TestLargeSessionDrains(t *testing.T) {
 	for name, tt := range map[string]struct{ node, end string }{
 		"close": {"east-1", "close"}, "close of a part": {"west-1", "close"}, "expiry": {"east-1", ""}, "connection of a part": {"west-1", "CONN"},
@@ -130,7 +130,7 @@ func TestLargeSessionDrains(t *testing.T) {
 	}
 }
 
-func TestLargeSessionDrainsDespite(t *testing.T) {
+func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 	for name, disturb := range map[string]func(s largeSession){
 		"a crash of the leader": func(s largeSession) { s.Crash("east-1") },
 		"a restart of all nodes": func(s largeSession) {
@@ -170,8 +170,9 @@ func TestLargeSessionDrainsDespite(t *testing.T) {
 	}
 }
 
-// TestLargeSessionEndsAtOnceDuringUpgrade: nodes of the last release do not know the commands that drain.
-func TestLargeSessionEndsAtOnceDuringUpgrade(t *testing.T) {
+// TestLargeSessionClosesInOneEntryDuringUpgrade checks that a session is not drained during an upgrade, because
+// the previous release lacks the drain commands.
+func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()

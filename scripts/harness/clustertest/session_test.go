@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// held returns the holder of a key, "" for none.
+// lockOwner returns the owner of the lock on key, or "" if it is free.
 func held(client *Client, key string) string {
 	info := client.Do("LOCK.INFO", key)
 	if len(info.Elems) == 0 {
@@ -20,9 +20,9 @@ func held(client *Client, key string) string {
 	return info.Field("holders").Elems[0].Field("owner").Str
 }
 
-// TestSessionHoldsLocksOfAllRegions: one session has locks on keys of two groups. It ends in both
-// groups when its time is over, when it is closed, or when one of the groups has ended it.
-func TestSessionHoldsLocksOfAllRegions(t *testing.T) {
+// TestSessionHoldsLocksAcrossRegions checks that a session with locks in two groups ends in both when it
+// expires, when it is closed, or when it expires in one of them.
+func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		client, other := c.Client("west-1"), c.Client("east-1")
@@ -67,7 +67,7 @@ func TestSessionHoldsLocksOfAllRegions(t *testing.T) {
 			t.Errorf("closed: %+v; %q and %q hold the locks", v, held(other, east), held(other, west))
 		}
 
-		// The regions are cut off from each other: keep-alives of the session reach only the west.
+		// Partition the regions: the session's keep-alives reach only the west.
 		id = client.Do("SESSION.OPEN", "15000").Str
 		client.Do("LOCK.ACQUIRE", west, "me", "0", "SESSION", id)
 		client.Do("LOCK.ACQUIRE", east, "me", "0", "SESSION", id)
@@ -93,9 +93,9 @@ func TestSessionHoldsLocksOfAllRegions(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionGetsAPartHoweverShortTheWait: the time-out of a wait does not limit how long it may
-// take to create the session's part in another region.
-func TestSessionGetsAPartHoweverShortTheWait(t *testing.T) {
+// TestWaitTimeoutDoesNotLimitSubSessionCreation acquires a lock in another region with a WAIT shorter than the
+// round trip that creates the sub-session.
+func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 50*time.Millisecond)
 		client := c.Client("east-1")
@@ -107,9 +107,9 @@ func TestSessionGetsAPartHoweverShortTheWait(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionOfAConnection: the session ends with its connection, unless another connection has
-// taken it over.
-func TestSessionOfAConnection(t *testing.T) {
+// TestConnSessionClosesWithConnection checks that a CONN session closes with its connection, unless another
+// connection has taken it over.
+func TestConnSessionClosesWithConnection(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		watcher := c.Client("east-2")
@@ -140,8 +140,8 @@ func TestSessionOfAConnection(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionsOfOneConnection: the number of sessions is limited.
-func TestSessionsOfOneConnection(t *testing.T) {
+// TestSessionsPerConnectionAreLimited also checks that closing a session frees its slot.
+func TestSessionsPerConnectionAreLimited(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		open := func() (n int) {
@@ -169,10 +169,9 @@ func TestSessionsOfOneConnection(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionOpenedAgain: a client opens a session again over another connection. Either the first
-// reply was lost, or the session ended long ago, but nodes remember where a session with this id
-// held something.
-func TestSessionOpenedAgain(t *testing.T) {
+// TestReopenedSessionMovesToNewConnection reopens a session on another connection, as after a lost reply, or
+// after the session ended while nodes still cache in which groups its ID held locks.
+func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		watcher := c.Client("east-2")
@@ -203,9 +202,9 @@ func TestSessionOpenedAgain(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionsGrowOlder: the reported age of a session grows, even if nothing else happens in its
-// group.
-func TestSessionsGrowOlder(t *testing.T) {
+// TestSessionAgeGrowsInIdleGroup checks that the reported age of a session grows even if its group applies no
+// entries.
+func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
@@ -219,9 +218,9 @@ func TestSessionsGrowOlder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestEventsGoOn: EVENTS returns each event of a lock once and in order, also after a change of
-// leaders and from a cursor.
-func TestEventsGoOn(t *testing.T) {
+// TestEventsResumeFromCursorAfterLeaderChange checks that EVENTS returns each event of a lock exactly once and
+// in order.
+func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		node := "west-1"
@@ -282,9 +281,9 @@ func TestEventsGoOn(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionsHearOfLosses: a subscriber to the channel of a session, at any node, is notified at
-// once when the session loses a lock in any region, and when it ends.
-func TestSessionsHearOfLosses(t *testing.T) {
+// TestSessionChannelNotifiesOfLosses checks that a subscriber to a session's channel, on any node, is notified
+// immediately when the session loses a lock in any region, and when it closes.
+func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -323,13 +322,13 @@ func TestSessionsHearOfLosses(t *testing.T) {
 		}
 		heard(lost, lost)
 		client.Do("SESSION.CLOSE", id)
-		heard(lost, lost, ended, ended) // the session has a part in each region
+		heard(lost, lost, ended, ended) // one per sub-session
 	}, twoByTwo...)
 }
 
-// TestSessionIsOpenedAgain: a second SESSION.OPEN returns the existing session, which then lasts
-// for its time to live.
-func TestSessionIsOpenedAgain(t *testing.T) {
+// TestReopeningSessionRenewsTTL checks that a second SESSION.OPEN returns the existing session and restarts its
+// TTL.
+func TestReopeningSessionRenewsTTL(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -343,9 +342,9 @@ func TestSessionIsOpenedAgain(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWaitWithASessionThatHasEnded: the session has ended in the region of the key, but is still
-// open in its own region. The node must not try for ever.
-func TestWaitWithASessionThatHasEnded(t *testing.T) {
+// TestWaitWithExpiredSubSessionFails uses a session that has expired in the key's region but is still open in
+// its own. The node must not retry forever.
+func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
@@ -357,7 +356,7 @@ func TestWaitWithASessionThatHasEnded(t *testing.T) {
 		})
 		c.cutRegions()
 		for cut := time.Now(); time.Since(cut) < 40*time.Second; time.Sleep(time.Second) {
-			client.Do("SESSION.KEEPALIVE", id) // which reaches only the west
+			client.Do("SESSION.KEEPALIVE", id) // reaches only the west
 		}
 		c.Net.HealAll()
 		c.Wait("the west to reach the east", func() bool { return !client.Do("GET", key).IsError() })
@@ -367,7 +366,7 @@ func TestWaitWithASessionThatHasEnded(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// cutRegions cuts the two regions of twoByTwo off from each other.
+// partitionRegions partitions the two regions of twoByTwo from each other.
 func (c *Cluster) cutRegions() {
 	for _, a := range []string{"east-1", "east-2"} {
 		for _, b := range []string{"west-1", "west-2"} {

@@ -16,7 +16,7 @@ import (
 	"phonond/scripts/harness/simdisk"
 )
 
-// onDisks runs a test whose nodes have simulated disks, on which a write takes 2 to 6 ms.
+// withSimDisks runs a test whose nodes have simulated disks, on which a write takes 2 to 6 ms.
 func onDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk), regions ...Region) {
 	t.Helper()
 	disks := map[string]*simdisk.Disk{}
@@ -40,7 +40,7 @@ func onDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]
 
 func wellAgain(d *simdisk.Disk) { d.Slow(2*time.Millisecond, 6*time.Millisecond) }
 
-// slow makes a disk as slow as one with three syncs a second.
+// slowDown limits a disk to about three syncs per second.
 func slow(d *simdisk.Disk) { d.Slow(500*time.Millisecond, 700*time.Millisecond) }
 
 // writers write to a group until they are stopped.
@@ -48,7 +48,7 @@ type writers struct {
 	stop    chan struct{}
 	running sync.WaitGroup
 	mu      sync.Mutex
-	longest time.Duration // that a write has taken since the last call of worst
+	longest time.Duration // the highest write latency since the last call of worst
 }
 
 func (c *Cluster) write(key string, via ...string) *writers {
@@ -76,7 +76,7 @@ func (c *Cluster) write(key string, via ...string) *writers {
 	return w
 }
 
-// worst returns the longest time that a write has taken since the last call.
+// worst returns the highest write latency since the last call.
 func (w *writers) worst() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +89,7 @@ func (w *writers) end() {
 	w.running.Wait()
 }
 
-// elections returns how often a leader of a group was elected.
+// elections returns how many elections a group has completed.
 func (c *Cluster) elections(group string) (n int64) {
 	for _, name := range c.Names() {
 		for _, s := range c.Node(name).Statuses() {
@@ -108,8 +108,9 @@ func (c *Cluster) warned(node, text string) bool {
 	return strings.Contains(fmt.Sprintf("%+v", v), text)
 }
 
-// TestLeaderLeavesItsSlowDisk: clients notice a pause, and then the disk of the new leader.
-func TestLeaderLeavesItsSlowDisk(t *testing.T) {
+// TestLeaderWithSlowDiskTransfersLeadership checks that clients see a pause, and then the latency of the new
+// leader's disk.
+func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		old := c.Leader("solo")
 		w := c.write("key", c.Names()...)
@@ -124,7 +125,7 @@ func TestLeaderLeavesItsSlowDisk(t *testing.T) {
 		if took := time.Since(began); took > 6*time.Second {
 			t.Errorf("the lead moved after %v", took)
 		}
-		time.Sleep(3 * time.Second) // the slow node learns late who leads
+		time.Sleep(3 * time.Second) // the slow node learns of the new leader late
 		if took := w.worst(); took > 4*time.Second {
 			t.Errorf("a write took %v while the lead moved", took)
 		}
@@ -141,8 +142,9 @@ func TestLeaderLeavesItsSlowDisk(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestLeadStaysWhereNobodyIsFaster: no lead moves if all disks are slow, or one is for a moment.
-func TestLeadStaysWhereNobodyIsFaster(t *testing.T) {
+// TestLeadershipStaysIfNoDiskIsFaster checks that leadership does not move if all disks are slow, or if the
+// leader's is slow only briefly.
+func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		leader := c.Leader("solo")
 		elected := c.elections("solo")
@@ -168,8 +170,9 @@ func TestLeadStaysWhereNobodyIsFaster(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestLeadDoesNotGoBackAndForth: the disk at home is slow again and again. The lead leaves it once.
-func TestLeadDoesNotGoBackAndForth(t *testing.T) {
+// TestLeadershipDoesNotFlapWithSlowDisk slows the home voter's disk repeatedly. Leadership must move away only
+// once.
+func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		home := "east-1"
 		c.Transfer("east", home)
@@ -179,7 +182,7 @@ func TestLeadDoesNotGoBackAndForth(t *testing.T) {
 			slow(disks[home])
 			time.Sleep(8 * time.Second)
 			wellAgain(disks[home])
-			time.Sleep(40 * time.Second) // longer than a voter at home has to be well to get the lead back
+			time.Sleep(40 * time.Second) // longer than LeaderReturnDelay
 		}
 		if n := c.elections("east") - elected; n != 1 || c.Leader("east") == home {
 			t.Errorf("%d elections, and %s leads", n, c.Leader("east"))
@@ -192,8 +195,9 @@ func TestLeadDoesNotGoBackAndForth(t *testing.T) {
 	}, Region{"east", 1}, Region{"west", 2})
 }
 
-// TestTransferSaysWhatHappened gives the lead from one node to the next, while the disk of the leader is very slow.
-func TestTransferSaysWhatHappened(t *testing.T) {
+// TestLeadershipTransferReportsOutcome transfers leadership from node to node while the leader's disk is very
+// slow.
+func TestLeadershipTransferReportsOutcome(t *testing.T) {
 	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		w := c.write("key", c.Names()...)
 		defer w.end()
@@ -205,7 +209,8 @@ func TestTransferSaysWhatHappened(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 			said := via.Do("PHONON.TRANSFER-LEADER", "solo", to).Str
 			via.Close()
-			// When a node has had its turn, it knows its disk, and may give the lead to another node at the same moment.
+			// A node that has led before has measured its slow disk, and may concurrently transfer leadership
+			// to another node.
 			leader := c.Leader("solo")
 			if moved := said == "OK" && leader == to; !moved && (i < 3 || !strings.Contains(said, "node "+leader+" was elected")) {
 				t.Errorf("%d, from %s to %s: %q, and %s leads", i, old, to, said, leader)
@@ -225,9 +230,9 @@ func TestTransferSaysWhatHappened(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
-// TestNoGroupShouldDependOnASlowDisk: a follower's disk hardly takes writes. Clients do not notice, but they would if another
-// voter stopped.
-func TestNoGroupShouldDependOnASlowDisk(t *testing.T) {
+// TestSlowFollowerMakesOtherVotersUnsafeToRestart slows a follower's disk. Clients do not notice, but would if
+// another voter stopped.
+func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		all := c.Names()
 		leader := c.Leader("solo")

@@ -9,13 +9,13 @@ import (
 	"phonond/client"
 )
 
-// TestStandbysOutliveTheLossOfTheCluster: no node answers for longer than the session's time to
-// live. A process that only waits for a lock has nothing to lose, and goes on waiting afterwards.
-func TestStandbysOutliveTheLossOfTheCluster(t *testing.T) {
+// TestLockWaitersSurviveClusterOutage makes all nodes unreachable for longer than the session TTL. A process
+// that only waits for a lock has nothing to lose, and keeps waiting afterwards.
+func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		var clients []*client.Client
-		defer func() { // before the cluster is closed, which gives go-redis the time to stop dialling
+		defer func() { // before the cluster closes, so that go-redis has time to stop dialing
 			for _, cl := range clients {
 				cl.Close()
 			}

@@ -48,10 +48,10 @@ func (c *Cluster) keyIn(region string) string {
 	return ""
 }
 
-// TestLockKeepsItsTimeToLive takes a lock for 30 s. Meanwhile the wall clocks of the group's nodes
-// change by up to an hour, and the lead moves five times, once because of a crash. The lock must
-// not expire before 30 s of real time, and must expire after 30 s plus the time without a leader.
-func TestLockKeepsItsTimeToLive(t *testing.T) {
+// TestLockTTLSurvivesClockJumpsAndLeaderChanges acquires a lock for 30 s. Meanwhile the wall clocks jump by up
+// to an hour, and leadership changes five times, once by a crash. The lock must last at least 30 s of real
+// time, and at most 30 s plus the time without a leader.
+func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		c.StartAll()
@@ -105,7 +105,7 @@ func TestLockKeepsItsTimeToLive(t *testing.T) {
 		if early := when.Sub(asked); early < ttl {
 			t.Errorf("the lock was gone %v after it was asked for", early)
 		}
-		// A poll takes a moment more, and so does the entry for which it waits.
+		// Allow for the polling interval, and for the entry that the poll waits for.
 		if late := when.Sub(granted) - ttl; late > lost+500*time.Millisecond {
 			t.Errorf("the lock was gone %v after %v, with %v without a leader", late, ttl, lost)
 		}
@@ -116,9 +116,9 @@ func TestLockKeepsItsTimeToLive(t *testing.T) {
 	})
 }
 
-// TestTimeToLiveSurvivesAFullStop: the time to live of a lock stands still while no node runs. Of
-// the time before, only the part since the last entry may be counted again.
-func TestTimeToLiveSurvivesAFullStop(t *testing.T) {
+// TestTTLPausesWhileClusterIsDown checks that a TTL does not elapse while no node runs. Of the time before the
+// stop, only that since the last entry may be counted again.
+func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v", "PX", "60000")
@@ -141,9 +141,9 @@ func TestTimeToLiveSurvivesAFullStop(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestExpiredKeysAreRemovedWithoutBeingAskedFor: the leader writes an entry when keys are due to
-// expire, and none otherwise.
-func TestExpiredKeysAreRemovedWithoutBeingAskedFor(t *testing.T) {
+// TestLeaderExpiresKeysActively checks that the leader writes an entry when keys are due to expire, and none
+// otherwise.
+func TestLeaderExpiresKeysActively(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -170,9 +170,9 @@ func TestExpiredKeysAreRemovedWithoutBeingAskedFor(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWallTimeWithoutALeader: a time without a leader must not make the cluster's time of day differ
-// from that of the nodes. Otherwise clients would see wrong absolute deadlines.
-func TestWallTimeWithoutALeader(t *testing.T) {
+// TestClusterWallTimeAdvancesWithoutLeader checks that leaderless periods do not make the cluster wall time lag
+// behind the nodes' clocks. Otherwise clients would see wrong absolute deadlines.
+func TestClusterWallTimeAdvancesWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		for _, name := range c.Names() {

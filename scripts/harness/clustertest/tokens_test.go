@@ -8,9 +8,9 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestRaisedTokens: a node of release 0.1.0 would stop at such an entry, so it needs a feature level at which all nodes know it.
-// From then on a node may be down.
-func TestRaisedTokens(t *testing.T) {
+// TestRaiseTokensIsVersionGated checks that PHONON.RAISE-TOKENS needs a feature level that all nodes support,
+// because release 0.1.0 would stop at its entry. Once that level is reached, a node may be down.
+func TestRaiseTokensIsVersionGated(t *testing.T) {
 	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

@@ -14,20 +14,20 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// cachingClient keeps what it has read until it is told that the key may have changed.
+// cachingClient caches what it reads until the key is invalidated.
 type cachingClient struct {
 	*Client
-	name  string // of the node
+	name  string // the node's name
 	done  sync.WaitGroup
 	reply chan resp.Value
 
 	mu     sync.Mutex
 	values map[string]string
-	asked  string // the key whose value the next reply has, "" for none
-	told   int    // how often the client was told that any key may have changed
+	asked  string // the key under which to cache the next reply; "" for none
+	told   int    // the number of invalidations of all keys
 }
 
-// caching connects a client that tracks keys, with options of CLIENT TRACKING.
+// caching connects a client that enables CLIENT TRACKING with the given options.
 func (c *Cluster) caching(node string, options ...string) *cachingClient {
 	c.t.Helper()
 	k := &cachingClient{Client: c.Client(node), name: node, reply: make(chan resp.Value, 1), values: map[string]string{}}
@@ -43,7 +43,7 @@ func (c *Cluster) caching(node string, options ...string) *cachingClient {
 	return k
 }
 
-// read handles all that comes over the connection, in its order.
+// read handles replies and invalidations in the order of their arrival.
 func (k *cachingClient) read() {
 	defer close(k.reply)
 	for {
@@ -71,7 +71,7 @@ func (k *cachingClient) read() {
 	}
 }
 
-// ask sends a command. Its reply is cached as the value of key, unless that is "".
+// call sends a command, and caches its reply under key unless key is "".
 func (k *cachingClient) ask(key string, args ...string) resp.Value {
 	k.mu.Lock()
 	k.asked = key
@@ -106,9 +106,9 @@ func (k *cachingClient) close() {
 	k.done.Wait()
 }
 
-// TestCachesHearOfEveryChange: whatever changes a key, on whichever node and in whichever region, each client that
-// has read it is told.
-func TestCachesHearOfEveryChange(t *testing.T) {
+// TestTrackingInvalidatesOnEveryChange checks that each client that has read a key gets an invalidation,
+// whatever changes the key, on any node and in any region.
+func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		keys := []string{c.keyIn("east"), c.keyIn("west")}
 		var caches []*cachingClient
@@ -151,9 +151,9 @@ func TestCachesHearOfEveryChange(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestNoLoopLeavesOutOwnChanges: a client with NOLOOP hears of the changes of others alone, also if its commands
-// are executed on another node, in a transaction or by a script.
-func TestNoLoopLeavesOutOwnChanges(t *testing.T) {
+// TestTrackingNoLoopSkipsOwnWrites checks that a NOLOOP client gets invalidations only for other clients'
+// writes, even if its own run on another node or in a script.
+func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			own, other := c.caching(name, "NOLOOP"), c.caching(name)
@@ -177,8 +177,9 @@ func TestNoLoopLeavesOutOwnChanges(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCachesForgetWithLostLeader: a change may have got lost with its leader, or been made while nobody was told.
-func TestCachesForgetWithLostLeader(t *testing.T) {
+// TestTrackingInvalidatesAllOnLeaderCrash checks that caches are flushed after a leader crash, which may have
+// lost invalidations.
+func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		away := "west-1"
@@ -196,8 +197,9 @@ func TestCachesForgetWithLostLeader(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestCachesForgetBehindCutLink: a node that hears of no changes cannot vouch for what its clients have.
-func TestCachesForgetBehindCutLink(t *testing.T) {
+// TestTrackingInvalidatesAllOnPartition checks that a node that loses its change feed flushes its clients'
+// caches.
+func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		k := c.caching("west-2")
 		defer k.close()
@@ -222,14 +224,13 @@ func TestCachesForgetBehindCutLink(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// maxStale is how long a client may keep an old value at most: as long as its node may hear nothing of a group, and
-// a little for the news to arrive.
+// maxStale bounds how long a client may cache a stale value: the change feed's timeout, plus time for the
+// invalidation to arrive.
 const maxStale = 4 * time.Second
 
-// TestCachesAreNeverStaleForLong: clients on all nodes read from their caches while others write, a leader is
-// stopped and comes back, and links are cut. Values only grow, so a cached one that is lower than what was written
-// long before is stale.
-func TestCachesAreNeverStaleForLong(t *testing.T) {
+// TestTrackingBoundsStalenessUnderFaults reads from caches on all nodes during writes, leader restarts and
+// partitions. Values only increase, so a cached value below one written more than maxStale ago is too stale.
+func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 	spreading(t, func(t *testing.T, c *Cluster) {
 		const keys = 8
 		name := func(i int) string { return fmt.Sprint("count-", i) }

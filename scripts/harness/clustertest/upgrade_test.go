@@ -8,9 +8,10 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestHeldUpgrade: a cluster that has just been upgraded does nothing that its old release cannot read until the operator ends
-// the upgrade, whoever leads, also after a restart. What is refused meanwhile names the command that ends it.
-func TestHeldUpgrade(t *testing.T) {
+// TestHeldUpgradeKeepsOldFeatureLevel checks that an upgraded cluster writes nothing that its old release
+// cannot read until the operator finishes the upgrade, across leader changes and restarts. Errors of
+// version-gated commands name the command that finishes it.
+func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
 		bubbleOf(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
@@ -19,7 +20,7 @@ func TestHeldUpgrade(t *testing.T) {
 			if v := client.Do("PHONON.UPGRADE", "HOLD"); v.IsError() || v.Field("held").Int != 1 || v.Field("back_to").Str == "" {
 				t.Fatalf("%+v", v)
 			}
-			time.Sleep(time.Minute) // in which the leader would raise the level many times
+			time.Sleep(time.Minute) // long enough for the leader to raise the level, if it were to
 			c.Crash("solo-2")
 			c.Start("solo-2")
 			c.WaitReady("solo-2")

@@ -14,9 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestUsersOnAllNodes: a user that one node has made logs in on every node, and has its rights also in scripts, which the leader
-// runs.
-func TestUsersOnAllNodes(t *testing.T) {
+// TestACLUserAppliesOnAllNodes checks that a user created on one node can log in on every node, and that its
+// permissions also apply in scripts, which the leader runs.
+func TestACLUserAppliesOnAllNodes(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -37,7 +37,7 @@ func TestUsersOnAllNodes(t *testing.T) {
 			)
 			for _, step := range []struct {
 				args []string
-				want string // the beginning of the reply
+				want string // the prefix of the reply
 			}{
 				{[]string{"AUTH", "bob", "wrong"}, "WRONGPASS "},
 				{[]string{"AUTH", "bob", "pw"}, "OK"},
@@ -55,7 +55,7 @@ func TestUsersOnAllNodes(t *testing.T) {
 				{[]string{"SESSION.CLOSE", session}, "NOPERM "},
 				{[]string{"EVAL", "return redis.call('get', KEYS[1])", "1", "a"}, "me"},
 				{[]string{"EVAL", release, "1", "a", "me"}, command},
-				{[]string{"EVAL", release, "1", "a", "you"}, ""}, // the script does not come to the command that bob may not use
+				{[]string{"EVAL", release, "1", "a", "you"}, ""}, // the script does not reach the forbidden command
 			} {
 				if v := bob.Do(step.args...); !strings.HasPrefix(v.Str, step.want) {
 					t.Errorf("%s: %q: %v", node, step.args, v)
@@ -77,7 +77,7 @@ func TestUsersOnAllNodes(t *testing.T) {
 		}
 		log.Close()
 
-		// A user may run the well-known lock scripts only if it may do what they do.
+		// A built-in lock script needs the permissions of the commands that it stands for.
 		const known = "\n        local token = redis.call('get', KEYS[1])\n        if not token or token ~= ARGV[1] then\n            return 0\n        end\n        redis.call('del', KEYS[1])\n        return 1\n    "
 		bob := c.Client("us-1")
 		defer bob.Close()
@@ -92,7 +92,7 @@ func TestUsersOnAllNodes(t *testing.T) {
 			t.Errorf("the lock is not released: %v", v)
 		}
 
-		for _, node := range c.Names() { // the users are known again before the first client connects
+		for _, node := range c.Names() { // users must be loaded before the first client connects
 			c.Crash(node)
 		}
 		c.StartAll()
@@ -111,7 +111,7 @@ func TestUsersOnAllNodes(t *testing.T) {
 	}, Region{Name: "eu", Nodes: 3}, Region{Name: "us", Nodes: 1})
 }
 
-// slowPort is a network on which it takes long to open the port for clients.
+// slowPort is a network on which opening the client port is slow.
 type slowPort struct{ network }
 
 func (n slowPort) Listen(address string) (net.Listener, error) {
@@ -121,8 +121,9 @@ func (n slowPort) Listen(address string) (net.Listener, error) {
 	return n.network.Listen(address)
 }
 
-// TestSlowStartWithUsers: nodes compare the users with which the cluster is to begin. A node answers only when it knows its own.
-func TestSlowStartWithUsers(t *testing.T) {
+// TestBootstrapWithUsersFileToleratesSlowStart checks that a node answers its peers only after loading its
+// users, because nodes compare their initial users at bootstrap.
+func TestBootstrapWithUsersFileToleratesSlowStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
 	if err := os.WriteFile(file, []byte("user default on >"+password+" ~* &* +@all\nuser app on >pw ~* +get\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -159,8 +160,8 @@ func mentions(v resp.Value, text string) bool {
 	return false
 }
 
-// harmless are the commands that need no right to a key or channel: they neither show nor change what belongs to others. SCAN
-// leaves out their keys, and a session belongs to whoever knows its id.
+// harmless lists the commands that need no key or channel permission, because they neither reveal nor change
+// other users' data. SCAN omits forbidden keys, and a session belongs to whoever knows its ID.
 var harmless = strings.Fields(`
 	acl|cat acl|genpass acl|help acl|whoami auth client|caching client|getname client|getredir client|help client|id client|info
 	client|no-touch client|reply client|setinfo client|setname client|tracking client|trackinginfo cluster|help cluster|info
@@ -172,9 +173,9 @@ var harmless = strings.Fields(`
 	punsubscribe quit readonly readwrite reset scan script|debug script|exists script|flush script|help script|kill script|load select session.close
 	session.info session.keepalive session.open slowlog|help sunsubscribe time unsubscribe unwatch wait xgroup|help xinfo|help`)
 
-// TestEveryCommandNeedsRights asks for each command what a user without rights may do, and one with all commands and keys of its
-// own.
-func TestEveryCommandNeedsRights(t *testing.T) {
+// TestEveryCommandChecksPermissions dry-runs each command as a user without permissions, and as a tenant with
+// all commands but only its own keys.
+func TestEveryCommandChecksPermissions(t *testing.T) {
 	bubble(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("eu-1")
 		defer admin.Close()
@@ -190,7 +191,7 @@ func TestEveryCommandNeedsRights(t *testing.T) {
 				for len(call) < max(arity, 1-arity) {
 					call = append(call, "1") // it may be a key, a channel, or a number of keys
 				}
-				if len(info.Elems[9].Elems) > 0 { // a container, which does nothing itself
+				if len(info.Elems[9].Elems) > 0 { // a container command, which only has subcommands
 					look(info.Elems[9].Elems)
 					continue
 				}
