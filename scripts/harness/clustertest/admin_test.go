@@ -26,7 +26,7 @@ func (c *Cluster) admin(to string, protocol int) (client.Admin, func()) {
 // TestAdminClientParsesAllReports reads the admin reports with the Go client, from every node and in both RESP2
 // and RESP3, and checks every field.
 func TestAdminClientParsesAllReports(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.CheckDigests() // so every replica has applied an entry
 		for i, to := range c.Names() {
 			admin, done := c.admin(to, 2+i%2)
@@ -108,7 +108,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 // TestAdminReportsShowCrashedNode checks that an invalid leadership transfer is rejected, and that the member,
 // group and status reports show a crashed node.
 func TestAdminReportsShowCrashedNode(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin, done := c.admin("west-1", 3)
 		defer done()
 		ctx := context.Background()
@@ -157,7 +157,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 
 // TestInfoHasFieldsThatToolsParse parses INFO as monitoring tools do, into sections of name:value lines.
 func TestInfoHasFieldsThatToolsParse(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
 		cl.Do("SET", "a", "1")
@@ -258,7 +258,7 @@ func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 // TestMaxMemoryRejectsOnlyAllocatingCommands checks that a leader above maxmemory still executes commands that
 // do not allocate, whichever node the client is connected to.
 func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client(c.Leader("east"))
 		defer cl.Close()
 		cl.Do("SET", "a", "1")
@@ -305,7 +305,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 // TestNodeReportsStandaloneModeByDefault checks that a node does not claim to be a Redis Cluster, and that a
 // Redis Cluster client still finds the leader.
 func TestNodeReportsStandaloneModeByDefault(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			if v := cl.Do("CLUSTER", "NODES"); v.Str != "ERR This instance has cluster support disabled" {
@@ -330,7 +330,7 @@ func TestNodeReportsStandaloneModeByDefault(t *testing.T) {
 // in Redis Cluster's formats.
 func TestClusterCommandsDescribeTopology(t *testing.T) {
 	enabled := func(c *config.Config) { Spread(c); c.RESP.ClusterEnabled = true }
-	configured(t, enabled, func(t *testing.T, c *Cluster) {
+	withConfig(t, enabled, func(t *testing.T, c *Cluster) {
 		for _, region := range []string{"east", "west"} { // the first leader may be in the other region
 			c.Transfer(region, region+"-1")
 		}

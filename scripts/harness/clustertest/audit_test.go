@@ -66,7 +66,7 @@ func (c *Cluster) login(node, user, rules string) *Client {
 }
 
 // auditEvents returns the audit events of all nodes, each as "user address command".
-func audited(admin *Client) (list []string) {
+func auditEvents(admin *Client) (list []string) {
 	for _, node := range admin.Do("PHONON.HISTORY").Elems {
 		for _, e := range node.Field("events").Elems {
 			if who := e.Field("who").Str; who != "" {
@@ -80,7 +80,7 @@ func audited(admin *Client) (list []string) {
 // TestAuditLogRecordsAdminCommands checks that each administrative or destructive command is recorded once,
 // with its user, address and outcome, and without secrets.
 func TestAuditLogRecordsAdminCommands(t *testing.T) {
-	configured(t, withConsole, func(t *testing.T, c *Cluster) {
+	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -126,7 +126,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			{"default", "EVAL redis.call('flushdb') 0", "FLUSHDB (in script)"},
 			{"app", "EVAL redis.call('flushall') 0", "FLUSHALL (in script) (denied)"},
 		} {
-			client, before, said := users[step.user], audited(admin), len(c.Logs())
+			client, before, said := users[step.user], auditEvents(admin), len(c.Logs())
 			for command := range strings.SplitSeq(step.commands, "; ") {
 				client.Do(strings.Split(command, " ")...)
 			}
@@ -135,7 +135,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			if step.want != "" {
 				want = []string{step.user + " " + from + " " + step.want}
 			}
-			got := audited(admin)
+			got := auditEvents(admin)
 			for _, old := range before {
 				got = slices.Delete(got, slices.Index(got, old), slices.Index(got, old)+1)
 			}
@@ -152,7 +152,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 
 		token := admin.Do("LOCK.ACQUIRE", "job", "worker", "600000").Elems[0].Int
 		_, browser := c.browse(node, "root", "/lock", url.Values{"key": {"job"}, "token": {fmt.Sprint(token)}, "reason": {"stuck"}})
-		if want := fmt.Sprintf("root %s LOCK.FORCE job %d REASON stuck", browser, token); !slices.Contains(audited(admin), want) {
+		if want := fmt.Sprintf("root %s LOCK.FORCE job %d REASON stuck", browser, token); !slices.Contains(auditEvents(admin), want) {
 			t.Errorf("the history lacks %q", want)
 		}
 		if v := admin.Do("LOCK.AUDIT"); len(v.Elems) != 1 || v.Elems[0].Field("client").Str != browser+" console:root" || v.Elems[0].Field("owner").Str != "worker" {
@@ -177,7 +177,7 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 		`phonon\.(members|regions|groups|status|history|digest|\w+\|(list|status|state|verified|check|regions|capacity|compare)))$`)
 	withoutSecrets := regexp.MustCompile(`^(flushall|flushdb|swapdb|acl\|(setuser|deluser)|client\|(kill|pause|unblock)|function\|(delete|flush)|lock\.force|` +
 		`phonon\.(recover|clock|transfer-leader|raise-tokens|(node|region|place|mirror|import)\|\w+|backup\|(open|done)|restore\|(begin|open|fence|hold|replace|end|cancel)))$`)
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -206,6 +206,6 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 }
 
 // replyContains reports whether text occurs anywhere in a reply.
-func shows(v resp.Value, text string) bool {
-	return strings.Contains(v.Str, text) || slices.ContainsFunc(v.Elems, func(e resp.Value) bool { return shows(e, text) })
+func replyContains(v resp.Value, text string) bool {
+	return strings.Contains(v.Str, text) || slices.ContainsFunc(v.Elems, func(e resp.Value) bool { return replyContains(e, text) })
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // backupJob returns a backup job that is connected to a node, as phononctl creates it.
-func (c *Cluster) job(to string) (j *backup.Job, done func()) {
+func (c *Cluster) backupJob(to string) (j *backup.Job, done func()) {
 	c.t.Helper()
 	cl, err := c.Operator(to, 0)
 	if err != nil {
@@ -28,7 +28,7 @@ func (c *Cluster) job(to string) (j *backup.Job, done func()) {
 
 // save writes a backup to w through a node.
 func (c *Cluster) save(via string, w io.Writer) (backup.Summary, error) {
-	j, done := c.job(via)
+	j, done := c.backupJob(via)
 	defer done()
 	s, err := j.Create(context.Background(), w)
 	if err == nil {
@@ -58,7 +58,7 @@ func (c *Cluster) checkFilled(client *Client, keys int) {
 
 // withTwoClusters runs a test with two clusters in virtual time: one that spreads its keys over two regions,
 // and an empty one with a single region.
-func pair(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
+func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		from, to := New(t, twoByTwo...), New(t, Region{"solo", 3})
@@ -74,7 +74,7 @@ func pair(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 // TestRestoreIntoDifferentTopology checks that a restore keeps all keys and held locks, and that later fencing
 // tokens are higher.
 func TestRestoreIntoDifferentTopology(t *testing.T) {
-	pair(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
 		defer fresh.Close()
@@ -93,7 +93,7 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		lost := old.Do("LOCK.ACQUIRE", "after", "me", "60000").Elems[0].Int // a token granted after the backup
 
 		time.Sleep(11 * time.Second) // longer than the lock's TTL, which restarts at the restore
-		j, done := to.job("solo-1")
+		j, done := to.backupJob("solo-1")
 		defer done()
 		r, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 		if err != nil || !begun || r.Restored != s.Keys() {
@@ -120,14 +120,14 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 }
 
 // failingReader fails after a number of bytes.
-type broken struct {
+type failingReader struct {
 	*bytes.Reader
 	left int
 }
 
 var errBroken = errors.New("the disk is broken")
 
-func (b *broken) Read(p []byte) (int, error) {
+func (b *failingReader) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
 	if b.left -= n; b.left < 0 {
 		return 0, errBroken
@@ -138,7 +138,7 @@ func (b *broken) Read(p []byte) (int, error) {
 // TestInterruptedRestoreStaysInvisible checks that clients never see a partial restore, and that the next
 // restore starts over.
 func TestInterruptedRestoreStaysInvisible(t *testing.T) {
-	pair(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
@@ -149,11 +149,11 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		j, done := to.job("solo-1")
+		j, done := to.backupJob("solo-1")
 		defer done()
 		half := func() {
 			t.Helper()
-			in := &broken{bytes.NewReader(file.Bytes()), file.Len() * 3 / 2} // the file is read twice
+			in := &failingReader{bytes.NewReader(file.Bytes()), file.Len() * 3 / 2} // the file is read twice
 			if _, begun, err := j.Restore(context.Background(), in); !begun || !errors.Is(err, errBroken) {
 				t.Fatal(err)
 			}
@@ -195,13 +195,13 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 }
 
 // hookedReader calls f after a number of bytes.
-type hooked struct {
+type hookedReader struct {
 	*bytes.Reader
 	left int
 	f    func()
 }
 
-func (h *hooked) Read(p []byte) (int, error) {
+func (h *hookedReader) Read(p []byte) (int, error) {
 	n, err := h.Reader.Read(p)
 	if h.left -= n; h.left < 0 && h.f != nil {
 		h.f()
@@ -213,7 +213,7 @@ func (h *hooked) Read(p []byte) (int, error) {
 // TestCancelDuringRestoreIsAtomic checks that either the cancellation wins and no key remains, or the restore
 // wins and all do. A backup during the restore must fail, because it could replace a good one.
 func TestCancelDuringRestoreIsAtomic(t *testing.T) {
-	pair(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
@@ -222,12 +222,12 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 		if _, err := from.save("east-1", &file); err != nil {
 			t.Fatal(err)
 		}
-		j, done := to.job("solo-1")
+		j, done := to.backupJob("solo-1")
 		defer done()
 		wins := map[bool]int{}
 		for part := 2; part < 10; part++ { // the later the cancellation, the more likely the restore wins
 			cancelled := make(chan string, 1)
-			in := &hooked{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
+			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
 				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
 					t.Errorf("a backup during the restore: %v", err)
 				}
@@ -252,7 +252,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 
 // TestOnlyOneConcurrentRestoreSucceeds also checks that no key is restored twice.
 func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
-	pair(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
@@ -269,7 +269,7 @@ func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 			for i := range errs {
 				wg.Go(func() {
 					time.Sleep(time.Duration(i*late) * 5 * time.Millisecond)
-					j, done := to.job(fmt.Sprint("solo-", i+1))
+					j, done := to.backupJob(fmt.Sprint("solo-", i+1))
 					defer done()
 					_, _, errs[i] = j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 				})
@@ -287,12 +287,12 @@ func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 }
 
 // hookedBuffer calls f between the first and the second write.
-type between struct {
+type hookedBuffer struct {
 	bytes.Buffer
 	f func()
 }
 
-func (b *between) Write(p []byte) (int, error) {
+func (b *hookedBuffer) Write(p []byte) (int, error) {
 	if b.f != nil && b.Len() > 0 {
 		b.f()
 		b.f = nil
@@ -303,12 +303,12 @@ func (b *between) Write(p []byte) (int, error) {
 // TestBackupSurvivesLeadershipTransfer checks that a backup keeps reading from the node that led the group when
 // it started, and fails if that node crashes.
 func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
 		keys := c.fill(client, 100_000)
 		c.Transfer("east", "east-1")
-		file := between{f: func() {
+		file := hookedBuffer{f: func() {
 			client.Do("FLUSHALL")
 			c.Transfer("east", "east-2")
 		}}
@@ -319,7 +319,7 @@ func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 			t.Fatal("the keys are not back")
 		}
 		c.Transfer("east", "east-1")
-		file = between{f: func() { c.Crash("east-1") }}
+		file = hookedBuffer{f: func() { c.Crash("east-1") }}
 		if s, err := c.save("east-2", &file); err == nil || !strings.Contains(err.Error(), `is not on node "east-1" any more`) {
 			t.Errorf("%+v, %v", s, err)
 		}

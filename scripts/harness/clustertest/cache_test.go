@@ -15,14 +15,14 @@ import (
 )
 
 // recorder collects the records that a cache has executed, in order, each as "name:updates".
-type written struct {
+type recorder struct {
 	mu   sync.Mutex
 	list []string
 	fail error // the error that Execute returns, or nil
-	told []string
+	errs []string
 }
 
-func (w *written) update() client.Update[record] {
+func (w *recorder) update() client.Update[record] {
 	u := merging
 	u.Execute = func(_ context.Context, name string, _ client.Completion, r record) error {
 		w.mu.Lock()
@@ -35,20 +35,20 @@ func (w *written) update() client.Update[record] {
 	return u
 }
 
-func (w *written) onError(name string, err error) {
+func (w *recorder) onError(name string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.told = append(w.told, name+": "+err.Error())
+	w.errs = append(w.errs, name+": "+err.Error())
 }
 
-func (w *written) set(err error) {
+func (w *recorder) set(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.fail = err
 }
 
 // got returns the records executed since the last call.
-func (w *written) got() string {
+func (w *recorder) got() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer func() { w.list = nil }()
@@ -58,11 +58,11 @@ func (w *written) got() string {
 // TestCacheEvictsByLRUAndExpiry checks that a full cache evicts the least recently used record, that other
 // records are evicted at their soft or hard expiry, and the rest on Close.
 func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{})
+		cl, p := c.openProcess(client.ProcessOptions{})
 		defer cl.Close()
-		w := &written{}
+		w := &recorder{}
 		cache, err := client.NewCache(p, w.update(), client.CacheOptions{Size: 3, Soft: 10 * time.Second, Hard: 25 * time.Second})
 		if err != nil {
 			t.Fatal(err)
@@ -126,12 +126,12 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 // TestCacheHandlesExecuteAndDecodeErrors checks that a record whose Execute fails is retried and reported by
 // name. If a record cannot be decoded, the local copy is kept and the error is returned immediately.
 func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{TTL: 4 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 4 * time.Second})
 		defer cl.Close()
 		full := errors.New("the database is full")
-		w := &written{fail: full}
+		w := &recorder{fail: full}
 		cache, err := client.NewCache(p, w.update(), client.CacheOptions{Soft: time.Hour, OnError: w.onError})
 		if err != nil {
 			t.Fatal(err)
@@ -148,8 +148,8 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 		if got := w.got(); got != "a:1" {
 			t.Errorf("written %q", got)
 		}
-		if len(w.told) == 0 || w.told[0] != "a: the database is full" {
-			t.Errorf("told %q", w.told)
+		if len(w.errs) == 0 || w.errs[0] != "a: the database is full" {
+			t.Errorf("told %q", w.errs)
 		}
 
 		if err := cl.Redis().Set(ctx, client.DefaultPrefix+"b", "no JSON", 0).Err(); err != nil {
@@ -177,9 +177,9 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 
 // TestCacheCloseWaitsForExecute checks that Close waits for records that are being executed.
 func TestCacheCloseWaitsForExecute(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{})
+		cl, p := c.openProcess(client.ProcessOptions{})
 		defer cl.Close()
 		began, stored := make(chan struct{}), false
 		update := merging

@@ -16,28 +16,28 @@ import (
 )
 
 // flakyNet breaks a connection at random writes. The data may or may not arrive, and there is no reply.
-type shaky struct {
-	mu  sync.Mutex
-	rnd *rand.Rand
-	one int // one in this many writes fails; 0 for none
+type flakyNet struct {
+	mu    sync.Mutex
+	rnd   *rand.Rand
+	oneIn int // one in this many writes fails; 0 for none
 }
 
-func (s *shaky) wrap(conn net.Conn) (net.Conn, error) { return shakyConn{conn, s}, nil }
+func (s *flakyNet) wrap(conn net.Conn) (net.Conn, error) { return flakyConn{conn, s}, nil }
 
-func (s *shaky) calm() {
+func (s *flakyNet) heal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.one = 0
+	s.oneIn = 0
 }
 
-type shakyConn struct {
+type flakyConn struct {
 	net.Conn
-	s *shaky
+	s *flakyNet
 }
 
-func (c shakyConn) Write(b []byte) (int, error) {
+func (c flakyConn) Write(b []byte) (int, error) {
 	c.s.mu.Lock()
-	breaks := c.s.one > 0 && c.s.rnd.IntN(c.s.one) == 0
+	breaks := c.s.oneIn > 0 && c.s.rnd.IntN(c.s.oneIn) == 0
 	arrives := breaks && c.s.rnd.IntN(2) == 0
 	c.s.mu.Unlock()
 	if !breaks {
@@ -53,10 +53,10 @@ func (c shakyConn) Write(b []byte) (int, error) {
 // TestAbandonedAcquireLeaksNothing cancels acquisitions of locks, permits and references at random times, over
 // flaky connections. Whatever the process does not hold must be released soon after.
 func TestAbandonedAcquireLeaksNothing(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("west")
 		c.Net.Latency("process", "east", 10*time.Millisecond)
-		s := &shaky{rnd: rand.New(rand.NewPCG(1, 1)), one: 12}
+		s := &flakyNet{rnd: rand.New(rand.NewPCG(1, 1)), oneIn: 12}
 		cl, p, err := c.processOver(s.wrap, client.ProcessOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -107,7 +107,7 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 			}
 			cancel()
 		}
-		s.calm()
+		s.heal()
 		if got == 0 || gaveUp == 0 {
 			t.Errorf("got it %d times, gave it up %d times", got, gaveUp)
 		}
@@ -129,7 +129,7 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 // TestCacheExecutesOnceOverFlakyConnections checks that each update that Set accepted is executed exactly once,
 // despite lost replies, cancelled calls and concurrent updates.
 func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
 		update := merging
 		update.Execute = s.execute
@@ -137,7 +137,7 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 		taken := map[string]bool{}
 		var workers sync.WaitGroup
 		for w := range 3 {
-			net := &shaky{rnd: rand.New(rand.NewPCG(uint64(w), 7)), one: 25}
+			net := &flakyNet{rnd: rand.New(rand.NewPCG(uint64(w), 7)), oneIn: 25}
 			cl, p, err := c.processOver(net.wrap, client.ProcessOptions{TTL: 20 * time.Second})
 			if err != nil {
 				t.Fatal(err)
@@ -162,7 +162,7 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 					}
 					cancel()
 				}
-				net.calm()
+				net.heal()
 				if err := cache.Close(context.Background()); err != nil {
 					t.Error(err)
 				}
@@ -172,7 +172,7 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 			})
 		}
 		workers.Wait()
-		cl, p := c.open(client.ProcessOptions{TTL: 2 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
 		defer cl.Close()
 		if _, err := client.NewCache(p, update, client.CacheOptions{}); err != nil {
 			t.Fatal(err)
@@ -199,9 +199,9 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 // TestCacheExecutesRecordThatIsAlwaysReferenced checks that updates are executed at their hard expiry although
 // the application holds a reference throughout.
 func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{})
+		cl, p := c.openProcess(client.ProcessOptions{})
 		defer cl.Close()
 		r, err := p.Reference(ctx, client.DefaultPrefix+"user")
 		if err != nil {
@@ -247,21 +247,21 @@ func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 // TestProcessEntersJeopardyDuringOutage checks that a process is in jeopardy while no node is reachable. Its
 // locks stay valid until its session expires. Then they are lost for good, and a new process can acquire them.
 func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const ttl = 10 * time.Second
 		ctx := context.Background()
 		var mu sync.Mutex
-		var told []string
+		var events []string
 		var p *client.Process
 		began := time.Now()
-		tell := func(what string) {
+		record := func(what string) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, fmt.Sprintf("%s after %.0f s", what, time.Since(began).Seconds()))
+			events = append(events, fmt.Sprintf("%s after %.0f s", what, time.Since(began).Seconds()))
 		}
 		closed := make(chan struct{})
-		cl, p, err := c.process(&mortal{}, client.ProcessOptions{TTL: ttl, OnJeopardy: func(in bool) { tell(fmt.Sprint("jeopardy ", in)) }, OnLost: func(err error) {
-			tell("lost")
+		cl, p, err := c.killableProcess(&killableNet{}, client.ProcessOptions{TTL: ttl, OnJeopardy: func(in bool) { record(fmt.Sprint("jeopardy ", in)) }, OnLost: func(err error) {
+			record("lost")
 			if !errors.Is(err, client.ErrSessionLost) {
 				t.Error(err)
 			}
@@ -301,18 +301,18 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 			t.Errorf("taken by force in an outage: %v", context.Cause(forced.Context()))
 		}
 		mu.Lock()
-		if len(told) != 2 || told[0][:13] != "jeopardy true" || told[1][:14] != "jeopardy false" {
-			t.Errorf("the callbacks were called with %q", told)
+		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:14] != "jeopardy false" {
+			t.Errorf("the callbacks were called with %q", events)
 		}
-		told = nil
+		events = nil
 		mu.Unlock()
 		outage(11 * time.Second)
 		if !errors.Is(context.Cause(l.Context()), client.ErrSessionLost) {
 			t.Errorf("the lock: %v", context.Cause(l.Context()))
 		}
 		<-closed
-		if len(told) != 2 || told[0][:13] != "jeopardy true" || told[1][:4] != "lost" {
-			t.Errorf("the callbacks were called with %q", told)
+		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:4] != "lost" {
+			t.Errorf("the callbacks were called with %q", events)
 		}
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrSessionLost) {
 			t.Errorf("released: %v", err)
@@ -330,7 +330,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		if err := next.Close(over); err != nil {
 			t.Error(err)
 		}
-		if held := held(operator, key); held != "" {
+		if held := lockOwner(operator, key); held != "" {
 			t.Errorf("%s holds the lock of a process that was closed when the program was to end", held)
 		}
 	}, twoByTwo...)
@@ -339,9 +339,9 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 // TestSessionSurvivesUnresponsiveNode partitions the process from its node without closing connections, while
 // the application occupies the whole connection pool.
 func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{TTL: 5 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 5 * time.Second})
 		defer cl.Close()
 		l, err := p.Lock(ctx, c.keyIn("west"), client.LockOptions{})
 		if err != nil {
@@ -378,9 +378,9 @@ func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
 // TestClientCloseStopsProcessesAndWaiters checks that Close stops the client's processes, blocked calls and
 // background work.
 func TestClientCloseStopsProcessesAndWaiters(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{TTL: time.Hour})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: time.Hour})
 		l, err := p.Lock(ctx, "k", client.LockOptions{})
 		if err != nil {
 			t.Fatal(err)

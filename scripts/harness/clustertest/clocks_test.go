@@ -43,7 +43,7 @@ func (c *Cluster) warns(name, text string) bool {
 // TestOneWrongClockDoesNotShiftClusterTime sets each node's wall clock an hour ahead, then an hour behind,
 // while that node leads each group.
 func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, wrong := range c.Names() {
 			for _, by := range []time.Duration{time.Hour, -time.Hour} {
 				client := c.Client(wrong)
@@ -88,7 +88,7 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 		late  bool // the third node starts later
 	}{{"all clocks are right", "", false}, {"one is wrong", "east-1", false}, {"only two are there", "", true}, {"one of two is wrong", "east-1", true}} {
 		t.Run(tt.what, func(t *testing.T) {
-			bubble(t, func(t *testing.T, c *Cluster) {
+			withCluster(t, func(t *testing.T, c *Cluster) {
 				client := c.Client("east-1")
 				client.Do("SET", "k", "v")
 				client.Close()
@@ -130,7 +130,7 @@ func TestClockSetCorrectsClusterTime(t *testing.T) {
 			c.SetWall(name, by)
 		}
 	}
-	bubbleOf(t, func(c *Cluster) { all(c, time.Hour) }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { all(c, time.Hour) }, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
 		client.Do("SET", "k", "v", "PX", "100000")

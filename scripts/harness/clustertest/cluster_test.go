@@ -11,25 +11,25 @@ import (
 )
 
 // withCluster runs a test with a started cluster in virtual time.
-func bubble(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
+func withCluster(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
-	bubbleOf(t, func(*Cluster) {}, test, regions...)
+	withSetup(t, func(*Cluster) {}, test, regions...)
 }
 
 // withSpreadKeys is like withCluster, but spreads keys over all regions.
-func spreading(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
+func withSpreadKeys(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
-	configured(t, Spread, test, regions...)
+	withConfig(t, Spread, test, regions...)
 }
 
 // withConfig is like withCluster, but lets configure change each node's settings.
-func configured(t *testing.T, configure func(*config.Config), test func(t *testing.T, c *Cluster), regions ...Region) {
+func withConfig(t *testing.T, configure func(*config.Config), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
-	bubbleOf(t, func(c *Cluster) { c.Configure = configure }, test, regions...)
+	withSetup(t, func(c *Cluster) { c.Configure = configure }, test, regions...)
 }
 
 // withSetup is like withCluster, but calls prepare before the nodes start.
-func bubbleOf(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
+func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, regions...)
@@ -43,7 +43,7 @@ func bubbleOf(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *C
 var twoByTwo = []Region{{"east", 2}, {"west", 2}}
 
 func TestEveryNodeServesEveryKey(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for i, to := range c.Names() {
 			w := c.Client(to)
 			key, value := fmt.Sprintf("key-%d", i), fmt.Sprintf("value-%d", i)
@@ -64,7 +64,7 @@ func TestEveryNodeServesEveryKey(t *testing.T) {
 }
 
 func TestIncrementsSurviveLeaderCrashes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		const clients, increments = 8, 60
 		var wg sync.WaitGroup
 		// The clients are connected to nodes that stay up, one in each region.

@@ -27,7 +27,7 @@ func TestEveryRedisCommandIsImplementedOrListed(t *testing.T) {
 			listed[name] = true
 		}
 	}
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.WaitReady("east-1")
 		cl := c.Client("east-1")
 		var ours []string

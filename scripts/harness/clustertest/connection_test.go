@@ -11,7 +11,7 @@ import (
 // TestConnectionStateWorksAcrossNodes checks transactions, blocking commands and subscriptions between clients
 // of different nodes.
 func TestConnectionStateWorksAcrossNodes(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		a, b := c.Client("east-1"), c.Client("west-2")
 		defer a.Close()
 		defer b.Close()
@@ -68,7 +68,7 @@ func expect(t *testing.T, got []resp.Value, want string) {
 	t.Helper()
 	text := ""
 	for _, v := range got {
-		text += " " + short(v)
+		text += " " + formatReply(v)
 	}
 	if text[1:] != want {
 		t.Errorf("got %s, want %s", text[1:], want)
@@ -76,7 +76,7 @@ func expect(t *testing.T, got []resp.Value, want string) {
 }
 
 // formatReply returns a compact text form of a reply.
-func short(v resp.Value) string {
+func formatReply(v resp.Value) string {
 	switch v.Kind {
 	case resp.Nil, resp.NilArray:
 		return "nil"
@@ -85,7 +85,7 @@ func short(v resp.Value) string {
 	case resp.Array:
 		text := ""
 		for _, e := range v.Elems {
-			text += " " + short(e)
+			text += " " + formatReply(e)
 		}
 		return "[" + text[min(1, len(text)):] + "]"
 	}

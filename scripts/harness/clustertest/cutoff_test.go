@@ -18,7 +18,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 		"transaction": {{"MULTI"}, {"INCR", "transaction"}, {"EXEC"}},
 		"several":     {{"GET", "several"}, {"GET", "several"}, {"INCR", "several"}},
 	}
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, node := range c.Names() {
 			c.Leader("solo") // the leader before the partition
 			var clients sync.WaitGroup
@@ -28,7 +28,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 					client := c.Client(node)
 					defer client.Close()
 					client.Do("DEL", key)
-					done, unknown, refused := 0, 0, 0
+					done, unknown, rejected := 0, 0, 0
 					for time.Since(cut) < time.Minute {
 						began := time.Now()
 						v := client.Pipeline(commands...)[len(commands)-1]
@@ -39,7 +39,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 						case strings.HasPrefix(v.Str, "TIMEOUT "):
 							unknown++
 						case strings.HasPrefix(v.Str, "CLUSTERDOWN "):
-							refused++
+							rejected++
 							if time.Since(cut) > 15*time.Second && took > 100*time.Millisecond {
 								t.Errorf("%s over %s: %q took %v, %v after the cut", key, node, v.Str, took, time.Since(cut))
 							}
@@ -53,8 +53,8 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 					c.Wait("the node to serve", func() bool { v = client.Do("STRLEN", key); return !v.IsError() })
 					time.Sleep(time.Minute) // for requests in flight to arrive
 					n := client.Do("INCRBY", key, "0").Int
-					if n < int64(done) || n > int64(done+unknown) || refused < 500 || unknown > 2 {
-						t.Errorf("%s over %s counts %d: %d were done, %d unknown, %d refused", key, node, n, done, unknown, refused)
+					if n < int64(done) || n > int64(done+unknown) || rejected < 500 || unknown > 2 {
+						t.Errorf("%s over %s counts %d: %d were done, %d unknown, %d refused", key, node, n, done, unknown, rejected)
 					}
 				})
 			}

@@ -20,7 +20,7 @@ const westRTT = 70 * time.Millisecond
 
 // everywhereCluster is a cluster whose keys live in the east. Keys with the prefix "config:" are everywhere
 // keys.
-type localReads struct {
+type everywhereCluster struct {
 	*Cluster
 	home    *Client // connected to the leader
 	away    *Client // connected to the learner in the west
@@ -28,9 +28,9 @@ type localReads struct {
 }
 
 // withEverywhereKeys runs a test once the west serves reads locally. prepare may be nil.
-func withLocalReads(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *localReads)) {
+func withEverywhereKeys(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *everywhereCluster)) {
 	t.Helper()
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
 			conf.PlacementRules = config.Rules{{Prefix: "config:", Region: placement.Everywhere}}
 		}
@@ -39,7 +39,7 @@ func withLocalReads(t *testing.T, prepare func(*Cluster), test func(t *testing.T
 			prepare(c)
 		}
 	}, func(t *testing.T, cluster *Cluster) {
-		c := &localReads{Cluster: cluster}
+		c := &everywhereCluster{Cluster: cluster}
 		c.Wait("the leader is at home", func() bool { return strings.HasPrefix(c.Leader("east"), "east") })
 		c.home, c.away = c.connect(c.Leader("east")), c.connect("west-1")
 		c.waitLocal("config:probe")
@@ -52,19 +52,19 @@ func withLocalReads(t *testing.T, prepare func(*Cluster), test func(t *testing.T
 }
 
 // connect returns a client that is closed at the end of the test.
-func (c *localReads) connect(node string) *Client {
+func (c *everywhereCluster) connect(node string) *Client {
 	c.clients = append(c.clients, c.Client(node))
 	return c.clients[len(c.clients)-1]
 }
 
 // follower returns a follower in the east.
-func (c *localReads) follower() string {
+func (c *everywhereCluster) follower() string {
 	names := c.Names()
 	return names[slices.IndexFunc(names, func(name string) bool { return name != c.Leader("east") })]
 }
 
 // waitLocal waits until the west answers reads of a key without a round trip.
-func (c *localReads) waitLocal(key string) {
+func (c *everywhereCluster) waitLocal(key string) {
 	c.t.Helper()
 	c.Wait("the west reads "+key+" locally", func() bool {
 		began := time.Now()
@@ -133,7 +133,7 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 		{"message of a script", []string{"SUBSCRIBE news"}, push,
 			[]string{"EVAL redis.call('SET',KEYS[1],'new');redis.call('PUBLISH','news','x') 1 config:k"}},
 	}
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, tc := range cases {
 			c.home.run("DEL config:k")
 			observer := c.connect(c.follower())
@@ -160,7 +160,7 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 // TestTransactionIsAtomicDuringPartition checks that no effect of a transaction is visible while a partitioned
 // leaseholder serves the old value.
 func TestTransactionIsAtomicDuringPartition(t *testing.T) {
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("MSET config:k old version old")
 		c.waitLocal("config:k")
 		reader := c.connect(c.follower())
@@ -179,7 +179,7 @@ func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 // in the transaction that released it.
 func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
 	const rounds = 5
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET config:n 0")
 		increment := func(locker, reader *Client, owner string, hold time.Duration) {
 			grant := locker.run("LOCK.ACQUIRE n.lock " + owner + " 60000 WAIT 0")
@@ -206,7 +206,7 @@ func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
 // TestSortPatternsSeeOwnWrite checks that SORT of an everywhere key sees the client's own writes to the
 // ordinary keys that its patterns refer to.
 func TestSortPatternsSeeOwnWrite(t *testing.T) {
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("RPUSH config:ids 1 2", "SET weight:2 0")
 		readOnly := c.connect("west-1")
 		readOnly.run("READONLY")
@@ -234,7 +234,7 @@ func TestSortPatternsSeeOwnWrite(t *testing.T) {
 // entry late, does not serve an expired key. An entry deletes at most 256 expired keys and only hides the rest.
 func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 	const ttl = 9 * time.Second
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var sets []string
 		for i := range 2000 {
 			sets = append(sets, fmt.Sprintf("SET cache:%d x PX %d", i, ttl.Milliseconds()))
@@ -265,7 +265,7 @@ func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 // TestOtherKeysDoNotWaitForEverywhereWrite checks that commands on ordinary keys are no slower during a write
 // to an everywhere key.
 func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, node := range []string{c.Leader("east"), c.follower()} {
 			client, blocked, writer := c.connect(node), c.connect(node), c.connect(node)
 			for _, commands := range [][]string{
@@ -293,8 +293,8 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 					return time.Since(began)
 				}
 				measure(false) // loads the script
-				if alone, beside := measure(false), measure(true); beside > alone {
-					t.Errorf("%q at %s took %v during an everywhere write, %v alone", commands, node, beside, alone)
+				if alone, concurrent := measure(false), measure(true); concurrent > alone {
+					t.Errorf("%q at %s took %v during an everywhere write, %v alone", commands, node, concurrent, alone)
 				}
 			}
 		}
@@ -304,7 +304,7 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 // TestEverywhereWriteAddsOneRoundTrip checks that a write to an everywhere key costs at most one extra round
 // trip, even while other writes are being replicated.
 func TestEverywhereWriteAddsOneRoundTrip(t *testing.T) {
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		other := c.connect(c.follower())
 		for _, busy := range []bool{false, true} {
 			stop := func() {}
@@ -345,14 +345,14 @@ func repeat(interval time.Duration, f func()) (stop func()) {
 // no new lease.
 func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 	var full atomic.Bool
-	withLocalReads(t, func(c *Cluster) {
+	withEverywhereKeys(t, func(c *Cluster) {
 		c.Space = func(node string) (free, total uint64, err error) {
 			if node == "west-1" && full.Load() {
 				return 0, 100 << 30, nil
 			}
 			return 50 << 30, 100 << 30, nil
 		}
-	}, func(t *testing.T, c *localReads) {
+	}, func(t *testing.T, c *everywhereCluster) {
 		full.Store(true)
 		var delayed []time.Duration
 		for i := range 15 {
@@ -379,7 +379,7 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 // gracefully. Only writes may wait for a new leader.
 func TestGracefulRestartDoesNotStallEverywhereKeys(t *testing.T) {
 	const limit = everywhere.LeaseDuration / 4
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, role := range []string{"learner", "follower", "leader"} {
 			node := map[string]string{"learner": "west-1", "follower": c.follower(), "leader": c.Leader("east")}[role]
 			others := slices.DeleteFunc(c.Names(), func(name string) bool { return name == node })

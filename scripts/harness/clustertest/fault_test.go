@@ -19,7 +19,7 @@ import (
 )
 
 // appliedRequests returns how many requests the named group has applied.
-func requests(all []group.Status, name string) int64 {
+func appliedRequests(all []group.Status, name string) int64 {
 	for _, s := range all {
 		if s.Group == name {
 			return s.Requests
@@ -30,7 +30,7 @@ func requests(all []group.Status, name string) int64 {
 
 // appliedEntries returns the total number of entries applied by all replicas of the regions' groups. It
 // excludes the system group, to which nodes write their addresses at any time.
-func entries(c *Cluster) (n int64) {
+func appliedEntries(c *Cluster) (n int64) {
 	for _, name := range c.Names() {
 		if running := c.nodes[name].running.Load(); running != nil {
 			for _, s := range running.Statuses() {
@@ -46,7 +46,7 @@ func entries(c *Cluster) (n int64) {
 // TestDeposedLeaderServesNoStaleReads partitions a leader from the other voters, but not from its client. Its
 // reads must not miss writes that the new leader has accepted.
 func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		old := c.Leader("east")
 		before := c.Client(old)
@@ -76,7 +76,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 // TestWriteAtPartitionedLeaderHasUnknownOutcome checks that the error for a write that the leader could not
 // commit does not claim that it was not applied.
 func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		leader := c.Leader("east")
 		client := c.Client(leader)
@@ -101,7 +101,7 @@ func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 
 // TestClusterRestartsWithNewAddresses changes the addresses of all nodes at the same time.
 func TestClusterRestartsWithNewAddresses(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v")
 		client.Close()
@@ -122,7 +122,7 @@ func TestClusterRestartsWithNewAddresses(t *testing.T) {
 // TestLeadershipReturnsToHomeRegion checks that leadership returns to the home region once a voter there has
 // been healthy for a while.
 func TestLeadershipReturnsToHomeRegion(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("east-1")
 		c.Transfer("east", "west-1")
 		c.Crash("east-2")
@@ -144,14 +144,14 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 
 // TestPollingHeldLockWritesNoRequests checks that a failed attempt to acquire a lock is not written to the log.
 func TestPollingHeldLockWritesNoRequests(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond) // so that polls are sent at the same time
 		key := c.keyIn("east")
 		holder := c.Client("east-1")
 		defer holder.Close()
 		holder.Do("SET", key, "holder", "NX", "PX", "600000")
-		before := requests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east")
-		entriesBefore := entries(c)
+		before := appliedRequests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east")
+		entriesBefore := appliedEntries(c)
 		var wg sync.WaitGroup
 		const pollers, polls = 50, 20
 		for i := range pollers {
@@ -166,10 +166,10 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := requests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east") - before; n != 0 {
+		if n := appliedRequests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east") - before; n != 0 {
 			t.Errorf("%d refusals were written to the log", n)
 		}
-		if n := entries(c) - entriesBefore; n > pollers*polls {
+		if n := appliedEntries(c) - entriesBefore; n > pollers*polls {
 			t.Errorf("%d polls cost %d entries on all replicas", pollers*polls, n)
 		}
 	}, twoByTwo...)
@@ -177,7 +177,7 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 
 // TestPipelinePreservesOrder checks that the reads in a pipeline see the writes before them.
 func TestPipelinePreservesOrder(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		for _, via := range c.Names() {
 			client := c.Client(via)
 			var commands [][]string
@@ -199,7 +199,7 @@ func TestPipelinePreservesOrder(t *testing.T) {
 // TestMultiKeyCommandsSpanGroups checks that commands with keys in several groups reply as a single server
 // does.
 func TestMultiKeyCommandsSpanGroups(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
 		const keys = 40
@@ -250,9 +250,9 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
-		var roomy atomic.Pointer[string] // the only node with free disk space; nil if all have some
+		var withSpace atomic.Pointer[string] // the only node with free disk space; nil if all have some
 		c.Space = func(node string) (free, total uint64, err error) {
-			if only := roomy.Load(); only != nil && *only != node {
+			if only := withSpace.Load(); only != nil && *only != node {
 				return 1 << 20, 1 << 40, nil
 			}
 			return 1 << 39, 1 << 40, nil
@@ -261,12 +261,12 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 		leader := c.Leader("east")
 		client := c.Client(leader)
 		client.Do("SET", "k", "v")
-		roomy.Store(&leader)
-		var asking sync.WaitGroup
+		withSpace.Store(&leader)
+		var writing sync.WaitGroup
 		for range 10 { // until the leader learns that the other disks are full
 			writer := c.Client(leader)
 			defer writer.Close()
-			asking.Go(func() { writer.Try("SET", "k", "w") })
+			writing.Go(func() { writer.Try("SET", "k", "w") })
 			time.Sleep(50 * time.Millisecond)
 		}
 		began := time.Now()
@@ -274,8 +274,8 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 		if took := time.Since(began); took > 12*time.Second {
 			t.Errorf("it took %v", took)
 		}
-		asking.Wait()
-		roomy.Store(nil)
+		writing.Wait()
+		withSpace.Store(nil)
 		c.Close()
 	})
 }
@@ -283,7 +283,7 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 // TestStopIsBoundedWithUnreachableLeader checks that a stopping node waits only a limited time for the outcome
 // of a command that is blocked at an unreachable leader.
 func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, name := c.keyIn("east"), "west-1"
 		client := c.Client(name)
 		defer client.Close()
@@ -344,7 +344,7 @@ func TestStopAbortsSnapshot(t *testing.T) {
 }
 
 // failoverTime crashes the leader, and returns how long the client's next write takes.
-func (c *Cluster) writeWithout(leader string, client *Client) time.Duration {
+func (c *Cluster) failoverTime(leader string, client *Client) time.Duration {
 	began := time.Now()
 	c.Crash(leader)
 	client.Do("SET", "k", "v")
@@ -356,7 +356,7 @@ func (c *Cluster) writeWithout(leader string, client *Client) time.Duration {
 func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 	for name, limit := range map[string]time.Duration{config.ReadsQuorum: 600 * time.Millisecond, config.ReadsLease: time.Second} {
 		t.Run(name, func(t *testing.T) {
-			configured(t, func(c *config.Config) { c.Reads = name }, func(t *testing.T, c *Cluster) {
+			withConfig(t, func(c *config.Config) { c.Reads = name }, func(t *testing.T, c *Cluster) {
 				for round := range 3 {
 					old := c.Leader("eu")
 					var client *Client
@@ -367,7 +367,7 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 					}
 					client.Do("SET", "k", "v")
 					time.Sleep(time.Second) // for all voters to grant their leases
-					if took := c.writeWithout(old, client); took > limit {
+					if took := c.failoverTime(old, client); took > limit {
 						t.Errorf("round %d: a write took %v", round, took)
 					}
 					client.Close()
@@ -382,7 +382,7 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 // TestStaleConnectionsDoNotDelayElection makes a replica lead, follow, and then campaign. It still has
 // connections to the third replica from before that replica restarted.
 func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		const settled = 3 * time.Second
 		c.Net.Latency("eu", "us", time.Millisecond)
 		for _, leader := range []string{"eu-1", "eu-2", "eu-1"} {
@@ -398,7 +398,7 @@ func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 		client := c.Client("us-1")
 		defer client.Close()
 		client.Do("SET", "k", "v")
-		if took := c.writeWithout("eu-1", client); took > 400*time.Millisecond {
+		if took := c.failoverTime("eu-1", client); took > 400*time.Millisecond {
 			t.Errorf("a write took %v", took)
 		}
 	}, Region{Name: "eu", Nodes: 2}, Region{Name: "us", Nodes: 1})
@@ -407,7 +407,7 @@ func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 // TestVotersStaggerElections kills the leader, which both other voters notice at the same time. They are 20 ms
 // apart, so campaigning concurrently would split the vote.
 func TestVotersStaggerElections(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("eu-1", "us-1", time.Millisecond)
 		c.Net.Latency("eu-2", "us-1", 40*time.Millisecond)
 		c.Transfer("eu", "eu-1")
@@ -415,7 +415,7 @@ func TestVotersStaggerElections(t *testing.T) {
 		client := c.Client("us-1")
 		defer client.Close()
 		client.Do("SET", "k", "v")
-		if took := c.writeWithout("eu-1", client); took > 800*time.Millisecond {
+		if took := c.failoverTime("eu-1", client); took > 800*time.Millisecond {
 			t.Errorf("a write took %v", took)
 		}
 	}, Region{Name: "eu", Nodes: 2}, Region{Name: "us", Nodes: 1})

@@ -27,7 +27,7 @@ func (c *Client) load(t *testing.T, name, body string) {
 // TestFunctionIsCallableOnAllNodes checks that a function loaded on one node can be called on every node, with
 // keys of every region, before and after a restart of all nodes.
 func TestFunctionIsCallableOnAllNodes(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("west-1")
 		defer first.Close()
 		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // even right after the cluster has started
@@ -64,7 +64,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 
 // TestJoinedNodeHasFunctions checks that a new node can list and call the functions loaded before it joined.
 func TestJoinedNodeHasFunctions(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		client.load(t, "f", "return 7")
@@ -85,7 +85,7 @@ func TestJoinedNodeHasFunctions(t *testing.T) {
 // TestFunctionLoadIsVersionGated checks that no library is loaded until all nodes have confirmed that their
 // release supports functions.
 func TestFunctionLoadIsVersionGated(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.Net.Isolate("solo-3")
@@ -109,7 +109,7 @@ func TestFunctionLoadIsVersionGated(t *testing.T) {
 // TestLeaderFindsFunctionLoadedDuringPartition loads a function while the keys' leader is partitioned, and then
 // calls it on that leader.
 func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("solo-1")
 		defer first.Close()
 		c.waitLevel(first)
@@ -137,7 +137,7 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 // TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
 // one once FUNCTION LOAD has returned.
 func TestFunctionReplaceIsAtomic(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		const last = 20
@@ -181,7 +181,7 @@ func TestFunctionReplaceIsAtomic(t *testing.T) {
 // TestConcurrentFunctionLoads checks that libraries loaded concurrently on all nodes all exist afterwards, and
 // that only one of those that register the same function is accepted.
 func TestConcurrentFunctionLoads(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		replies := make(chan resp.Value)
 		for _, node := range c.Names() {
 			client := c.Client(node)
@@ -192,16 +192,16 @@ func TestConcurrentFunctionLoads(t *testing.T) {
 				replies <- client.Do("FUNCTION", "LOAD", "#!lua name=x"+own+"\nredis.register_function('same', function() end)")
 			}()
 		}
-		refused := 0
+		rejected := 0
 		for range 2 * len(c.Names()) {
 			if v := <-replies; v.Str == "ERR Function same already exists" {
-				refused++
+				rejected++
 			} else if v.IsError() {
 				t.Error(v)
 			}
 		}
-		if nodes := len(c.Names()); refused != nodes-1 {
-			t.Errorf("%d of %d libraries with the same function were refused", refused, nodes)
+		if nodes := len(c.Names()); rejected != nodes-1 {
+			t.Errorf("%d of %d libraries with the same function were refused", rejected, nodes)
 		}
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -214,7 +214,7 @@ func TestConcurrentFunctionLoads(t *testing.T) {
 // TestFunctionLibrariesHaveSizeLimit checks that the total size of libraries is limited, and that loaded
 // libraries survive a rejected load.
 func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		loaded := 0
@@ -236,7 +236,7 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 
 // TestFunctionRunsWithCallersPermissions applies the caller's ACL rules to the commands of a function.
 func TestFunctionRunsWithCallersPermissions(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin, bob := c.Client("us-1"), c.Client("us-1")
 		defer admin.Close()
 		defer bob.Close()
@@ -265,7 +265,7 @@ func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 
 // TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
 func TestRestoreReplacesFunctions(t *testing.T) {
-	pair(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
 		defer fresh.Close()
@@ -276,7 +276,7 @@ func TestRestoreReplacesFunctions(t *testing.T) {
 		if s, err := from.save("west-2", &file); err != nil || s.Libraries != 1 {
 			t.Fatalf("%+v, %v", s, err)
 		}
-		j, done := to.job("solo-1")
+		j, done := to.backupJob("solo-1")
 		defer done()
 		if r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err != nil || r.Libraries != 1 {
 			t.Fatalf("%+v, %v", r, err)

@@ -13,15 +13,15 @@ import (
 )
 
 // reportDelay is how long the cluster may take to report a change.
-const promptly = 10 * time.Second
+const reportDelay = 10 * time.Second
 
 // waitStatus waits until a node's status satisfies ok, and fails the test after reportDelay.
-func (c *Cluster) says(node, what string, ok func(s client.Status) bool) {
+func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
 	c.t.Helper()
 	admin, done := c.admin(node, 3)
 	defer done()
 	var last client.Status
-	for began := time.Now(); time.Since(began) < promptly; time.Sleep(100 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < reportDelay; time.Sleep(100 * time.Millisecond) {
 		var err error
 		if last, err = admin.Status(context.Background()); err == nil && ok(last) {
 			return
@@ -31,7 +31,7 @@ func (c *Cluster) says(node, what string, ok func(s client.Status) bool) {
 }
 
 // neededNodes lists those of nodes that are not safe to restart.
-func needed(s client.Status, nodes ...string) (list string) {
+func neededNodes(s client.Status, nodes ...string) (list string) {
 	for _, n := range nodes {
 		if s.Needs(n) != nil {
 			list += n + " "
@@ -41,10 +41,10 @@ func needed(s client.Status, nodes ...string) (list string) {
 }
 
 // waitReadySet waits until the ready nodes are exactly those in want, a space-separated list.
-func (c *Cluster) complete(want string) {
+func (c *Cluster) waitReadySet(want string) {
 	c.t.Helper()
 	got := ""
-	for began := time.Now(); time.Since(began) < 2*promptly; time.Sleep(100 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < 2*reportDelay; time.Sleep(100 * time.Millisecond) {
 		got = ""
 		for _, name := range c.Names() {
 			if n := c.Node(name); n != nil && n.ReadyNow(context.Background(), "") == nil {
@@ -72,16 +72,16 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		}
 		c.StartAll()
 		all := c.Names()
-		c.complete("east-1 east-2 east-3")
-		c.says("east-1", "any node may be restarted", func(s client.Status) bool { return s.Healthy && needed(s, all...) == "" })
+		c.waitReadySet("east-1 east-2 east-3")
+		c.waitStatus("east-1", "any node may be restarted", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		full.Store(true)
-		c.says("east-1", "only the full node may be restarted", func(s client.Status) bool { return s.Healthy && needed(s, all...) == "east-1 east-3" })
-		c.complete("east-1 east-3")
+		c.waitStatus("east-1", "only the full node may be restarted", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "east-1 east-3" })
+		c.waitReadySet("east-1 east-3")
 
 		c.Crash("east-3")
 		for _, name := range []string{"east-1", "east-2"} {
-			c.says(name, "no group can be written", func(s client.Status) bool {
+			c.waitStatus(name, "no group can be written", func(s client.Status) bool {
 				return !s.Healthy && len(s.Health) == 2 && s.Health[0].Readable && !s.Health[0].Writable && s.Health[1].Readable && !s.Health[1].Writable &&
 					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 does not answer")
 			})
@@ -89,15 +89,15 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 				t.Errorf("the probe of %s for the group: %v", name, err)
 			}
 		}
-		c.complete("east-1") // failures of other nodes do not make it unready
+		c.waitReadySet("east-1") // failures of other nodes do not make it unready
 
 		full.Store(false)
 		c.Start("east-3")
-		c.complete("east-1 east-2 east-3")
-		c.says("east-3", "all is well", func(s client.Status) bool { return s.Healthy && needed(s, all...) == "" })
+		c.waitReadySet("east-1 east-2 east-3")
+		c.waitStatus("east-3", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		c.Node("east-1").Retire()
-		c.complete("east-2 east-3")
+		c.waitReadySet("east-2 east-3")
 		cl := c.Client("east-1")
 		defer cl.Close()
 		if v := cl.Do("SET", "k", "v"); v.Str != "OK" {
@@ -110,7 +110,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 // TestPartitionIsNotReportedAsDeadNode checks that status does not advise restarting a node that only the
 // reporting node cannot reach.
 func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		var others []string
 		for _, name := range c.Names() {
@@ -121,9 +121,9 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 		c.Transfer("system", leader)
 		c.Net.Cut(others[0], others[1])
 		time.Sleep(time.Minute) // long enough to detect a dead node
-		c.says(others[0], "the network is cut", func(s client.Status) bool {
+		c.waitStatus(others[0], "the network is cut", func(s client.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
-			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && needed(s, leader) != ""
+			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && neededNodes(s, leader) != ""
 		})
 		c.Net.HealAll()
 	}, Region{"east", 3})
@@ -131,8 +131,8 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 
 // TestWipedNodeIsNotReadyUntilItVotes restarts each node with an empty disk.
 func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		c.complete("east-1 east-2 east-3")
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		c.waitReadySet("east-1 east-2 east-3")
 		for _, name := range c.Names() {
 			c.Stop(name)
 			c.Wipe(name)
@@ -152,7 +152,7 @@ func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
 				}
 				return true
 			})
-			c.says(name, "any node may be restarted", func(s client.Status) bool { return needed(s, c.Names()...) == "" })
+			c.waitStatus(name, "any node may be restarted", func(s client.Status) bool { return neededNodes(s, c.Names()...) == "" })
 		}
 	}, Region{"east", 3})
 }
@@ -160,7 +160,7 @@ func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
 // TestNodeStaysReadyWithoutLeader checks that a node stays ready while no leader can confirm that it has caught
 // up, even if it was never probed before.
 func TestNodeStaysReadyWithoutLeader(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		time.Sleep(time.Minute)
 		c.Crash("east-2")
 		c.Crash("east-3")
@@ -174,7 +174,7 @@ func TestNodeStaysReadyWithoutLeader(t *testing.T) {
 // TestNodesBecomeReadyOneByOne starts each node only when the previous one is ready, as an orchestrator may.
 // After a full stop, the first node has no leader to catch up with.
 func TestNodesBecomeReadyOneByOne(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			c.Crash(name)
 		}
@@ -182,7 +182,7 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 			c.Start(name)
 			c.Wait(name+" to be ready", func() bool { return c.Node(name).ReadyNow(context.Background(), "") == nil })
 		}
-		c.says("east-1", "all is well", func(s client.Status) bool { return s.Healthy && needed(s, c.Names()...) == "" })
+		c.waitStatus("east-1", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
 	}, Region{"east", 3})
 }
 
@@ -190,8 +190,8 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 // node has started with an empty disk. All groups must keep their quorum.
 func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 	for _, asked := range []string{"east-1", "east-2", "east-3"} {
-		bubble(t, func(t *testing.T, c *Cluster) {
-			c.complete("east-1 east-2 east-3")
+		withCluster(t, func(t *testing.T, c *Cluster) {
+			c.waitReadySet("east-1 east-2 east-3")
 			c.Stop("east-2")
 			c.Wipe("east-2")
 			c.Start("east-2")
@@ -213,7 +213,7 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 // restarting the others, which are not ready until they vote, whether or not their disks were wiped.
 func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 	for _, wiped := range []bool{false, true} {
-		bubble(t, func(t *testing.T, c *Cluster) {
+		withCluster(t, func(t *testing.T, c *Cluster) {
 			operator := c.Client("east-1")
 			defer operator.Close()
 			c.waitLevel(operator)
@@ -224,7 +224,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 			}
 			c.recover(operator, "system")
 			c.recover(operator, "east")
-			c.says("east-1", "the other nodes are to be started", func(s client.Status) bool {
+			c.waitStatus("east-1", "the other nodes are to be started", func(s client.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
 				return strings.Contains(all, "node east-2 does not answer") && strings.Contains(all, "node east-3 does not answer") &&
 					strings.Count(all, "restart it") == 2 && !strings.Contains(all, "add nodes")
@@ -250,29 +250,29 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 				}
 				return ready == len(others)
 			})
-			c.says("east-1", "any node may be restarted", func(s client.Status) bool { return needed(s, c.Names()...) == "" })
+			c.waitStatus("east-1", "any node may be restarted", func(s client.Status) bool { return neededNodes(s, c.Names()...) == "" })
 		}, Region{"east", 3})
 	}
 }
 
 // TestStatusReportsRestore checks that status shows all groups as unavailable while a restore rejects clients.
 func TestStatusReportsRestore(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
 		defer operator.Close()
 		c.waitLevel(operator)
 		if v := operator.Do("PHONON.RESTORE", "BEGIN", "id", "1"); v.IsError() {
 			t.Fatal(v.Str)
 		}
-		c.says("east-2", "no group serves clients", func(s client.Status) bool {
+		c.waitStatus("east-2", "no group serves clients", func(s client.Status) bool {
 			for _, g := range s.Health {
 				if g.Readable || g.Writable || g.Why != "a backup is being restored" {
 					return false
 				}
 			}
-			return !s.Healthy && len(s.Health) == 2 && needed(s, c.Names()...) == "east-1 east-2 east-3"
+			return !s.Healthy && len(s.Health) == 2 && neededNodes(s, c.Names()...) == "east-1 east-2 east-3"
 		})
 		operator.Do("PHONON.RESTORE", "CANCEL")
-		c.says("east-2", "all is well", func(s client.Status) bool { return s.Healthy && needed(s, c.Names()...) == "" })
+		c.waitStatus("east-2", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
 	}, Region{"east", 3})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // takeBackup creates a backup through a node, and returns the file and its parsed content.
-func (c *Cluster) contentOf(via string) (file []byte, has *backupdiff.Content) {
+func (c *Cluster) takeBackup(via string) (file []byte, has *backupdiff.Content) {
 	c.t.Helper()
 	var b bytes.Buffer
 	if _, err := c.save(via, &b); err != nil {
@@ -27,9 +27,9 @@ func (c *Cluster) contentOf(via string) (file []byte, has *backupdiff.Content) {
 
 // restoreInto restores a backup of c into a new cluster with the given regions, and checks that it has the same
 // keys and grants higher fencing tokens. If spread is true, the new cluster spreads its keys over its regions.
-func (c *Cluster) restoredAs(what, via string, spread bool, regions ...Region) *Cluster {
+func (c *Cluster) restoreInto(what, via string, spread bool, regions ...Region) *Cluster {
 	c.t.Helper()
-	file, has := c.contentOf(via)
+	file, has := c.takeBackup(via)
 	client := c.Client(via)
 	defer client.Close()
 	lost := client.Do("LOCK.ACQUIRE", "after the backup", "me", "1000").Elems[0].Int
@@ -39,12 +39,12 @@ func (c *Cluster) restoredAs(what, via string, spread bool, regions ...Region) *
 	}
 	next.StartAll()
 	first := next.Names()[0]
-	j, done := next.job(first)
+	j, done := next.backupJob(first)
 	defer done()
 	if _, _, err := j.Restore(context.Background(), bytes.NewReader(file)); err != nil {
 		c.t.Fatalf("%s: %v", what, err)
 	}
-	_, got := next.contentOf(first)
+	_, got := next.takeBackup(first)
 	if err := has.Check(got); err != nil {
 		c.t.Errorf("%s: %v", what, err)
 	}
@@ -80,23 +80,23 @@ func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 			c.Crash("east-2")
 			c.recover(client, "system")
 			c.recover(client, "east")
-			c.restoredAs(recovery, "west-1", false, Region{"solo", 1}).Close()
+			c.restoreInto(recovery, "west-1", false, Region{"solo", 1}).Close()
 			c.Start("east-1")
 			c.Start("east-2")
 			c.WaitReady(c.Names()...)
-			c.settled(client)
+			c.waitBalanced(client)
 		}
-		second := c.restoredAs("with all nodes again", "east-1", true, Region{"north", 1}, Region{"south", 1}, Region{"west", 1})
-		third := second.restoredAs("restored from a restored one", "south-1", false, Region{"solo", 1})
+		second := c.restoreInto("with all nodes again", "east-1", true, Region{"north", 1}, Region{"south", 1}, Region{"west", 1})
+		third := second.restoreInto("restored from a restored one", "south-1", false, Region{"solo", 1})
 		third.Close()
 		second.Close()
 
 		c.place(client, "PREFIX", "key-1", "west")
-		c.restoredAs("keys have moved", "west-2", false, Region{"solo", 1}).Close()
+		c.restoreInto("keys have moved", "west-2", false, Region{"solo", 1}).Close()
 		c.place(client, "DEFAULT", "primary")
 		c.region(client, "PRIMARY", "west")
-		c.settled(client)
-		c.restoredAs("with another primary region", "west-2", true, twoByTwo...).Close()
+		c.waitBalanced(client)
+		c.restoreInto("with another primary region", "west-2", true, twoByTwo...).Close()
 		var ended sync.Map
 		c.Fatal = func(node string, _ error) { ended.Store(node, true) }
 		c.region(client, "REMOVE", "east", "FORCE")
@@ -109,7 +109,7 @@ func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 			c.Crash(name)
 			c.Forget(name)
 		}
-		c.settled(client)
-		c.restoredAs("without the first region", "west-2", false, Region{"solo", 1}).Close()
+		c.waitBalanced(client)
+		c.restoreInto("without the first region", "west-2", false, Region{"solo", 1}).Close()
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // exclusionChecker tracks grants from the holders' point of view: from when they learn of a grant until they
 // release it or learn that it is lost.
-type referee struct {
+type exclusionChecker struct {
 	mu       sync.Mutex
 	writers  map[string]int
 	readers  map[string]int
@@ -24,9 +24,9 @@ type referee struct {
 	problems []string
 }
 
-const refereeLimit = 3
+const permitLimit = 3
 
-func (r *referee) enter(kind, key string, n int, token uint64) (leave func()) {
+func (r *exclusionChecker) enter(kind, key string, n int, token uint64) (leave func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.grants++
@@ -50,7 +50,7 @@ func (r *referee) enter(kind, key string, n int, token uint64) (leave func()) {
 		}
 		r.readers[key]++
 	case "permits":
-		if r.permits[key]+n > refereeLimit {
+		if r.permits[key]+n > permitLimit {
 			problem("%s: %d permits and %d more", key, r.permits[key], n)
 		}
 		r.permits[key] += n
@@ -76,7 +76,7 @@ func (r *referee) enter(kind, key string, n int, token uint64) (leave func()) {
 
 // hold keeps a grant for a random time. The client must notice a loss no later than the cluster releases the
 // grant.
-func (r *referee) hold(ctx context.Context, rnd *rand.Rand, kind, key string, n int, token uint64, valid context.Context, release func(context.Context) error) {
+func (r *exclusionChecker) hold(ctx context.Context, rnd *rand.Rand, kind, key string, n int, token uint64, valid context.Context, release func(context.Context) error) {
 	leave := r.enter(kind, key, n, token)
 	t := time.NewTimer(time.Duration(rnd.Int64N(int64(1500 * time.Millisecond))))
 	defer t.Stop()
@@ -102,8 +102,8 @@ func TestLocksAreMutuallyExclusiveUnderFaults(t *testing.T) {
 }
 
 func holdersExclude(t *testing.T, seed uint64) {
-	spreading(t, func(t *testing.T, c *Cluster) {
-		r := &referee{writers: map[string]int{}, readers: map[string]int{}, permits: map[string]int{}, token: map[string]uint64{}}
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
+		r := &exclusionChecker{writers: map[string]int{}, readers: map[string]int{}, permits: map[string]int{}, token: map[string]uint64{}}
 		keys := []string{c.keyIn("east"), c.keyIn("west")}
 		end := time.Now().Add(2 * time.Minute)
 		var workers sync.WaitGroup
@@ -111,7 +111,7 @@ func holdersExclude(t *testing.T, seed uint64) {
 			rnd := rand.New(rand.NewPCG(seed, uint64(w)))
 			workers.Go(func() {
 				for time.Now().Before(end) {
-					c.holder(r, rnd, keys, end)
+					c.runHolder(r, rnd, keys, end)
 				}
 			})
 		}
@@ -145,9 +145,9 @@ func holdersExclude(t *testing.T, seed uint64) {
 }
 
 // runHolder runs a client process that acquires random grants, and may die instead of closing.
-func (c *Cluster) holder(r *referee, rnd *rand.Rand, keys []string, end time.Time) {
-	m := &mortal{}
-	cl, p, err := c.process(m, client.ProcessOptions{TTL: 3 * time.Second})
+func (c *Cluster) runHolder(r *exclusionChecker, rnd *rand.Rand, keys []string, end time.Time) {
+	m := &killableNet{}
+	cl, p, err := c.killableProcess(m, client.ProcessOptions{TTL: 3 * time.Second})
 	if err != nil {
 		time.Sleep(100 * time.Millisecond)
 		return
@@ -172,7 +172,7 @@ func (c *Cluster) holder(r *referee, rnd *rand.Rand, keys []string, end time.Tim
 			}
 		case 3:
 			n := 1 + rnd.IntN(2)
-			if l, err := p.Semaphore(key+".permits", refereeLimit).Acquire(ctx, n); err == nil {
+			if l, err := p.Semaphore(key+".permits", permitLimit).Acquire(ctx, n); err == nil {
 				r.hold(ctx, rnd, "permits", key, n, l.Token(), l.Context(), l.Release)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // startWaiter sends a blocking command on a new connection to node, and returns the channel for its reply.
-func (c *Cluster) waiting(node string, args ...string) <-chan resp.Value {
+func (c *Cluster) startWaiter(node string, args ...string) <-chan resp.Value {
 	client, got := c.Client(node), make(chan resp.Value, 1)
 	go func() {
 		defer client.Close()
@@ -21,7 +21,7 @@ func (c *Cluster) waiting(node string, args ...string) <-chan resp.Value {
 }
 
 // awaitReply returns the reply from got, and fails the test if it takes more than a second.
-func soon(t *testing.T, what string, got <-chan resp.Value) resp.Value {
+func awaitReply(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 	t.Helper()
 	select {
 	case reply := <-got:
@@ -35,7 +35,7 @@ func soon(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 // TestWaitersOnHungNodeAreSkipped hangs a node whose connections stay open. Keys that become ready meanwhile go
 // to clients of other nodes. When the node resumes, its clients keep their positions in the queue.
 func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		list := "{" + key + "}-list"
 		hung, other := "west-1", "west-2"
@@ -46,54 +46,54 @@ func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 		defer holder.Close()
 		token := holder.Do("LOCK.ACQUIRE", key, "holder", "3600000").Elems[0].Int
 		acquire := func(node, owner string) <-chan resp.Value {
-			return c.waiting(node, "LOCK.ACQUIRE", key, owner, "3600000", "WAIT", "0")
+			return c.startWaiter(node, "LOCK.ACQUIRE", key, owner, "3600000", "WAIT", "0")
 		}
 		first, second, third := acquire(hung, "first"), acquire(other, "second"), acquire(other, "third")
-		lost, served := c.waiting(hung, "BLPOP", list, "0"), c.waiting(other, "BLPOP", list, "0")
+		lost, served := c.startWaiter(hung, "BLPOP", list, "0"), c.startWaiter(other, "BLPOP", list, "0")
 
 		c.Net.Isolate(hung)
 		time.Sleep(4 * time.Second)
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		token = soon(t, "the lock", second).Elems[0].Int
+		token = awaitReply(t, "the lock", second).Elems[0].Int
 		holder.Do("RPUSH", list, "element")
-		if reply := soon(t, "the element", served); len(reply.Elems) != 2 || reply.Elems[1].Str != "element" {
+		if reply := awaitReply(t, "the element", served); len(reply.Elems) != 2 || reply.Elems[1].Str != "element" {
 			t.Fatalf("BLPOP: %+v", reply)
 		}
 
 		c.Net.HealAll()
 		time.Sleep(10 * time.Second)
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		token = soon(t, "the lock, when the node is back", first).Elems[0].Int
+		token = awaitReply(t, "the lock, when the node is back", first).Elems[0].Int
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		soon(t, "the lock of the last in line", third)
+		awaitReply(t, "the lock of the last in line", third)
 		holder.Do("RPUSH", list, "another")
-		soon(t, "the next element", lost)
+		awaitReply(t, "the next element", lost)
 	}, twoByTwo...)
 }
 
 // TestRetryOnAnotherNodeReceivesGrant checks that a client that waits for a lock through a hung node, and
 // retries through another node, receives the grant there.
 func TestRetryOnAnotherNodeReceivesGrant(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, hung, other := c.keyIn("east"), "west-1", "west-2"
 		holder := c.Client(c.Leader("east"))
 		defer holder.Close()
 		token := holder.Do("LOCK.ACQUIRE", key, "holder", "3600000").Elems[0].Int
 		session := holder.Do("SESSION.OPEN", "3600000").Str
 		acquire := []string{"LOCK.ACQUIRE", key, "me", "0", "SESSION", session, "WAIT", "0"}
-		lost := c.waiting(hung, acquire...)
-		behind := c.waiting(other, "LOCK.ACQUIRE", key, "behind", "3600000", "WAIT", "0")
+		lost := c.startWaiter(hung, acquire...)
+		behind := c.startWaiter(other, "LOCK.ACQUIRE", key, "behind", "3600000", "WAIT", "0")
 		c.Net.Isolate(hung)
-		again := c.waiting(other, acquire...)
+		again := c.startWaiter(other, acquire...)
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		grant := soon(t, "the client at another node", again)
+		grant := awaitReply(t, "the client at another node", again)
 		if grant.Kind != resp.Array {
 			t.Fatalf("%+v", grant)
 		}
 		if v := holder.Do("LOCK.RELEASE", key, strconv.FormatInt(grant.Elems[0].Int, 10)); v.Int != 0 {
 			t.Errorf("the lock has to be released %d times more", v.Int)
 		}
-		soon(t, "who stands behind", behind)
+		awaitReply(t, "who stands behind", behind)
 		c.Net.HealAll()
 		<-lost
 	}, twoByTwo...)

@@ -12,12 +12,12 @@ import (
 func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
 	const script = "return redis.call('PFADD', KEYS[1], 'a')"
 	for _, level := range []int{0, 1} {
-		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
+		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
 			for _, args := range [][]string{{"PFADD", "k", "a"}, {"PFCOUNT", "k"}, {"EVAL", script, "1", "s"}} {
 				v := client.Do(args...)
-				if refused := strings.HasPrefix(v.Str, resp.ErrVersionGated.Str); refused != (level == 1) || !refused && v.Int != 1 {
+				if rejected := strings.HasPrefix(v.Str, resp.ErrVersionGated.Str); rejected != (level == 1) || !rejected && v.Int != 1 {
 					t.Errorf("a cluster of level %d: %q: %+v", level, args, v)
 				}
 			}

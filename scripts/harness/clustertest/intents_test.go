@@ -15,7 +15,7 @@ import (
 // reads must be local again.
 func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, step := range []struct {
 			write []string
 			want  string
@@ -41,7 +41,7 @@ func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 // waiters that it wakes.
 func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	const waiters = 5
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var blocked sync.WaitGroup
 		for i := range waiters {
 			client := c.connect(c.follower())
@@ -70,11 +70,11 @@ func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 // that a write intent takes as long as a lease.
 func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 	const locks = 2*fsm.DrainLimit + 1
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
-		covered, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
+		everywhereKey, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
 		var acquires []string
 		for i := range locks {
-			acquires = append(acquires, fmt.Sprintf("LOCK.ACQUIRE config:lock:%d me 0 SESSION %s", i, covered))
+			acquires = append(acquires, fmt.Sprintf("LOCK.ACQUIRE config:lock:%d me 0 SESSION %s", i, everywhereKey))
 		}
 		opened := time.Now()
 		c.home.run(append(acquires, "LOCK.ACQUIRE plain me 0 SESSION "+plain)...)
@@ -93,9 +93,9 @@ func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 // TestWaiterForEverywhereKeyIsOvertakenOnce lets a later client compete for the ordinary key that the oldest
 // waiter also needs.
 func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET mutex x")
-		for _, tc := range []struct{ wait, free, take, covered string }{
+		for _, tc := range []struct{ wait, free, take, everywhereKey string }{
 			{"BLMOVE src config:dst LEFT LEFT 10", "RPUSH src e", "LPOP src", "config:dst"},
 			{"LOCK.MULTI 2 mutex config:mutex me 60000 WAIT 10000", "DEL mutex", "SET mutex x NX", "config:mutex"},
 		} {
@@ -110,10 +110,10 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 				}
 			}
 			blocked.Wait()
-			if served := c.away.run("EXISTS " + tc.covered).Int; overtaken > 1 || served != 1 {
+			if served := c.away.run("EXISTS " + tc.everywhereKey).Int; overtaken > 1 || served != 1 {
 				t.Errorf("%s was overtaken %d times, and served %d times", tc.wait, overtaken, served)
 			}
-			c.waitLocal(tc.covered)
+			c.waitLocal(tc.everywhereKey)
 		}
 	})
 }
@@ -122,7 +122,7 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 // unacknowledged requests.
 func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 	const clients = 400
-	withLocalReads(t, nil, func(t *testing.T, c *localReads) {
+	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var writers sync.WaitGroup
 		var waited atomic.Int64
 		c.Net.Cut("east", "west")
@@ -149,25 +149,25 @@ func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 // TestScriptTouchingMigratingKeyIsRolledBack checks that TRYAGAIN means that nothing was applied, even if the
 // script had already written.
 func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
 		admin, client := c.Client("east-1"), c.Client("east-1")
 		defer admin.Close()
 		defer client.Close()
 		c.waitLevel(admin)
 		admin.run("SET eu:x 1")
-		refused := 0
+		rejected := 0
 		stop := repeat(2*time.Millisecond, func() {
 			before := client.Do("GET", "n").Str
 			v := client.Do("EVAL", "redis.call('INCR', KEYS[1]) return redis.call('GET', 'eu:x')", "1", "n")
 			if strings.HasPrefix(v.Str, "TRYAGAIN") {
-				if refused++; client.Do("GET", "n").Str != before {
+				if rejected++; client.Do("GET", "n").Str != before {
 					t.Errorf("%q, but the counter has changed", v.Str)
 				}
 			}
 		})
 		c.place(admin, "PREFIX", "eu:", "west")
 		c.place(admin, "PREFIX", "eu:", "default")
-		if stop(); refused == 0 {
+		if stop(); rejected == 0 {
 			t.Error("no script met the move")
 		}
 	}, Region{"east", 3}, Region{"west", 1})

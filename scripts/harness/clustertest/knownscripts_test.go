@@ -12,7 +12,7 @@ import (
 // scripts share a log entry with other commands, and reply as if each had been evaluated.
 func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1]  then return redis.call("del",KEYS[1]) else return 0 end`
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client(c.Leader("eu"))
 		defer client.Close()
 		client.Do("SET", "a", "me")
@@ -24,13 +24,13 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 			key := fmt.Sprint("lock", i)
 			pairs = append(pairs, []string{"SET", key, "me", "NX", "PX", "10000"}, []string{"EVAL", release, "1", key, "me"})
 		}
-		before := entries(c)
+		before := appliedEntries(c)
 		for i, v := range client.Pipeline(pairs...) {
 			if want := []resp.Value{resp.OK, resp.Int(1)}[i%2]; v.Str != want.Str || v.Int != want.Int {
 				t.Errorf("%v: %+v", pairs[i], v)
 			}
 		}
-		if n := entries(c) - before; n > 3*5 {
+		if n := appliedEntries(c) - before; n > 3*5 {
 			t.Errorf("the three replicas have applied %d entries", n)
 		}
 		client.Do("RPUSH", "list", "x")

@@ -11,7 +11,7 @@ import (
 // TestPipelinedReadsAfterWriteStayOutOfLog checks that a pipeline that reads much data after a write gets all
 // replies in order.
 func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		old, changed := strings.Repeat("o", 100<<10), strings.Repeat("n", 100<<10)
 		for _, via := range []string{c.Leader("east"), c.Leader("west")} {
 			client := c.Client(via)
@@ -45,7 +45,7 @@ func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
 // transaction must fit in one frame; if they do not, only that client gets an error, not others that share the
 // peer connection.
 func TestRepliesLargerThanFrame(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
 		defer client.Close()

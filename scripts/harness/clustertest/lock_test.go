@@ -13,7 +13,7 @@ import (
 // TestLockIsGrantedInFIFOOrder queues clients of all nodes for one lock. Some disconnect, and the leader
 // crashes. The rest must get the lock in order, one at a time, with increasing fencing tokens.
 func TestLockIsGrantedInFIFOOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		first := c.Client("west-2")
 		if v := first.Do("LOCK.ACQUIRE", key, "first", "3600000"); v.Kind != resp.Array {
@@ -87,7 +87,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 // TestLockInfoNamesHoldingClient checks that LOCK.INFO reports the holder's address and client name, whichever
 // command acquired the lock, and that a client cannot forge them.
 func TestLockInfoNamesHoldingClient(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client, other := c.Client("west-1"), c.Client("east-1")
 		defer client.Close()
 		defer other.Close()
@@ -122,7 +122,7 @@ func TestLockInfoNamesHoldingClient(t *testing.T) {
 			for _, args := range [][]string{
 				{"SET", key, "me", "NX", "CLIENT", "another"}, {"EVAL", forged, "1", key}, {"LOCK.ACQUIRE", key, "me", "1000", "CLIENT", "another"},
 			} {
-				if v := client.Do(args...); !v.IsError() || held(client, key) != "" {
+				if v := client.Do(args...); !v.IsError() || lockOwner(client, key) != "" {
 					t.Errorf("%v: %+v", args, v)
 				}
 			}
@@ -136,7 +136,7 @@ func TestLockInfoNamesHoldingClient(t *testing.T) {
 			if queue := other.Do("LOCK.INFO", key).Field("queue").Elems; len(queue) != 1 || queue[0].Field("client").Str != addr+" worker-7" {
 				t.Errorf("%+v wait, not the client of %s", queue, addr)
 			}
-			if n := listed(other, key); n != 1 {
+			if n := listedWaiters(other, key); n != 1 {
 				t.Errorf("LOCK.LIST says that %d wait", n)
 			}
 			<-waited
@@ -145,7 +145,7 @@ func TestLockInfoNamesHoldingClient(t *testing.T) {
 }
 
 // listedWaiters returns the number of waiters that LOCK.LIST reports for key.
-func listed(c *Client, key string) (waiting int) {
+func listedWaiters(c *Client, key string) (waiting int) {
 	for cursor := "0"; ; {
 		page := c.Do("LOCK.LIST", cursor, "MATCH", key, "COUNT", "1000")
 		for _, l := range page.Elems[1].Elems {

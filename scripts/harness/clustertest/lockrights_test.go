@@ -13,7 +13,7 @@ import (
 // TestLockCommandsRevealNoValues checks that a user with all lock commands but without GET sees no value in any
 // reply or console page.
 func TestLockCommandsRevealNoValues(t *testing.T) {
-	configured(t, withConsole, func(t *testing.T, c *Cluster) {
+	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -67,7 +67,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 				{"LOCK.RENEW", key, token, "600000"}, {"SEM.RENEW", key, token, "600000"}, info, {"LOCK.FORCE", key, token},
 			}
 			for i, v := range locker.Pipeline(commands...) {
-				if shows(v, secret) {
+				if replyContains(v, secret) {
 					t.Errorf("%q reveals the value: %v", commands[i], v)
 				}
 			}
@@ -82,7 +82,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 		}
 		locker.Do("LOCK.RELEASE", "for-ever", tokenOf("for-ever"))
 		events, audit := admin.Do("EVENTS", "*", "FROM", "0"), admin.Do("LOCK.AUDIT")
-		if shows(events, secret) || shows(audit, secret) || !shows(events, "for-ever") || len(audit.Elems) != 2 {
+		if replyContains(events, secret) || replyContains(audit, secret) || !replyContains(events, "for-ever") || len(audit.Elems) != 2 {
 			t.Errorf("the records:\n%v\n%v", events, audit)
 		}
 		c.CheckDigests()
@@ -92,7 +92,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 // TestLockCommandsOnPlainStringsDuringUpgrade checks that below feature level 5, log entries keep their old
 // meaning, yet no value is revealed and the console deletes no data.
 func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		admin.Do("PHONON.UPGRADE", "HOLD")
@@ -104,10 +104,10 @@ func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
 		if !strings.Contains(said, "not a lock") || admin.Do("EXISTS", "data").Int != 1 {
 			t.Errorf("the console takes an ordinary key: %s", said)
 		}
-		if v := locker.Do("LOCK.FORCE", "data", token); v.Int != 1 || !shows(admin.Do("LOCK.AUDIT"), "s3cret") {
+		if v := locker.Do("LOCK.FORCE", "data", token); v.Int != 1 || !replyContains(admin.Do("LOCK.AUDIT"), "s3cret") {
 			t.Errorf("LOCK.FORCE has another effect than on older nodes: %v", v)
 		}
-		if v := locker.Do("LOCK.AUDIT"); len(v.Elems) != 1 || shows(v, "s3cret") {
+		if v := locker.Do("LOCK.AUDIT"); len(v.Elems) != 1 || replyContains(v, "s3cret") {
 			t.Errorf("LOCK.AUDIT for a user without GET: %v", v)
 		}
 	}, Region{"us", 1})
@@ -122,7 +122,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 	}
 	harmless := strings.Fields(`auth hello quit reset ping phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list
 		phonon.mirror|status lock.top lock.list lock.info lock.audit session.list ref.list ref.pending ref.info`)
-	configured(t, withConsole, func(t *testing.T, c *Cluster) {
+	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -165,7 +165,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 // TestOverlongNamesAreRejected checks that the error states the limit, and that a name at the limit is
 // accepted.
 func TestOverlongNamesAreRejected(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("us-1")
 		defer client.Close()
 		session := client.Do("SESSION.OPEN", "600000").Str

@@ -33,7 +33,7 @@ func (c *Cluster) members(name string) []string {
 // not removed yet, and otherwise gets new ones.
 func TestNodeStayCancelsLeave(t *testing.T) {
 	for after, left := time.Duration(0), false; !left; after += 500 * time.Millisecond {
-		bubble(t, func(t *testing.T, c *Cluster) {
+		withCluster(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-2")
 			defer client.Close()
 			c.waitLevel(client)
@@ -41,7 +41,7 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 			if v := client.Do("PHONON.NODE", "LEAVE", "solo-1", "FORCE"); v.IsError() {
 				t.Fatal(v.Str)
 			}
-			ended := c.expectEnd("solo-1")
+			ended := c.expectExit("solo-1")
 			time.Sleep(after)
 			v := client.Do("PHONON.NODE", "STAY", "solo-1")
 			if left = strings.Contains(v.Str, "there is no node"); left && after > time.Second {
@@ -84,7 +84,7 @@ func (c *Cluster) voters(name string) []string {
 // voted.
 func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	var deleted sync.Map // the replicas, as node/directory
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Storage = func(node, dir string) (*storage.Storage, error) {
 			if _, again := deleted.Load(node + "/" + dir); again {
 				t.Errorf("node %s opens %s again", node, dir)
@@ -128,7 +128,7 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 // that it needs to rejoin.
 func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 	for _, remove := range []bool{false, true} {
-		bubbleOf(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
+		withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
 			c.Crash("solo-3")
@@ -152,7 +152,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 // TestWipedNodeWaitsWhileGroupLacksQuorum checks that a node that starts without its disk does not replace its
 // old member identity while its group has no quorum: the old disk could still restore the quorum.
 func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -180,7 +180,7 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 // TestEmptyReplicaDoesNotVote checks that a replica on a new disk does not vote for a node that lacks entries
 // that the lost replica acknowledged. Otherwise a lock would be granted twice with the same fencing token.
 func TestEmptyReplicaDoesNotVote(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -212,7 +212,7 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 // TestJoinWhileVoterIsDownAddsNoVoter checks that a node that joins while one of three voters is down does not
 // become a fourth voter. Four voters with two down would have no quorum.
 func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -237,7 +237,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 // TestRejoinedNodeCanChangeAddress checks that peers accept the new addresses of a node that rejoined, however
 // often its old process was restarted after its removal.
 func TestRejoinedNodeCanChangeAddress(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
 		var ends atomic.Int32 // fatal errors of solo-3's current process

@@ -22,7 +22,7 @@ func (c *Cluster) waitLevel(client *Client) {
 // replicas and counts toward the quorum again.
 func TestWipedNodeRegainsReplicas(t *testing.T) {
 	for _, regions := range [][]Region{{{"solo", 3}}, {{"east", 3}, {"west", 2}}} {
-		bubble(t, func(t *testing.T, c *Cluster) {
+		withCluster(t, func(t *testing.T, c *Cluster) {
 			names := c.Names()
 			client := c.Client(names[0])
 			defer client.Close()
@@ -57,7 +57,7 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 // TestReplacedDataDirIsRejected checks that a node exits if it starts from a data directory whose member
 // identity was replaced while it was down.
 func TestReplacedDataDirIsRejected(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -66,7 +66,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 		c.Start("solo-3")
 		c.WaitReady("solo-3")
 		c.Crash("solo-3")
-		ended := c.expectEnd("solo-3")
+		ended := c.expectExit("solo-3")
 		c.Restore("solo-3", old)
 		c.Start("solo-3")
 		c.Wait("the old directory is refused", ended)
@@ -81,7 +81,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 // the one with the same ID.
 func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		bubbleOf(t, func(c *Cluster) {
+		withSetup(t, func(c *Cluster) {
 			c.Configure = func(conf *config.Config) {
 				if conf.Node == "solo-4" {
 					conf.Node = "solo-1" // a copied configuration in which only the addresses were changed
@@ -95,7 +95,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 				c.Crash("solo-3")
 			}
 			c.Add("solo-4", "solo")
-			ended := c.expectEnd("solo-4")
+			ended := c.expectExit("solo-4")
 			c.Start("solo-4")
 			c.Wait("the new node is refused", ended)
 			c.Crash("solo-4")
@@ -112,7 +112,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 // must be unable to join the others later, and report why.
 func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 	alone := true
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
 			if conf.Node == "solo-2" && alone {
 				conf.Regions = config.Regions{{Name: "solo", Hosts: []string{conf.ClusterAddr()}}}
@@ -139,7 +139,7 @@ func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 // TestReplacingAllNodesLosesNoWrites adds new nodes and removes old ones until no original node is left, while
 // a client writes.
 func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
 		keys := c.fill(client, 1000)
@@ -155,7 +155,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			if v := client.Do("PHONON.NODE", "LEAVE", old); v.IsError() {
 				t.Fatal(v.Str)
 			}
-			ended := c.expectEnd(old)
+			ended := c.expectExit(old)
 			c.Wait("node "+old+" has left", func() bool {
 				if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
 					if counted++; int(v.Int) != counted {
@@ -180,7 +180,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 
 // expectExit returns a function that reports whether the named node has exited with a fatal error. An exit of
 // any other node fails the test.
-func (c *Cluster) expectEnd(name string) (ended func() bool) {
+func (c *Cluster) expectExit(name string) (ended func() bool) {
 	var done atomic.Bool
 	c.Fatal = func(node string, err error) {
 		if node != name {
@@ -194,7 +194,7 @@ func (c *Cluster) expectEnd(name string) (ended func() bool) {
 // TestRemovedNodeCannotRejoin checks that a node that was removed while it was down neither serves clients nor
 // votes when it restarts.
 func TestRemovedNodeCannotRejoin(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -231,7 +231,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 			}
 			return true
 		})
-		ended := c.expectEnd("solo-3")
+		ended := c.expectExit("solo-3")
 		c.Start("solo-3")
 		c.Wait("solo-3 stays off", ended)
 		c.Crash("solo-3")
@@ -246,7 +246,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 // TestLeavingLeaderServesWhileChangesArePaused checks that a leaving leader keeps serving while membership
 // changes are paused, even clients of a node without entries. Crashing it early must not block the others.
 func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
 		client.Do("SET", "k", "v")

@@ -18,7 +18,7 @@ import (
 )
 
 // commitTap is a client's network that intercepts the request that commits a merge.
-type tap struct {
+type commitTap struct {
 	released bool         // emulate nodes of a release without REF.MERGE and DEFER
 	down     atomic.Bool  // no request gets through
 	writes   atomic.Int64 // requests and pipelines
@@ -29,12 +29,12 @@ type tap struct {
 
 type tapConn struct {
 	net.Conn
-	t *tap
+	t *commitTap
 }
 
-func (t *tap) wrap(conn net.Conn) (net.Conn, error) { return tapConn{conn, t}, nil }
+func (t *commitTap) wrap(conn net.Conn) (net.Conn, error) { return tapConn{conn, t}, nil }
 
-func (t *tap) onCommit(f func(send func()) (reply bool)) { t.next.Store(&f) }
+func (t *commitTap) onCommit(f func(send func()) (reply bool)) { t.next.Store(&f) }
 
 func (c tapConn) Write(b []byte) (int, error) {
 	if c.t.down.Load() {
@@ -63,10 +63,10 @@ type worker struct {
 	t   *testing.T
 	cl  *client.Client
 	p   *client.Process
-	net *tap
+	net *commitTap
 }
 
-func (c *Cluster) worker(t *testing.T, net *tap, u client.Update[record], o client.CacheOptions) *worker {
+func (c *Cluster) worker(t *testing.T, net *commitTap, u client.Update[record], o client.CacheOptions) *worker {
 	t.Helper()
 	cl, p, err := c.processOver(net.wrap, client.ProcessOptions{TTL: 4 * time.Second})
 	if err != nil {
@@ -125,9 +125,9 @@ func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 		"reply lost":             func(send, fault func()) bool { send(); fault(); return false },
 		"fault, then reply lost": func(send, fault func()) bool { fault(); send(); return false },
 	}
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, u := newStore()
-		other := c.worker(t, &tap{}, u, client.CacheOptions{})
+		other := c.worker(t, &commitTap{}, u, client.CacheOptions{})
 		defer other.cl.Close()
 		faults := map[string]func(w *worker, name string){
 			"none":              func(*worker, string) {},
@@ -140,7 +140,7 @@ func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 				for i := range 4 {
 					released, shared := i&1 != 0, i&2 != 0
 					name := fmt.Sprintf("%s/%s/released=%t/shared=%t", how, what, released, shared)
-					w := c.worker(t, &tap{released: released}, u, client.CacheOptions{})
+					w := c.worker(t, &commitTap{released: released}, u, client.CacheOptions{})
 					w.set(name, name)
 					if want[name] = 1; shared {
 						other.set(name, name+"/other")
@@ -169,10 +169,10 @@ func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 }
 
 func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, noticed := range []bool{false, true} {
-			stored := &written{}
-			w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{OnError: stored.onError})
+			stored := &recorder{}
+			w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{OnError: stored.onError})
 			for i := range 100 {
 				w.set(fmt.Sprint(i), "event")
 			}
@@ -180,7 +180,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 				c.Wait("OnError", func() bool {
 					stored.mu.Lock()
 					defer stored.mu.Unlock()
-					return len(stored.told) == 1 && strings.Contains(stored.told[0], "100 updates")
+					return len(stored.errs) == 1 && strings.Contains(stored.errs[0], "100 updates")
 				})
 			}
 			for _, flush := range []func(context.Context) error{w.ExpireAll, w.Close} {
@@ -192,7 +192,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 				t.Errorf("All yields %d of 100 updates", n)
 			}
 			// The references left completions without a payload, which are not records.
-			next := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {
 				t.Errorf("executed %.60q", got)
@@ -206,14 +206,14 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 // TestMergeOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a merge. The client learns the
 // outcome if the receipt still exists, and otherwise reports it as unknown.
 func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
 			outage       time.Duration
 			delivered    bool
 			all, unknown int
 		}{{time.Minute, true, 0, 0}, {time.Minute, false, 1, 0}, {11 * time.Minute, true, 0, 1}} {
 			_, u := newStore()
-			w := c.worker(t, &tap{}, u, client.CacheOptions{OnError: func(string, error) {}})
+			w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
 			w.set("a", "event")
 			w.net.onCommit(func(send func()) bool {
 				if tt.delivered {
@@ -241,9 +241,9 @@ func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
 }
 
 func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		stored := &written{}
-		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		stored := &recorder{}
+		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 		defer w.cl.Close()
 		w.set("a", "1")
 		ctx, cancel := context.WithCancel(context.Background())
@@ -268,12 +268,12 @@ func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
 }
 
 func TestCacheFlushIsPipelined(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		const entries = 1500
 		s, u := newStore()
 		var workers []*worker
 		for i := range 2 {
-			w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Hour, Hard: time.Hour})
+			w := c.worker(t, &commitTap{}, u, client.CacheOptions{Soft: time.Hour, Hard: time.Hour})
 			defer w.cl.Close()
 			var setting sync.WaitGroup
 			for part := range 10 {
@@ -301,9 +301,9 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 // TestFlushBehindOlderCompletionReturns checks that a flush returns if another process executes its record, and
 // also if the older executor never finishes.
 func TestFlushBehindOlderCompletionReturns(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		stored := &written{}
-		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		stored := &recorder{}
+		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 		defer w.cl.Close()
 		session := w.do("SESSION.OPEN", 3_600_000)
 		block := func(owner string) (token any) {
@@ -338,10 +338,10 @@ func TestFlushBehindOlderCompletionReturns(t *testing.T) {
 }
 
 func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		stored := &written{}
-		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{})
+		stored := &recorder{}
+		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 		defer w.cl.Close()
 		session := w.do("SESSION.OPEN", 3_600_000)
 		w.do("REF.ACQUIRE", "phonon_Update.test.1", "python", "SESSION", session)
@@ -351,7 +351,7 @@ func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
 		w.do("SESSION.CLOSE", session)
 
 		type clicks []string
-		cl, p := c.open(client.ProcessOptions{})
+		cl, p := c.openProcess(client.ProcessOptions{})
 		defer cl.Close()
 		broken := errors.New("the database is down")
 		other, err := client.NewCache(p, client.Update[clicks]{
@@ -376,10 +376,10 @@ func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
 }
 
 func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		stored := &written{}
-		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{Size: 3})
+		stored := &recorder{}
+		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{Size: 3})
 		defer w.cl.Close()
 		if err := w.Set(ctx, "a", record{"\xff"}); !errors.Is(err, client.ErrRecord) || w.Len() != 0 {
 			t.Errorf("a string that JSON would change: %v", err)
@@ -402,7 +402,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 }
 
 func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, background := range []bool{true, false} {
 			began, u := make(chan struct{}), merging
 			var stored atomic.Bool
@@ -412,7 +412,7 @@ func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
 				stored.Store(true)
 				return nil
 			}
-			w := c.worker(t, &tap{}, u, client.CacheOptions{Soft: time.Second})
+			w := c.worker(t, &commitTap{}, u, client.CacheOptions{Soft: time.Second})
 			w.set("a", "1")
 			var other sync.WaitGroup
 			if !background {
@@ -429,10 +429,10 @@ func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
 }
 
 func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		for _, released := range []bool{false, true} {
-			cl, p, err := c.processOver((&tap{released: released}).wrap, client.ProcessOptions{})
+			cl, p, err := c.processOver((&commitTap{released: released}).wrap, client.ProcessOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -463,9 +463,9 @@ func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
 }
 
 func TestOnCompletionSurvivesALostSession(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{TTL: 2 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
 		defer cl.Close()
 		var calls atomic.Int32
 		p.OnCompletion(func(string) bool { return true }, func(ctx context.Context, _ client.Completion) error {
@@ -485,9 +485,9 @@ func TestOnCompletionSurvivesALostSession(t *testing.T) {
 }
 
 func TestCacheAllYieldsEveryUpdateDuringFlush(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		_, u := newStore()
-		w := c.worker(t, &tap{}, u, client.CacheOptions{OnError: func(string, error) {}})
+		w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
 		defer w.cl.Close()
 		for i := range 100 {
 			w.set(fmt.Sprint(i), "event")
@@ -506,14 +506,14 @@ func TestCacheAllYieldsEveryUpdateDuringFlush(t *testing.T) {
 }
 
 func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, u := newStore()
 		var once sync.Once
 		u.Merge = func(before, from record) record {
 			once.Do(func() { panic("in the program's merge") })
 			return slices.Concat(before, from)
 		}
-		w := c.worker(t, &tap{}, u, client.CacheOptions{})
+		w := c.worker(t, &commitTap{}, u, client.CacheOptions{})
 		defer w.cl.Close()
 		w.do("SET", "phonon_0", `["stored"]`)
 		for i := range 10 {
@@ -534,8 +534,8 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 }
 
 func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		stored, tooLong := &written{}, errors.New("too long")
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		stored, tooLong := &recorder{}, errors.New("too long")
 		u := stored.update()
 		u.Decode = func(b []byte) (record, error) { return strings.Fields(string(b)), nil }
 		u.Encode = func(r record) ([]byte, error) {
@@ -544,7 +544,7 @@ func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
 			}
 			return []byte(r[0]), nil
 		}
-		w := c.worker(t, &tap{}, u, client.CacheOptions{})
+		w := c.worker(t, &commitTap{}, u, client.CacheOptions{})
 		defer w.cl.Close()
 		w.do("SET", "phonon_a", "1")
 		w.set("a", "2")
@@ -565,9 +565,9 @@ func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
 // TestCacheWorksWithACLOfOlderClient uses ACL rules that allow neither REF.MERGE, REF.INFO nor the key of a
 // receipt.
 func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		stored := &written{}
-		w := c.worker(t, &tap{}, stored.update(), client.CacheOptions{Prefix: "views."})
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		stored := &recorder{}
+		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{Prefix: "views."})
 		defer w.cl.Close()
 		session := w.do("SESSION.OPEN", 3_600_000)
 		w.do("REF.ACQUIRE", "views.left", "dead", "SESSION", session)

@@ -10,7 +10,7 @@ import (
 )
 
 // subscribeOnAllNodes returns one subscriber per node.
-func (c *Cluster) subscribeEverywhere(command string, channels ...string) map[string]*Subscriber {
+func (c *Cluster) subscribeOnAllNodes(command string, channels ...string) map[string]*Subscriber {
 	c.t.Helper()
 	all := map[string]*Subscriber{}
 	for _, name := range c.Names() {
@@ -27,9 +27,9 @@ func closeAll(all map[string]*Subscriber) {
 
 // TestMessagesReachAllNodesInOrder publishes pipelines of messages through each node in turn.
 func TestMessagesReachAllNodesInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-1", "west-1", 80*time.Millisecond)
-		subscribers := c.subscribeEverywhere("SUBSCRIBE", "news")
+		subscribers := c.subscribeOnAllNodes("SUBSCRIBE", "news")
 		patterns := c.Subscribe("west-2", "PSUBSCRIBE", "n*")
 		want := map[string][]string{}
 		for _, name := range c.Names() {
@@ -71,9 +71,9 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 // TestConcurrentPublishersKeepTheirOrder publishes on all nodes concurrently. Each publisher's messages must
 // arrive in order.
 func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-2", "west-2", 30*time.Millisecond)
-		subscribers := c.subscribeEverywhere("SSUBSCRIBE", "news")
+		subscribers := c.subscribeOnAllNodes("SSUBSCRIBE", "news")
 		const each = 100
 		done := make(chan struct{})
 		for _, name := range c.Names() {
@@ -116,7 +116,7 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 // TestPublishWaitsOnceForUnreachableNode checks that only one PUBLISH waits for an unreachable node, and that
 // the node receives messages again after the partition heals.
 func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		far := c.Subscribe("west-2", "SUBSCRIBE", "news")
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")
 		client := c.Client("east-1")
@@ -162,7 +162,7 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 
 // TestPublishDoesNotWaitForCrashedNode also checks that the node receives messages again after its restart.
 func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("west-2")
 		client := c.Client("east-1")
 		near := c.Subscribe("west-1", "SUBSCRIBE", "news")
@@ -187,7 +187,7 @@ func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 
 // TestPubSubIntrospectionCoversAllNodes checks that PUBSUB on any node reports the subscriptions of all nodes.
 func TestPubSubIntrospectionCoversAllNodes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		all := map[string]*Subscriber{
 			"a": c.Subscribe("east-1", "SUBSCRIBE", "one", "two"), "b": c.Subscribe("west-1", "SUBSCRIBE", "two"),
 			"c": c.Subscribe("west-2", "PSUBSCRIBE", "t*"), "d": c.Subscribe("east-2", "SSUBSCRIBE", "shard"),

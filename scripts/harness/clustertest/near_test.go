@@ -18,7 +18,7 @@ import (
 // trip. They see the client's own writes, are monotonic, and fail once they would exceed the staleness bound.
 func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 	const trip, bound = 70 * time.Millisecond, 2 * time.Second
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness = bound }
 		c.Net.Latency("east", "west", trip)
 	}, func(t *testing.T, c *Cluster) {
@@ -101,7 +101,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 // connection pool.
 func TestGoClientReadNearReadsLocally(t *testing.T) {
 	const trip = 70 * time.Millisecond
-	bubbleOf(t, func(c *Cluster) { c.Net.Latency("east", "west", trip) }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", trip) }, func(t *testing.T, c *Cluster) {
 		near, err := client.New(client.Config{
 			Addrs: []string{addr("west-1", c.port(respPort))}, Password: password, ReadNear: true,
 			Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -136,7 +136,7 @@ func TestGoClientReadNearReadsLocally(t *testing.T) {
 // in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
 func TestEverywhereKeysAreReadLocally(t *testing.T) {
 	const trip = 70 * time.Millisecond
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
 			conf.PlacementRules = config.Rules{{Prefix: "config:", Region: placement.Everywhere}}
 		}

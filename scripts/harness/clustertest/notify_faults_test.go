@@ -45,7 +45,7 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 		}},
 		{"move", 100, func(c *Cluster, admin *Client, _ string) { c.place(admin, "PREFIX", "ttl:", "west") }},
 	}
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond)
 		c.Net.Latency("east", "east", 4*time.Millisecond)
 		c.Limits = func(l *group.Limits) { l.SnapshotEntries, l.TrailingEntries, l.TrailingBytes = 150, 16, 1 }

@@ -9,13 +9,13 @@ import (
 // TestKeyspaceEventsReachAllNodes checks that subscribers on every node get the events of all writes in order,
 // whichever node a write goes through.
 func TestKeyspaceEventsReachAllNodes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		set := c.Client("west-2")
 		if v := set.Do("CONFIG", "SET", "notify-keyspace-events", "KEA"); v.Str != "OK" {
 			t.Fatalf("CONFIG SET: %+v", v)
 		}
-		subscribers := c.subscribeEverywhere("PSUBSCRIBE", "__key*")
+		subscribers := c.subscribeOnAllNodes("PSUBSCRIBE", "__key*")
 		var want []string
 		for i, name := range c.Names() {
 			client := c.Client(name)
@@ -43,7 +43,7 @@ func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 // TestKeyspaceEventsFollowConfigSet checks that notify-keyspace-events applies to every write after CONFIG SET
 // returns, whichever node leads, and survives a restart.
 func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		s := c.Subscribe("east-1", "PSUBSCRIBE", "__keyevent@0__:*")
 		want := 0
@@ -105,7 +105,7 @@ func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 
 // TestKeyspaceEventsContinueAfterLeaderChange checks that a new leader publishes the events of its own entries.
 func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
 		client.Do("CONFIG", "SET", "notify-keyspace-events", "KA")
@@ -142,7 +142,7 @@ func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
 // TestConfigSetKeyspaceEventsHandlesErrors checks that an unknown event class is rejected without effect, and
 // that an unreachable node delays CONFIG SET only for a limited time.
 func TestConfigSetKeyspaceEventsHandlesErrors(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		const want = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
 		if v := client.Do("CONFIG", "SET", "notify-keyspace-events", "Kq"); v.Str != want {

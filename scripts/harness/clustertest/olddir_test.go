@@ -23,16 +23,16 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 	}{
 		{"killed in the middle of writes", func(t *testing.T, c *Cluster) {
 			for round := range 8 {
-				c.flood(victim, 3)
+				c.writeKeys(victim, 3)
 				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // before, during and after a report of log positions
 				c.Crash(victim)
-				c.flood("east-2", 3)
+				c.writeKeys("east-2", 3)
 				c.Start(victim)
 				c.WaitReady(victim)
 			}
 		}},
 		{"all killed at once", func(t *testing.T, c *Cluster) {
-			c.flood(victim, 3)
+			c.writeKeys(victim, 3)
 			time.Sleep(1500 * time.Millisecond)
 			for _, name := range c.Names() {
 				c.Crash(name)
@@ -51,7 +51,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 			client.SetDeadline(time.Now().Add(100 * time.Millisecond))
 			client.Try("SET", "key", strings.Repeat("x", 1<<10))
 			c.Wait("another leader", func() bool { l := c.Leader("east"); return l != "" && l != victim })
-			c.flood("east-2", 1)
+			c.writeKeys("east-2", 1)
 			time.Sleep(2 * time.Second)
 			c.Crash(victim)
 			c.Net.HealAll()
@@ -63,7 +63,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 		{"away for long, and a snapshot is installed", func(t *testing.T, c *Cluster) {
 			c.Crash(victim)
 			for i := range 6 {
-				c.flood("east-2", 40)
+				c.writeKeys("east-2", 40)
 				c.Transfer("east", []string{"east-2", "east-3"}[i%2])
 			}
 			time.Sleep(10 * time.Minute)
@@ -82,7 +82,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubbleOf(t, func(c *Cluster) {
+			withSetup(t, func(c *Cluster) {
 				c.Limits = func(l *group.Limits) { l.SnapshotEntries, l.TrailingBytes, l.TrailingEntries = 50, 1, 1 }
 			}, func(t *testing.T, c *Cluster) {
 				tc.happen(t, c)
@@ -90,7 +90,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 					c.Start(victim)
 				}
 				c.WaitReady(c.Names()...)
-				c.flood(victim, 1)
+				c.writeKeys(victim, 1)
 				c.CheckDigests()
 			}, Region{"east", 3})
 		})
@@ -101,7 +101,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 // it lacks. These two of three nodes must not form a quorum.
 func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 	var ended sync.Map
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Fatal = func(node string, err error) { ended.Store(node, err.Error()) }
 	}, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
@@ -139,7 +139,7 @@ func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 }
 
 // writeKeys increments a number of keys through a node.
-func (c *Cluster) flood(via string, writes int) {
+func (c *Cluster) writeKeys(via string, writes int) {
 	c.t.Helper()
 	client := c.Client(via)
 	defer client.Close()

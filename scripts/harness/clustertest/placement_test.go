@@ -15,7 +15,7 @@ type step struct{ command, want string }
 
 // standaloneSteps are typical commands of such applications: caches, job queues and counters. "|" separates
 // arguments. "!" marks commands whose keys span both regions if keys are spread over two.
-var oneRedis = []step{
+var standaloneSteps = []step{
 	{"RPUSH|celery|a|b", "2"},
 	{"MULTI", "OK"}, {"LLEN|celery", "QUEUED"}, {"LLEN|unacked", "QUEUED"}, {"!EXEC", "[2 0]"},
 	{"RPUSH|queue:default|job", "1"}, {"!BRPOP|queue:critical|queue:default|1", "[queue:default job]"},
@@ -51,10 +51,10 @@ func shown(v resp.Value) string {
 
 // TestStandaloneRedisWorkloadsRunOnAnyNode runs standaloneSteps with the default placement.
 func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
-			for _, s := range oneRedis {
+			for _, s := range standaloneSteps {
 				if got := shown(cl.Do(strings.Split(strings.TrimPrefix(s.command, "!"), "|")...)); got != s.want {
 					t.Errorf("%s: %s: %s, not %s", name, s.command, got, s.want)
 				}
@@ -68,13 +68,13 @@ func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
 // TestCrossRegionCommandsAreRejectedWithAdvice checks that with spread keys, the error names the keys that are
 // in different regions and says what to do.
 func TestCrossRegionCommandsAreRejectedWithAdvice(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
-		for _, s := range oneRedis {
-			command, refused := strings.CutPrefix(s.command, "!")
+		for _, s := range standaloneSteps {
+			command, rejected := strings.CutPrefix(s.command, "!")
 			got := cl.Do(strings.Split(command, "|")...)
-			if !refused {
+			if !rejected {
 				if got.IsError() {
 					t.Errorf("%s: %s", command, got.Str)
 				}
@@ -98,7 +98,7 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 	rules := func(c *config.Config) {
 		c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}, {Prefix: "jobs:"}}
 	}
-	configured(t, rules, func(t *testing.T, c *Cluster) {
+	withConfig(t, rules, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			defer cl.Close()

@@ -17,7 +17,7 @@ var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their roll
 // catches keys in transit. The rollback is paused before keys return; by then each key must be served, and
 // stored exactly once.
 func TestCancelMigrationAtEachStep(t *testing.T) {
-	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
+	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.Transfer("east", "east-1")
 		r.Transfer("system", "east-2") // a node that leads both groups would finish its batch before the halt
 		for step := range uint64(8) {
@@ -48,23 +48,23 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 // TestCancelMigrationUnderFaults injects a fault at each step of a rollback. The rollback must finish during
 // any fault but a partition.
 func TestCancelMigrationUnderFaults(t *testing.T) {
-	crash := func(node string) func(*moveRig) func() {
-		return func(r *moveRig) func() {
+	crash := func(node string) func(*migrationCluster) func() {
+		return func(r *migrationCluster) func() {
 			r.Crash(node)
 			return func() { r.Start(node); r.WaitReady(node) }
 		}
 	}
 	all := []string{"east-1", "east-2", "west-1", "west-2"}
 	for name, tt := range map[string]struct {
-		inject func(*moveRig) (undo func())
+		inject func(*migrationCluster) (undo func())
 		always bool
 	}{
 		"leader of source crashes": {crash("east-1"), true},
 		"leader of target crashes": {crash("west-1"), false},
 		"copy of source crashes":   {crash("west-2"), true},
-		"all disks are low":        {func(r *moveRig) func() { return r.limit("disk", all...) }, false},
-		"all memory is full":       {func(r *moveRig) func() { return r.limit("memory", all...) }, true},
-		"partition": {func(r *moveRig) func() {
+		"all disks are low":        {func(r *migrationCluster) func() { return r.limit("disk", all...) }, false},
+		"all memory is full":       {func(r *migrationCluster) func() { return r.limit("memory", all...) }, true},
+		"partition": {func(r *migrationCluster) func() {
 			r.Net.Cut("east", "west")
 			time.Sleep(10 * time.Second)
 			r.Net.HealAll()
@@ -76,10 +76,10 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 		}
 		delays := []time.Duration{0}
 		if *allCancels {
-			delays = []time.Duration{0, moveRTT, 2 * moveRTT, 4 * moveRTT, 6 * moveRTT, 9 * moveRTT}
+			delays = []time.Duration{0, migrationRTT, 2 * migrationRTT, 4 * migrationRTT, 6 * migrationRTT, 9 * migrationRTT}
 		}
 		t.Run(name, func(t *testing.T) {
-			withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
+			withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 				for step := range 3 { // halt, resolve keys in transit, return keys
 					for i, delay := range delays {
 						t.Logf("step %d, after %v", step, delay)
@@ -95,7 +95,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 						time.Sleep(delay)
 						undo := tt.inject(r)
 						r.must("SESSION.CLOSE", h.closing)
-						for i := range moveKeys {
+						for i := range migrationKeys {
 							r.must("DEL", fmt.Sprint("eu:", i, ":deleted"))
 						}
 						r.rolledBack()
@@ -114,7 +114,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 // TestMigrationWithoutTargetCapacity checks that a migration is rejected if the target lacks capacity. If
 // capacity runs out halfway, all keys are still served and status says what to do.
 func TestMigrationWithoutTargetCapacity(t *testing.T) {
-	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
+	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		for _, resource := range []string{"memory", "disk"} { // in this order: a low disk moves the leadership of group west to the east
 			undo := r.limit(resource, "west-1", "west-2")
 			time.Sleep(2 * time.Second) // until the nodes have measured
@@ -147,23 +147,23 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 // TestMigrationWithUnreachableSource checks that every node serves the migrated keys, and that none claims to
 // know the migration's progress.
 func TestMigrationWithUnreachableSource(t *testing.T) {
-	withMoveRig(t, "west-1", func(t *testing.T, r *moveRig) {
+	withMigrationCluster(t, "west-1", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
 		r.Wait("no key is in transit", func() bool { return r.list().Field("still").Int == 1 })
 		moved := r.keysIn(r.admin, "west")
-		if moved == 0 || moved == moveKeys {
+		if moved == 0 || moved == migrationKeys {
 			t.Fatalf("%d keys have moved", moved)
 		}
 		r.CheckDigests()
 		r.Net.Cut("east", "west")
 		served := func(node string) (n int) {
-			replies := make([]<-chan resp.Value, moveKeys)
+			replies := make([]<-chan resp.Value, migrationKeys)
 			for i := range replies {
-				replies[i] = r.waiting(node, "STRLEN", fmt.Sprint("eu:", i, ":payload"))
+				replies[i] = r.startWaiter(node, "STRLEN", fmt.Sprint("eu:", i, ":payload"))
 			}
 			for _, reply := range replies {
-				if v := <-reply; v.Int == int64(len(movePayload)) {
+				if v := <-reply; v.Int == int64(len(migrationPayload)) {
 					n++
 				}
 			}
@@ -190,9 +190,9 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 // TestCancelMigrationWithLostTarget checks that the cancellation reports what it waits for, and finishes once
 // the target is recovered.
 func TestCancelMigrationWithLostTarget(t *testing.T) {
-	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
+	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.begin()
-		time.Sleep(4 * moveRTT)
+		time.Sleep(4 * migrationRTT)
 		r.Crash("west-1")
 		r.Crash("west-2")
 		number := r.list().Field("move").Int
@@ -213,8 +213,8 @@ func TestCancelMigrationWithLostTarget(t *testing.T) {
 // TestCancelMigrationIsVersionGated checks that CANCEL is rejected during an upgrade, because the previous
 // release does not support rollbacks.
 func TestCancelMigrationIsVersionGated(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
-		r := &moveRig{Cluster: c, admin: c.Client("east-1")}
+	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
+		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
 		r.must("PHONON.UPGRADE", "HOLD")
 		r.must("PHONON.PLACE", "PAUSE")
@@ -227,14 +227,14 @@ func TestCancelMigrationIsVersionGated(t *testing.T) {
 		}
 		r.must("PHONON.UPGRADE", "FINISH")
 		r.must("PHONON.PLACE", "CANCEL")
-		c.keysMoved(r.admin)
+		c.waitMigrated(r.admin)
 	}, twoByTwo...)
 }
 
 // TestMigrationStallsOnFullDisks checks that full disks stall a migration and its rollback, that the rollback
 // does not fill a disk, and that it resumes once there is free space.
 func TestMigrationStallsOnFullDisks(t *testing.T) {
-	withMoveRig(t, "east-2", func(t *testing.T, r *moveRig) {
+	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		setFree := func(free uint64) {
 			r.free.Store("west-1", free)
 			r.free.Store("west-2", free)
@@ -257,11 +257,11 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 }
 
 func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
-		r := &moveRig{Cluster: c, admin: c.Client("east-1")}
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
 		c.waitLevel(r.admin)
-		refused := func(why string) {
+		rejected := func(why string) {
 			t.Helper()
 			for _, args := range []string{"PHONON.PLACE PREFIX eu: west DRYRUN", "PHONON.PLACE PREFIX eu: west"} {
 				if v := r.admin.Do(strings.Fields(args)...); !strings.Contains(v.Str, why) || r.list().Field("move").Int != 0 {
@@ -270,10 +270,10 @@ func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
 			}
 		}
 		r.must("PHONON.RESTORE", "BEGIN", "id", "1")
-		refused("a backup is being restored")
+		rejected("a backup is being restored")
 		r.must("PHONON.RESTORE", "CANCEL")
 		c.Crash("west-1")
 		c.Crash("west-2")
-		refused("group west has no leader")
+		rejected("group west has no leader")
 	}, twoByTwo...)
 }

@@ -15,27 +15,27 @@ import (
 
 // migrationCluster is a cluster of 2+2 nodes whose keys with the prefix "eu:" take several batches to migrate
 // from east to west.
-type moveRig struct {
+type migrationCluster struct {
 	*Cluster
 	admin *Client
 	free  sync.Map // free disk bytes by node; absent means plenty
 }
 
 const (
-	moveKeys = 24 // of each kind
-	lowDisk  = 512 << 20
-	moveRTT  = 40 * time.Millisecond
+	migrationKeys = 24 // of each kind
+	lowDisk       = 512 << 20
+	migrationRTT  = 40 * time.Millisecond
 )
 
-var movePayload = strings.Repeat("x", 24<<10)
+var migrationPayload = strings.Repeat("x", 24<<10)
 
-func withMoveRig(t *testing.T, via string, test func(t *testing.T, r *moveRig)) {
+func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *migrationCluster)) {
 	t.Helper()
-	r := &moveRig{}
-	bubbleOf(t, func(c *Cluster) {
+	r := &migrationCluster{}
+	withSetup(t, func(c *Cluster) {
 		r.Cluster = c
 		c.Configure = func(conf *config.Config) { conf.MaxMemory, conf.Disk.Low = memoryLimit, 2*lowDisk }
-		c.Net.Latency("east", "west", moveRTT)
+		c.Net.Latency("east", "west", migrationRTT)
 		c.Space = func(node string) (free, total uint64, err error) {
 			if free, ok := r.free.Load(node); ok {
 				return free.(uint64), 100 << 30, nil
@@ -46,13 +46,13 @@ func withMoveRig(t *testing.T, via string, test func(t *testing.T, r *moveRig)) 
 		r.admin = c.Client(via)
 		defer r.admin.Close()
 		c.waitLevel(r.admin)
-		r.each(func(key string) []string { return []string{"SET", key + ":payload", movePayload} })
+		r.each(func(key string) []string { return []string{"SET", key + ":payload", migrationPayload} })
 		test(t, r)
 	}, twoByTwo...)
 }
 
 // must retries a command until it succeeds, for up to a minute.
-func (r *moveRig) must(args ...string) (v resp.Value) {
+func (r *migrationCluster) must(args ...string) (v resp.Value) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		if v = r.admin.Do(args...); !v.IsError() {
@@ -64,10 +64,10 @@ func (r *moveRig) must(args ...string) (v resp.Value) {
 }
 
 // each sends one command per test key. The keys are in different slots.
-func (r *moveRig) each(command func(key string) []string) []resp.Value {
+func (r *migrationCluster) each(command func(key string) []string) []resp.Value {
 	r.t.Helper()
 	var commands [][]string
-	for i := range moveKeys {
+	for i := range migrationKeys {
 		commands = append(commands, command(fmt.Sprint("eu:", i)))
 	}
 	replies := r.admin.Pipeline(commands...)
@@ -79,10 +79,10 @@ func (r *moveRig) each(command func(key string) []string) []resp.Value {
 	return replies
 }
 
-func (r *moveRig) list() resp.Value { return r.admin.Do("PHONON.PLACE", "LIST") }
+func (r *migrationCluster) list() resp.Value { return r.admin.Do("PHONON.PLACE", "LIST") }
 
 // lastEntry returns the index of the last entry that the leader of a group has logged.
-func (r *moveRig) lastEntry(group string) (index uint64) {
+func (r *migrationCluster) lastEntry(group string) (index uint64) {
 	for _, s := range r.Node(r.Leader(group)).Statuses() {
 		if s.Group == group {
 			index = s.LastLog
@@ -92,13 +92,13 @@ func (r *moveRig) lastEntry(group string) (index uint64) {
 }
 
 // begin starts the migration, and returns once some keys have migrated.
-func (r *moveRig) begin() {
+func (r *migrationCluster) begin() {
 	r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
 	r.Wait("some keys have moved", func() bool { return r.list().Field("moved_percent").Int > 0 })
 }
 
 // limit exhausts a resource, "disk" or "memory", on the given nodes.
-func (r *moveRig) limit(resource string, nodes ...string) (undo func()) {
+func (r *migrationCluster) limit(resource string, nodes ...string) (undo func()) {
 	for _, node := range nodes {
 		if resource == "disk" {
 			r.free.Store(node, uint64(lowDisk))
@@ -115,7 +115,7 @@ func (r *moveRig) limit(resource string, nodes ...string) (undo func()) {
 }
 
 // warned waits for a PHONON.STATUS warning that contains text, and returns it.
-func (r *moveRig) warned(text string) string {
+func (r *migrationCluster) warned(text string) string {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
 		warnings := r.admin.Do("PHONON.STATUS").Field("warnings").Elems
@@ -131,9 +131,9 @@ func (r *moveRig) warned(text string) string {
 }
 
 // rolledBack waits for a rollback to finish, and checks that all keys are intact and only in the east.
-func (r *moveRig) rolledBack() {
+func (r *migrationCluster) rolledBack() {
 	r.t.Helper()
-	r.keysMoved(r.admin)
+	r.waitMigrated(r.admin)
 	if rules := r.list().Field("rules").Elems; len(rules) != 1 || rules[0].Field("region").Str != "east" {
 		r.t.Fatalf("the rules are %+v", rules)
 	}
@@ -141,7 +141,7 @@ func (r *moveRig) rolledBack() {
 		r.t.Errorf("%d keys are left in the west", n)
 	}
 	for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":payload"} }) {
-		if v.Str != movePayload {
+		if v.Str != migrationPayload {
 			r.t.Errorf("payload %d has %d bytes", i, len(v.Str))
 		}
 	}
@@ -149,15 +149,15 @@ func (r *moveRig) rolledBack() {
 
 // holdings are the session locks, references and blocked clients that must survive a rollback.
 type holdings struct {
-	*moveRig
+	*migrationCluster
 	open, closing string // sessions; the second one is closed during the rollback
 	locks, refs   []resp.Value
 	first, second <-chan resp.Value // waiters for a lock
 	pop           <-chan resp.Value
 }
 
-func (r *moveRig) hold(via string) *holdings {
-	h := &holdings{moveRig: r, open: r.must("SESSION.OPEN", "3600000").Str, closing: r.must("SESSION.OPEN", "3600000").Str}
+func (r *migrationCluster) hold(via string) *holdings {
+	h := &holdings{migrationCluster: r, open: r.must("SESSION.OPEN", "3600000").Str, closing: r.must("SESSION.OPEN", "3600000").Str}
 	h.locks = r.each(func(key string) []string {
 		return []string{"LOCK.ACQUIRE", key + ":held", "me", "0", "SESSION", h.open}
 	})
@@ -166,16 +166,16 @@ func (r *moveRig) hold(via string) *holdings {
 		return []string{"LOCK.ACQUIRE", key + ":freed", "me", "0", "SESSION", h.closing}
 	})
 	r.each(func(key string) []string { return []string{"SET", key + ":deleted", "x"} })
-	h.first = r.waiting(via, "LOCK.ACQUIRE", "eu:0:held", "first", "60000", "WAIT", "0")
-	h.second = r.waiting(via, "LOCK.ACQUIRE", "eu:0:held", "second", "60000", "WAIT", "0")
-	h.pop = r.waiting(via, "BLPOP", "eu:queue", "0")
+	h.first = r.startWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "first", "60000", "WAIT", "0")
+	h.second = r.startWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "second", "60000", "WAIT", "0")
+	h.pop = r.startWaiter(via, "BLPOP", "eu:queue", "0")
 	return h
 }
 
 // check checks the holdings after a rollback, and releases them.
 func (h *holdings) check(t *testing.T) {
 	t.Helper()
-	for i := range moveKeys {
+	for i := range migrationKeys {
 		key := fmt.Sprint("eu:", i)
 		got := h.admin.Pipeline([]string{"LOCK.CHECK", key + ":held", fmt.Sprint(h.locks[i].Elems[0].Int)}, []string{"REF.TOUCH", key, "me"},
 			[]string{"EXISTS", key + ":freed"}, []string{"EXISTS", key + ":deleted"})
@@ -184,13 +184,13 @@ func (h *holdings) check(t *testing.T) {
 		}
 	}
 	h.must("RPUSH", "eu:queue", "job")
-	if v := soon(t, "BLPOP", h.pop); len(v.Elems) != 2 {
+	if v := awaitReply(t, "BLPOP", h.pop); len(v.Elems) != 2 {
 		t.Errorf("BLPOP: %+v", v)
 	}
 	token := h.locks[0].Elems[0].Int
 	for _, waiter := range []<-chan resp.Value{h.first, h.second} {
 		h.must("LOCK.RELEASE", "eu:0:held", fmt.Sprint(token))
-		v := soon(t, "the next waiter", waiter)
+		v := awaitReply(t, "the next waiter", waiter)
 		if len(v.Elems) != 3 || v.Elems[0].Int <= token {
 			t.Fatalf("a waiter gets %+v after the token %d", v, token)
 		}
@@ -201,15 +201,15 @@ func (h *holdings) check(t *testing.T) {
 }
 
 // count increments counters until check is called. check compares them with the acknowledged increments.
-func (r *moveRig) count(via string) (check func()) {
+func (r *migrationCluster) count(via string) (check func()) {
 	r.each(func(key string) []string { return []string{"SET", key + ":count", "0"} })
-	var acked, unknown [moveKeys]int
+	var acked, unknown [migrationKeys]int
 	var stop atomic.Bool
 	var working sync.WaitGroup
 	working.Go(func() {
 		client := r.Client(via)
 		defer client.Close()
-		for n := 0; !stop.Load(); n = (n + 1) % moveKeys {
+		for n := 0; !stop.Load(); n = (n + 1) % migrationKeys {
 			if v := client.Do("INCR", fmt.Sprint("eu:", n, ":count")); !v.IsError() {
 				acked[n]++
 			} else if strings.HasPrefix(v.Str, "TIMEOUT") {

@@ -14,7 +14,7 @@ import (
 )
 
 // waitMigrated waits until all keys have migrated.
-func (c *Cluster) keysMoved(client *Client) {
+func (c *Cluster) waitMigrated(client *Client) {
 	c.Wait("all keys have moved", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
 }
 
@@ -24,7 +24,7 @@ func (c *Cluster) place(client *Client, args ...string) {
 	if v := client.Do(append([]string{"PHONON.PLACE"}, args...)...); v.IsError() {
 		c.t.Fatalf("%v: %s", args, v.Str)
 	}
-	c.keysMoved(client)
+	c.waitMigrated(client)
 }
 
 // keysIn returns how many keys a group has.
@@ -37,7 +37,7 @@ func (c *Cluster) keysIn(client *Client, group string) int {
 // TestMigrationLosesNoWrites migrates counters between regions and back while clients of all nodes increment
 // them.
 func TestMigrationLosesNoWrites(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -114,7 +114,7 @@ func TestMigrationLosesNoWrites(t *testing.T) {
 // TestMigrationPreservesLockAndWaiters migrates a lock that a session holds, while a client in each region
 // waits for it.
 func TestMigrationPreservesLockAndWaiters(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		holder, admin := c.Client("east-1"), c.Client("west-1")
 		defer admin.Close()
 		defer holder.Close()
@@ -133,9 +133,9 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}()
-		first := c.waiting("east-2", "LOCK.ACQUIRE", "eu:lock", "first", "60000", "WAIT", "0")
+		first := c.startWaiter("east-2", "LOCK.ACQUIRE", "eu:lock", "first", "60000", "WAIT", "0")
 		time.Sleep(100 * time.Millisecond)
-		second := c.waiting("west-2", "LOCK.ACQUIRE", "eu:lock", "second", "60000", "WAIT", "0")
+		second := c.startWaiter("west-2", "LOCK.ACQUIRE", "eu:lock", "second", "60000", "WAIT", "0")
 		time.Sleep(100 * time.Millisecond)
 
 		c.place(admin, "PREFIX", "eu:", "west")
@@ -166,7 +166,7 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 // TestWholeKeyspaceCommandsDuringMigration checks that commands that need a consistent view of all keys are
 // rejected or wait.
 func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -188,7 +188,7 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 				t.Errorf("%s: %+v, want %s", args, v, says)
 			}
 		}
-		j, done := c.job("east-1")
+		j, done := c.backupJob("east-1")
 		defer done()
 		if _, err := j.Create(t.Context(), io.Discard); err != nil {
 			t.Errorf("a backup while the move is paused: %v", err)
@@ -200,7 +200,7 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
 			t.Errorf("FLUSHALL: %+v", v)
 		}
-		c.keysMoved(admin)
+		c.waitMigrated(admin)
 		if v := admin.Do("DBSIZE"); v.Int != 0 {
 			t.Errorf("%d keys are left", v.Int)
 		}
@@ -210,7 +210,7 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 // TestMigratedKeysSurviveRegionLoss checks that keys migrate to a region only while another region replicates
 // them, so that they survive the region's loss.
 func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
 		c.waitLevel(client)
@@ -230,7 +230,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 			t.Errorf("%d keys have moved without a copy outside the region", here)
 		}
 		c.Start("east-1")
-		c.keysMoved(client)
+		c.waitMigrated(client)
 		c.Crash("west-1")
 		c.Crash("west-2")
 		c.recover(client, "west")
@@ -246,7 +246,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 // TestRecoveredGroupDropsMigratedKeys recovers a group from a replica that was down while keys migrated away.
 // Only their new group may serve them.
 func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
 		c.waitLevel(client)

@@ -19,7 +19,7 @@ import (
 
 // killableNet is the network of a client process that can die. Afterwards nothing reaches the nodes, whatever
 // the process's goroutines do.
-type mortal struct {
+type killableNet struct {
 	mu    sync.Mutex
 	dead  bool
 	after int // the number of writes until the process dies, 0 for no limit
@@ -28,7 +28,7 @@ type mortal struct {
 
 var errDead = errors.New("the process is dead")
 
-func (m *mortal) die() {
+func (m *killableNet) die() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dead = true
@@ -38,12 +38,12 @@ func (m *mortal) die() {
 }
 
 // killableConn counts writes.
-type mortalConn struct {
+type killableConn struct {
 	net.Conn
-	m *mortal
+	m *killableNet
 }
 
-func (c mortalConn) Write(b []byte) (int, error) {
+func (c killableConn) Write(b []byte) (int, error) {
 	c.m.mu.Lock()
 	dead, last := c.m.dead, false
 	if c.m.after > 0 {
@@ -62,7 +62,7 @@ func (c mortalConn) Write(b []byte) (int, error) {
 }
 
 // wrap returns a connection that breaks when the process dies.
-func (m *mortal) wrap(conn net.Conn) (net.Conn, error) {
+func (m *killableNet) wrap(conn net.Conn) (net.Conn, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dead {
@@ -70,11 +70,11 @@ func (m *mortal) wrap(conn net.Conn) (net.Conn, error) {
 		return nil, errDead
 	}
 	m.conns = append(m.conns, conn)
-	return mortalConn{conn, m}, nil
+	return killableConn{conn, m}, nil
 }
 
 // killableProcess opens a client process that dies with m.
-func (c *Cluster) process(m *mortal, o client.ProcessOptions) (*client.Client, *client.Process, error) {
+func (c *Cluster) killableProcess(m *killableNet, o client.ProcessOptions) (*client.Client, *client.Process, error) {
 	return c.processOver(m.wrap, o)
 }
 
@@ -108,9 +108,9 @@ func (c *Cluster) processOver(wrap func(net.Conn) (net.Conn, error), o client.Pr
 }
 
 // openProcess opens a client process that does not die.
-func (c *Cluster) open(o client.ProcessOptions) (*client.Client, *client.Process) {
+func (c *Cluster) openProcess(o client.ProcessOptions) (*client.Client, *client.Process) {
 	c.t.Helper()
-	cl, p, err := c.process(&mortal{}, o)
+	cl, p, err := c.killableProcess(&killableNet{}, o)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -119,18 +119,18 @@ func (c *Cluster) open(o client.ProcessOptions) (*client.Client, *client.Process
 
 // TestHolderNoticesLossBeforeLockIsRegranted kills the network of a lock's holder.
 func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		m := &mortal{}
+		m := &killableNet{}
 		var jeopardy, lost atomic.Int64
 		began := time.Now()
-		ca, a, err := c.process(m, client.ProcessOptions{TTL: 5 * time.Second,
+		ca, a, err := c.killableProcess(m, client.ProcessOptions{TTL: 5 * time.Second,
 			OnJeopardy: func(bool) { jeopardy.Store(int64(time.Since(began))) }, OnLost: func(error) { lost.Store(int64(time.Since(began))) }})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer ca.Close()
-		cb, b := c.open(client.ProcessOptions{TTL: 5 * time.Second})
+		cb, b := c.openProcess(client.ProcessOptions{TTL: 5 * time.Second})
 		defer cb.Close()
 		key := c.keyIn("west")
 		first, err := a.Lock(ctx, key, client.LockOptions{})
@@ -175,7 +175,7 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 		if err := first.Unlock(ctx); !errors.Is(err, client.ErrSessionLost) && !errors.Is(err, client.ErrNotApplied) {
 			t.Errorf("the lost lock was released: %v", err)
 		}
-		a.Close(shortly(t))
+		a.Close(shortContext(t))
 		if err := b.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -183,7 +183,7 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 }
 
 // shortContext returns a context with a short timeout, for calls that may fail.
-func shortly(t *testing.T) context.Context {
+func shortContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	t.Cleanup(cancel)
 	return ctx
@@ -192,9 +192,9 @@ func shortly(t *testing.T) context.Context {
 // TestGoClientLockLifecycle checks that locks are released, that cancelled waits leave nothing behind, and that
 // holders notice a forced release.
 func TestGoClientLockLifecycle(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		cl, p := c.open(client.ProcessOptions{TTL: 3 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 3 * time.Second})
 		defer cl.Close()
 		check := func(err error) {
 			t.Helper()
@@ -322,7 +322,7 @@ var merging = client.Update[record]{Merge: func(before, from record) record { re
 // TestCacheExecutesOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update
 // whose merge was confirmed must be executed, and no update or generation twice.
 func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
 		update := merging
 		update.Execute = s.execute
@@ -334,8 +334,8 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(uint64(w), 1))
 			workers.Go(func() {
 				for died.Load() < int64(*crashes) {
-					m := &mortal{after: 2 + rnd.IntN(120)}
-					c.work(m, rnd, update, func() string { return fmt.Sprint("u-", next.Add(1)) }, func(ids []string) {
+					m := &killableNet{after: 2 + rnd.IntN(120)}
+					c.runCacheProcess(m, rnd, update, func() string { return fmt.Sprint("u-", next.Add(1)) }, func(ids []string) {
 						mu.Lock()
 						defer mu.Unlock()
 						for _, id := range ids {
@@ -369,7 +369,7 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 		c.WaitReady()
 
 		// A surviving process executes the remaining completions.
-		cl, p := c.open(client.ProcessOptions{TTL: 2 * time.Second})
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
 		defer cl.Close()
 		cache, err := client.NewCache(p, update, client.CacheOptions{})
 		if err != nil {
@@ -411,8 +411,8 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 }
 
 // runCacheProcess runs a process that updates a cache until its network fails.
-func (c *Cluster) work(m *mortal, rnd *rand.Rand, update client.Update[record], id func() string, confirm func([]string)) {
-	cl, p, err := c.process(m, client.ProcessOptions{TTL: 2 * time.Second})
+func (c *Cluster) runCacheProcess(m *killableNet, rnd *rand.Rand, update client.Update[record], id func() string, confirm func([]string)) {
+	cl, p, err := c.killableProcess(m, client.ProcessOptions{TTL: 2 * time.Second})
 	if err != nil {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 // collections that are read in place and for those read from a copy of the state.
 func TestRandomCommandsVaryOnEveryReadPath(t *testing.T) {
 	const draws = 20 // of 200 or more elements: ten repeats have a probability below 1e-8
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client, readOnly := c.Client("solo-1"), c.Client("solo-2")
 		defer client.Close()
 		defer readOnly.Close()

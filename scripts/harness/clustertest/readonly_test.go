@@ -21,7 +21,7 @@ type staleReads struct {
 
 func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c *staleReads)) {
 	t.Helper()
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness, conf.PlacementRules = time.Minute, rules }
 		c.LeaderReturnDelay = time.Hour // the leaders stay where the test puts them
 		c.Net.Latency("east", "south", 70*time.Millisecond)
@@ -148,7 +148,7 @@ func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
 func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET a 1 b 2 c 3")
-		file, _ := c.contentOf("east-1")
+		file, _ := c.takeBackup("east-1")
 		readers := c.readers("EXISTS a b c", "KEYS *", "DBSIZE")
 		whole := c.replica().Bytes
 		c.admin.run("DEL b")
@@ -156,7 +156,7 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 		damaged := c.replica().Bytes
 		var restore sync.WaitGroup
 		restore.Go(func() {
-			if _, _, err := (&restoring{Cluster: c.Cluster, file: file}).run("west-1"); err != nil {
+			if _, _, err := (&inPlaceRestore{Cluster: c.Cluster, file: file}).run("west-1"); err != nil {
 				t.Error(err)
 			}
 		})
@@ -178,7 +178,7 @@ func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 		if c.replica().Bytes != before.Bytes {
 			t.Error("the keys arrived before the replica was stalled")
 		}
-		c.keysMoved(c.admin)
+		c.waitMigrated(c.admin)
 		time.Sleep(3 * time.Second) // for all nodes to catch up with the system group
 		c.expectKeys(readers, 4)
 	})

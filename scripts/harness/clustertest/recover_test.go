@@ -28,7 +28,7 @@ func (c *Cluster) recover(client *Client, group string) {
 // without their disks.
 func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 	for _, wiped := range [][]string{nil, {"east-1"}, {"east-2"}, {"east-1", "east-2"}} {
-		configured(t, Spread, func(t *testing.T, c *Cluster) {
+		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
 			defer client.Close()
 			c.waitLevel(client)
@@ -78,7 +78,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 // TestRecoverFromRestartedSurvivors restarts the surviving nodes before the recovery, so that they have not
 // applied their logs. The cluster is too young to have snapshots.
 func TestRecoverFromRestartedSurvivors(t *testing.T) {
-	configured(t, Spread, func(t *testing.T, c *Cluster) {
+	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		c.waitLevel(client)
 		key := c.keyIn("east")
@@ -112,7 +112,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 // first is only partitioned and keeps serving. After the partition heals, all nodes must have the recovered
 // state. Earlier fencing tokens are invalid, and their holders are notified.
 func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
-	configured(t, Spread, func(t *testing.T, c *Cluster) {
+	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
@@ -160,12 +160,12 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 // TestRecoveryAbortsWatchedTransaction recovers the group of a watched key. The client may have read lost
 // writes, so EXEC must abort, whether it is sent after the recovery or waits for it.
 func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
-	patient := func(c *config.Config) {
+	longTimeout := func(c *config.Config) {
 		Spread(c)
 		c.RequestTimeout = time.Minute // a partitioned node fails fast after half of this, and a recovery takes up to 9 s
 	}
 	for _, early := range []bool{false, true} {
-		configured(t, patient, func(t *testing.T, c *Cluster) {
+		withConfig(t, longTimeout, func(t *testing.T, c *Cluster) {
 			admin, client := c.Client("west-1"), c.Client("west-2")
 			defer admin.Close()
 			defer client.Close()
@@ -202,7 +202,7 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 // resume the recovery without losing data.
 func TestRecoveryResumesAfterCrash(t *testing.T) {
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {
-		configured(t, Spread, func(t *testing.T, c *Cluster) {
+		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
 			c.waitLevel(client)
 			key := "{" + c.keyIn("east") + "}v"
@@ -239,7 +239,7 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 // operators' commands overlap.
 func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 	for after := time.Duration(0); after < 6*time.Second; after += 2 * time.Second {
-		configured(t, Spread, func(t *testing.T, c *Cluster) {
+		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 			client, other := c.Client("east-1"), c.Client("east-1")
 			defer client.Close()
 			defer other.Close()
@@ -275,7 +275,7 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 // TestRecoveryOnBothSidesOfPartition recovers the leaderless groups on each side of a partition. The side that
 // recovered the system group wins, and its state replaces that of groups that the other side recovered.
 func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
-	configured(t, Spread, func(t *testing.T, c *Cluster) {
+	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
@@ -303,7 +303,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 // TestRecoveredGroupRefillsVotersFromLiveNodes loses one region, but not the system group's quorum. The
 // recovered group must get its full number of voters among the live nodes.
 func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
-	configured(t, Spread, func(t *testing.T, c *Cluster) {
+	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		c.waitLevel(client)

@@ -21,16 +21,16 @@ import (
 const httpPort = 8379
 
 // faultCluster is a cluster of 2+2 nodes with HTTP ports. All keys live in group east, which east-1 leads.
-type faultRig struct {
+type faultCluster struct {
 	*Cluster
 	free *sync.Map // free disk bytes by node; absent means plenty
 }
 
 // faultCase is a fault, and the reply that a client of one node gets to a write during it.
-type refusalCase struct {
+type faultCase struct {
 	name  string
 	via   string
-	fault func(r faultRig) (repair func())
+	fault func(r faultCluster) (repair func())
 	reply string // the prefix of the reply to SET
 	why   string // a substring of the status
 	// serves is whether a load balancer should keep the node: true while reads work, unless other nodes can
@@ -41,7 +41,7 @@ type refusalCase struct {
 // noReply stands for a write that blocks, or whose connection is closed.
 const noReply = "no reply"
 
-var refusalCases = []refusalCase{
+var faultCases = []faultCase{
 	{"leader's memory full", "west-1", fullMemory("east-1"), "OOM", "east-1 rejects writes: the leader's memory is full", true},
 	{"all memory full", "east-1", fullMemory("east-1", "east-2", "west-1", "west-2"), "OOM", "delete keys", true},
 	{"follower's memory full", "east-2", fullMemory("east-2"), "OK", "node east-2: its memory is full", true},
@@ -52,7 +52,7 @@ var refusalCases = []refusalCase{
 	{"regions partitioned", "west-1", partitioned("east", "west"), "CLUSTERDOWN", "group east has no leader", false},
 	{"regions partitioned, home side", "east-2", partitioned("east", "west"), "OK", "group west has no leader", true},
 	{"no link to the leader", "west-2", partitioned("west-2", "east-1"), "CLUSTERDOWN", "check the network", false},
-	{"starting", "east-2", startsWithoutRoom("east-2"), "LOADING", "LOADING", false},
+	{"starting", "east-2", startsWithFullDisk("east-2"), "LOADING", "LOADING", false},
 	{"restore", "west-1", toggled("east-1", "PHONON.RESTORE BEGIN id 1", "PHONON.RESTORE CANCEL"), "LOADING", "restore", false},
 	{"writes paused", "east-2", toggled("east-2", "CLIENT PAUSE 3600000 WRITE", "CLIENT UNPAUSE"), noReply, "CLIENT PAUSE", false},
 	{"writes paused on another node", "west-1", toggled("east-1", "CLIENT PAUSE 3600000 WRITE", "CLIENT UNPAUSE"), "OK", "node east-1: CLIENT PAUSE", true},
@@ -78,7 +78,7 @@ func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 		t.Fatal("the manual has no table of errors")
 	}
 	for _, row := range rows {
-		if code := row[1]; !slices.Contains(requestErrors, code) && !slices.ContainsFunc(refusalCases, func(c refusalCase) bool { return strings.HasPrefix(c.reply, code) }) {
+		if code := row[1]; !slices.Contains(requestErrors, code) && !slices.ContainsFunc(faultCases, func(c faultCase) bool { return strings.HasPrefix(c.reply, code) }) {
 			t.Errorf("no case gets the error %s", code)
 		}
 	}
@@ -87,15 +87,15 @@ func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 // TestReportsAgreeWithWrites compares status, the console, the probes and the metrics with the reply to a real write, during
 // each fault and after it.
 func TestReportsAgreeWithWrites(t *testing.T) {
-	for _, test := range refusalCases {
+	for _, test := range faultCases {
 		t.Run(test.name, func(t *testing.T) {
-			withFaultRig(t, func(r faultRig) {
+			withFaultCluster(t, func(r faultCluster) {
 				repair := test.fault(r)
-				time.Sleep(promptly) // the reports must be correct by then
+				time.Sleep(reportDelay) // the reports must be correct by then
 				r.checkReports(test)
 				repair()
-				time.Sleep(promptly)
-				r.checkReports(refusalCase{via: test.via, reply: "OK", serves: true})
+				time.Sleep(reportDelay)
+				r.checkReports(faultCase{via: test.via, reply: "OK", serves: true})
 			})
 		})
 	}
@@ -105,13 +105,13 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 // it has a replica of the lost group. With spread keys, all of them serve some.
 func TestServezAfterRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
-		configured(t, func(conf *config.Config) {
+		withConfig(t, func(conf *config.Config) {
 			conf.HTTP.Listen = addr(conf.Node, httpPort)
 			if spread {
 				Spread(conf)
 			}
 		}, func(t *testing.T, c *Cluster) {
-			r := faultRig{Cluster: c}
+			r := faultCluster{Cluster: c}
 			check := func(want bool) {
 				for _, node := range []string{"west-1", "west-2", "west-3"} {
 					if ok, text := r.get(node, "/servez"); ok != want {
@@ -121,15 +121,15 @@ func TestServezAfterRegionLoss(t *testing.T) {
 			}
 			check(true)
 			crashed("east-1", "east-2", "east-3")(r)
-			time.Sleep(promptly)
+			time.Sleep(reportDelay)
 			check(spread)
 		}, Region{"east", 3}, Region{"west", 3})
 	}
 }
 
-func withFaultRig(t *testing.T, test func(faultRig)) {
+func withFaultCluster(t *testing.T, test func(faultCluster)) {
 	var free sync.Map
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
 			limitMemory(conf)
 			conf.HTTP.Listen = addr(conf.Node, httpPort)
@@ -145,11 +145,11 @@ func withFaultRig(t *testing.T, test func(faultRig)) {
 		c.waitLevel(operator)
 		operator.Close()
 		c.Transfer("east", "east-1")
-		test(faultRig{c, &free})
+		test(faultCluster{c, &free})
 	}, twoByTwo...)
 }
 
-func (r faultRig) checkReports(test refusalCase) {
+func (r faultCluster) checkReports(test faultCase) {
 	reply := r.set(test.via)
 	if !strings.HasPrefix(reply, test.reply) {
 		r.t.Errorf("SET: %q, want %q", reply, test.reply)
@@ -178,7 +178,7 @@ func (r faultRig) checkReports(test refusalCase) {
 		ok, text := r.get(test.via, "/readyz")
 		expect("/readyz", ok, true, text)
 		expect("the success of DEL", !strings.HasPrefix(r.reply(test.via, "DEL", "k"), "OOM"), true, "")
-		r.says(test.via, "the group system is writable", func(s client.Status) bool { return s.Health[0].Group == "system" && s.Health[0].Writable })
+		r.waitStatus(test.via, "the group system is writable", func(s client.Status) bool { return s.Health[0].Group == "system" && s.Health[0].Writable })
 	}
 
 	// The conditions of the alerts PhonondNodeNotServing, PhonondGroupNotWritable and PhonondRestoreUnfinished.
@@ -193,10 +193,10 @@ func (r faultRig) checkReports(test refusalCase) {
 	expect("the condition of an alert", alert, !works, "")
 }
 
-func (r faultRig) set(node string) string { return r.reply(node, "SET", "k", "v") }
+func (r faultCluster) set(node string) string { return r.reply(node, "SET", "k", "v") }
 
 // reply sends a command over a new connection.
-func (r faultRig) reply(node string, args ...string) string {
+func (r faultCluster) reply(node string, args ...string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	cl, err := r.Dial(ctx, node)
@@ -213,7 +213,7 @@ func (r faultRig) reply(node string, args ...string) string {
 }
 
 // status returns the status as phononctl sees it. phononctl exits with 0 if healthy is true.
-func (r faultRig) status(node string) (healthy, writable bool, text string) {
+func (r faultCluster) status(node string) (healthy, writable bool, text string) {
 	operator, err := r.Operator(node, 3)
 	if err != nil {
 		r.t.Fatal(err)
@@ -230,7 +230,7 @@ func (r faultRig) status(node string) (healthy, writable bool, text string) {
 }
 
 // get requests a page of a node's HTTP port, and reports whether the status is 200.
-func (r faultRig) get(node, path string) (ok bool, body string) {
+func (r faultCluster) get(node, path string) (ok bool, body string) {
 	web := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return r.Net.Host("client", "").Dial(ctx, addr)
@@ -249,8 +249,8 @@ func (r faultRig) get(node, path string) (ok bool, body string) {
 }
 
 // onEach returns a fault that is switched on and off for each node.
-func onEach(nodes []string, set func(r faultRig, node string, on bool)) func(faultRig) func() {
-	return func(r faultRig) func() {
+func onEach(nodes []string, set func(r faultCluster, node string, on bool)) func(faultCluster) func() {
+	return func(r faultCluster) func() {
 		for _, node := range nodes {
 			set(r, node, true)
 		}
@@ -262,8 +262,8 @@ func onEach(nodes []string, set func(r faultRig, node string, on bool)) func(fau
 	}
 }
 
-func fullMemory(nodes ...string) func(faultRig) func() {
-	return onEach(nodes, func(r faultRig, node string, on bool) {
+func fullMemory(nodes ...string) func(faultCluster) func() {
+	return onEach(nodes, func(r faultCluster, node string, on bool) {
 		r.SetMemory(node, 1)
 		if on {
 			r.SetMemory(node, memoryLimit+1)
@@ -271,8 +271,8 @@ func fullMemory(nodes ...string) func(faultRig) func() {
 	})
 }
 
-func freeDisk(bytes uint64, nodes ...string) func(faultRig) func() {
-	return onEach(nodes, func(r faultRig, node string, on bool) {
+func freeDisk(bytes uint64, nodes ...string) func(faultCluster) func() {
+	return onEach(nodes, func(r faultCluster, node string, on bool) {
 		if on {
 			r.free.Store(node, bytes)
 		} else {
@@ -281,8 +281,8 @@ func freeDisk(bytes uint64, nodes ...string) func(faultRig) func() {
 	})
 }
 
-func crashed(nodes ...string) func(faultRig) func() {
-	return onEach(nodes, func(r faultRig, node string, on bool) {
+func crashed(nodes ...string) func(faultCluster) func() {
+	return onEach(nodes, func(r faultCluster, node string, on bool) {
 		if on {
 			r.Crash(node)
 		} else {
@@ -291,24 +291,24 @@ func crashed(nodes ...string) func(faultRig) func() {
 	})
 }
 
-func startsWithoutRoom(node string) func(faultRig) func() {
-	return func(r faultRig) func() {
+func startsWithFullDisk(node string) func(faultCluster) func() {
+	return func(r faultCluster) func() {
 		start := crashed(node)(r)
 		defer start()
 		return freeDisk(0, node)(r)
 	}
 }
 
-func partitioned(a, b string) func(faultRig) func() {
-	return func(r faultRig) func() {
+func partitioned(a, b string) func(faultCluster) func() {
+	return func(r faultCluster) func() {
 		r.Net.Cut(a, b)
 		return r.Net.HealAll
 	}
 }
 
 // toggled returns a fault that one command starts and another ends, on the same connection.
-func toggled(node, begin, end string) func(faultRig) func() {
-	return func(r faultRig) func() {
+func toggled(node, begin, end string) func(faultCluster) func() {
+	return func(r faultCluster) func() {
 		operator := r.Client(node)
 		do := func(line string) {
 			if v := operator.Do(strings.Fields(line)...); v.IsError() {

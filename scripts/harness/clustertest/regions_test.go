@@ -24,7 +24,7 @@ func (c *Cluster) region(client *Client, args ...string) (lines []string) {
 }
 
 // waitBalanced waits until each group has its intended members and home region.
-func (c *Cluster) settled(client *Client) {
+func (c *Cluster) waitBalanced(client *Client) {
 	c.t.Helper()
 	var warnings []string
 	defer func() {
@@ -45,7 +45,7 @@ func (c *Cluster) settled(client *Client) {
 // TestReplacingPrimaryRegionLosesNothing adds a region, makes it primary and removes the original region, while
 // a client writes. No key changes its group, and no lock is lost.
 func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -77,7 +77,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			c.WaitReady(name)
 			count()
 		}
-		c.settled(client)
+		c.waitBalanced(client)
 		if at := c.Leader("north"); !strings.HasPrefix(at, "north") {
 			t.Errorf("the group of the new region is led from %s", at)
 		}
@@ -86,7 +86,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		counting("the keys are at home in the new region", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
-		c.settled(client)
+		c.waitBalanced(client)
 		for _, name := range c.Names() { // all must remember the new region after a restart, even without the system group
 			c.Crash(name)
 		}
@@ -115,7 +115,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			c.Crash(name)
 			c.Forget(name)
 		}
-		c.settled(client)
+		c.waitBalanced(client)
 		c.checkFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
 			t.Error("the lock is lost")
@@ -127,7 +127,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 // TestSurvivalGoalChangesOnline changes the survival goal of a running cluster to "region", and then crashes
 // whole regions.
 func TestSurvivalGoalChangesOnline(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, pair := range [][2]string{{"east", "west"}, {"east", "south"}, {"west", "south"}} {
 			c.Net.Latency(pair[0], pair[1], 30*time.Millisecond)
 		}
@@ -145,7 +145,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		if !slices.ContainsFunc(lines, func(s string) bool { return s == "group east: a write will wait 30ms for other regions, instead of 0s" }) {
 			t.Errorf("the costs are missing: %q", lines)
 		}
-		c.settled(client)
+		c.waitBalanced(client)
 		for _, region := range []string{"east", "south"} {
 			var down []string
 			for _, name := range c.Names() {
@@ -159,10 +159,10 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 				c.Start(name)
 			}
 			c.WaitReady(down...)
-			c.settled(client)
+			c.waitBalanced(client)
 		}
 		c.region(client, "SURVIVE", "node", "FORCE")
-		c.settled(client)
+		c.waitBalanced(client)
 		c.CheckDigests()
 	}, Region{"east", 2}, Region{"west", 2})
 }
@@ -170,7 +170,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 // TestWitnessTransfersLeadershipAway checks that a witness that is elected after the loss of a group's home
 // region transfers leadership to the remaining region, although the home region stays down.
 func TestWitnessTransfersLeadershipAway(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		c.waitLevel(client)
@@ -178,7 +178,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 		c.Add("far-1", "far")
 		c.Start("far-1")
 		c.Wait("the node of the witness region has joined", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
-		c.settled(client)
+		c.waitBalanced(client)
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("%+v", v)
 		}
@@ -195,7 +195,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 				t.Errorf("that took %v", took)
 			}
 			c.Net.HealAll()
-			c.settled(client)
+			c.waitBalanced(client)
 		}
 	}, twoByTwo...)
 }
@@ -203,7 +203,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 // TestReservedRegionNamesAreRejected checks that a region cannot be named after a PHONON.PLACE keyword, since
 // no keys could be placed in it, and that an overlong prefix is rejected.
 func TestReservedRegionNamesAreRejected(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		c.waitLevel(client)

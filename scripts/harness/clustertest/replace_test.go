@@ -24,20 +24,20 @@ import (
 )
 
 // inPlaceRestore is an in-place restore through a node.
-type restoring struct {
+type inPlaceRestore struct {
 	*Cluster
 	file   []byte
 	prefix string
 	saved  bytes.Buffer // the backup of the keys that were replaced
 }
 
-func (r *restoring) save(write func(io.Writer) error) error {
+func (r *inPlaceRestore) save(write func(io.Writer) error) error {
 	r.saved.Reset()
 	return write(&r.saved)
 }
 
-func (r *restoring) run(to string) (backup.Replacement, bool, error) {
-	j, done := r.job(to)
+func (r *inPlaceRestore) run(to string) (backup.Replacement, bool, error) {
+	j, done := r.backupJob(to)
 	defer done()
 	return j.Replace(context.Background(), bytes.NewReader(r.file), r.prefix, false, r.save)
 }
@@ -45,12 +45,12 @@ func (r *restoring) run(to string) (backup.Replacement, bool, error) {
 // withBackup runs a test with a three-node cluster that has keys with values of the given size, and a backup of
 // them.
 func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admin *Client, file []byte)) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("solo-1")
 		defer admin.Close()
 		c.waitLevel(admin)
 		c.fill(admin, size)
-		file, _ := c.contentOf("solo-1")
+		file, _ := c.takeBackup("solo-1")
 		test(t, c, admin, file)
 	}, Region{"solo", 3})
 }
@@ -58,7 +58,7 @@ func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admi
 // TestRestoreInPlaceKeepsLocks restores deleted keys while clients keep working. No client may lose a lock or
 // block forever.
 func TestRestoreInPlaceKeepsLocks(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		admin, blocked := c.Client("east-1"), c.Client("west-2")
 		defer admin.Close()
 		defer blocked.Close()
@@ -66,8 +66,8 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 		keys := c.fill(admin, 500)
 		admin.Do("SET", "key-more", "text")
 		admin.Do("LOCK.ACQUIRE", "released since", "me", "0")
-		file, _ := c.contentOf("east-2")
-		r := &restoring{Cluster: c, file: file}
+		file, _ := c.takeBackup("east-2")
+		r := &inPlaceRestore{Cluster: c, file: file}
 
 		admin.Do("FLUSHALL")
 		admin.Do("SET", "key-1", "new")
@@ -118,13 +118,13 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 }
 
 // countdownConn calls cut once a number of requests have been written.
-type cutAt struct {
+type countdownConn struct {
 	net.Conn
 	left *atomic.Int64
 	cut  func()
 }
 
-func (c cutAt) Write(b []byte) (int, error) {
+func (c countdownConn) Write(b []byte) (int, error) {
 	if c.left.Add(-1) == 0 {
 		c.cut()
 	}
@@ -133,7 +133,7 @@ func (c cutAt) Write(b []byte) (int, error) {
 
 // interrupted runs a restore whose client calls fault before request number at. reached reports whether the
 // restore got that far.
-func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
+func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
 	left := new(atomic.Int64)
 	left.Store(at)
 	var addrs []string
@@ -142,7 +142,7 @@ func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nod
 	}
 	cl, err := client.New(client.Config{Addrs: addrs, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
-		return cutAt{conn, left, fault}, err
+		return countdownConn{conn, left, fault}, err
 	}})
 	if err != nil {
 		r.t.Fatal(err)
@@ -157,7 +157,7 @@ func (r *restoring) interrupted(ctx context.Context, at int64, fault func(), nod
 func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
 		withBackup(t, 100, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
-			r, outcomes := &restoring{Cluster: c, file: file}, map[int64]int{}
+			r, outcomes := &inPlaceRestore{Cluster: c, file: file}, map[int64]int{}
 			for at, reached := int64(1), true; reached; at++ {
 				c.Transfer("solo", "solo-2")
 				admin.Do("FLUSHALL")
@@ -199,7 +199,7 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 		waiter, waits := c.Client("solo-3"), make(chan resp.Value, 1)
 		defer waiter.Close()
 		go func() { waits <- waiter.Do("BLPOP", "queue", "0") }()
-		j, done := c.job("solo-2")
+		j, done := c.backupJob("solo-2")
 		defer done()
 		_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", false, func(func(io.Writer) error) error {
 			time.Sleep(2 * restore.Lease)
@@ -237,7 +237,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 	const limit = 100 << 20
 	for _, short := range []string{"memory", "disk space"} {
 		var used atomic.Int64
-		bubbleOf(t, func(c *Cluster) {
+		withSetup(t, func(c *Cluster) {
 			c.Configure = func(c *config.Config) { c.MaxMemory, c.Disk.Low = limit, limit }
 			c.Space = func(string) (free, total uint64, err error) { return uint64(2*limit - used.Load()), 100 * limit, nil }
 		}, func(t *testing.T, c *Cluster) {
@@ -257,8 +257,8 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 			defer admin.Close()
 			c.waitLevel(admin)
 			c.fill(admin, 1000)
-			file, _ := c.contentOf("solo-1")
-			r := &restoring{Cluster: c, file: file, prefix: "key-"}
+			file, _ := c.takeBackup("solo-1")
+			r := &inPlaceRestore{Cluster: c, file: file, prefix: "key-"}
 			damage := func() {
 				use(1)
 				c.Wait("there is room", func() bool { return !admin.Do("SET", "key-1", "damaged").IsError() })
@@ -268,7 +268,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 				use(n)
 				time.Sleep(time.Second) // measurements are cached
 				for _, dry := range []bool{true, false} {
-					j, done := c.job("solo-1")
+					j, done := c.backupJob("solo-1")
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
 					done()
 					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") || !strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
@@ -299,7 +299,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 // TestPartialCrossGroupWriteDuringRestoreTimesOut checks that a partly applied write does not return LOADING,
 // which would mean that nothing was applied.
 func TestPartialCrossGroupWriteDuringRestoreTimesOut(t *testing.T) {
-	configured(t, westPrefix, func(t *testing.T, c *Cluster) {
+	withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -321,7 +321,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 	outcomes := map[string]int{}
 	for _, lagsFrom := range []string{"OPEN", "STAGE"} {
 		for _, lostAt := range []string{"FENCE", "COMMIT", "STATE"} {
-			configured(t, westPrefix, func(t *testing.T, c *Cluster) {
+			withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
 				far, near := slices.Min(c.voters("west")), "east-1"
 				if far == near {
 					near = "east-2"
@@ -330,7 +330,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				defer admin.Close()
 				c.waitLevel(admin)
 				admin.Do("MSET", "w:1", "backup", "w:2", "backup")
-				file, _ := c.contentOf(near)
+				file, _ := c.takeBackup(near)
 				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
 				time.Sleep(time.Second) // for the remote replica to catch up
 				var lags, lost atomic.Bool
@@ -409,14 +409,14 @@ func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 
 func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 	for _, level := range []int{system.FeatureMembers, system.FeatureChunks} {
-		bubbleOf(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
+		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
 			defer admin.Close()
 			if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
 				t.Fatal(v.Str)
 			}
-			file, _ := c.contentOf("solo-1")
-			_, _, err := (&restoring{Cluster: c, file: file}).run("solo-1")
+			file, _ := c.takeBackup("solo-1")
+			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
 			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
 				t.Errorf("level %d: %v", level, err)
 			}
@@ -436,13 +436,13 @@ func TestConcurrentRestoresInPlace(t *testing.T) {
 			for i := range errs {
 				working.Go(func() {
 					time.Sleep(time.Duration(i*late) * 2 * time.Millisecond)
-					_, _, errs[i] = (&restoring{Cluster: c, file: file}).run(fmt.Sprint("solo-", i+1))
+					_, _, errs[i] = (&inPlaceRestore{Cluster: c, file: file}).run(fmt.Sprint("solo-", i+1))
 				})
 			}
 			working.Wait()
 			if v := admin.Do("DBSIZE"); v.Int != 60 || errs[0] != nil && errs[1] != nil {
 				t.Errorf("the second begins %d ms later: %+v; %v; %v", 2*late, v, errs[0], errs[1])
-				if _, _, err := (&restoring{Cluster: c, file: file}).run("solo-3"); err != nil {
+				if _, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-3"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -460,7 +460,7 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 		c.Wait("the group has a leader", func() bool {
 			return !admin.Do("SET", "other", "3").IsError() && !admin.Do("PHONON.RESTORE", "STATE").IsError()
 		})
-		j, done := c.job("solo-1")
+		j, done := c.backupJob("solo-1")
 		defer done()
 		for _, dry := range []bool{true, false} {
 			got, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, backup.Unsaved)

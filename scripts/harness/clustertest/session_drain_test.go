@@ -56,7 +56,7 @@ func (s largeSession) released() bool {
 // awaitDraining waits until some grants are released, and fails if all are.
 func (s largeSession) awaitDraining() {
 	s.t.Helper()
-	s.Wait("the first lock to be released", func() bool { return held(s.other, largeLock(0)) == "" })
+	s.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
 	if s.released() {
 		s.t.Fatal("all grants were released at once")
 	}
@@ -93,7 +93,7 @@ func TestLargeSessionDrains(t *testing.T) {
 		"close": {"east-1", "close"}, "close of a part": {"west-1", "close"}, "expiry": {"east-1", ""}, "connection of a part": {"west-1", "CONN"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			spreading(t, func(t *testing.T, c *Cluster) {
+			withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 				admin := c.Client(tt.node)
 				defer admin.Close()
 				c.waitLevel(admin)
@@ -135,7 +135,7 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 		"a crash of the leader": func(s largeSession) { s.Crash("east-1") },
 		"a restart of all nodes": func(s largeSession) {
 			// Replicas take a snapshot each second, so they restart from one with a draining session.
-			s.Wait("half of the locks to be released", func() bool { return held(s.other, largeLock(largeLocks/2)) == "" })
+			s.Wait("half of the locks to be released", func() bool { return lockOwner(s.other, largeLock(largeLocks/2)) == "" })
 			for _, name := range s.Names() {
 				s.Crash(name)
 			}
@@ -156,7 +156,7 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 			snapshots := func(c *Cluster) {
 				c.Limits = func(l *group.Limits) { l.SnapshotEntries, l.TrailingBytes, l.TrailingEntries = 2, 1, 16 }
 			}
-			bubbleOf(t, snapshots, func(t *testing.T, c *Cluster) {
+			withSetup(t, snapshots, func(t *testing.T, c *Cluster) {
 				c.Transfer("east", "east-1")
 				s := c.openLarge("east-1", "CONN")
 				s.owner.Close()
@@ -173,7 +173,7 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 // TestLargeSessionClosesInOneEntryDuringUpgrade checks that a session is not drained during an upgrade, because
 // the previous release lacks the drain commands.
 func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
@@ -181,7 +181,7 @@ func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 		}
 		s := c.openLarge("east-1", "CONN")
 		s.owner.Close()
-		c.Wait("the first lock to be released", func() bool { return held(s.other, largeLock(0)) == "" })
+		c.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
 		if !s.released() {
 			t.Error("the session is draining")
 		}

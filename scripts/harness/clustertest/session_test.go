@@ -12,7 +12,7 @@ import (
 )
 
 // lockOwner returns the owner of the lock on key, or "" if it is free.
-func held(client *Client, key string) string {
+func lockOwner(client *Client, key string) string {
 	info := client.Do("LOCK.INFO", key)
 	if len(info.Elems) == 0 {
 		return ""
@@ -23,7 +23,7 @@ func held(client *Client, key string) string {
 // TestSessionHoldsLocksAcrossRegions checks that a session with locks in two groups ends in both when it
 // expires, when it is closed, or when it expires in one of them.
 func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		client, other := c.Client("west-1"), c.Client("east-1")
 		defer client.Close()
@@ -38,7 +38,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 			}
 			return id
 		}
-		free := func() bool { return held(other, east) == "" && held(other, west) == "" }
+		free := func() bool { return lockOwner(other, east) == "" && lockOwner(other, west) == "" }
 
 		id := open()
 		if !strings.HasSuffix(id, "@west") {
@@ -64,7 +64,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 
 		id = open()
 		if v := other.Do("SESSION.CLOSE", id); v.Int != 1 || !free() {
-			t.Errorf("closed: %+v; %q and %q hold the locks", v, held(other, east), held(other, west))
+			t.Errorf("closed: %+v; %q and %q hold the locks", v, lockOwner(other, east), lockOwner(other, west))
 		}
 
 		// Partition the regions: the session's keep-alives reach only the west.
@@ -74,20 +74,20 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 		c.Wait("leaders at home", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "east") && strings.HasPrefix(c.Leader("west"), "west")
 		})
-		c.cutRegions()
+		c.partitionRegions()
 		for cut := time.Now(); time.Since(cut) < 40*time.Second; time.Sleep(time.Second) {
 			if v := client.Do("SESSION.KEEPALIVE", id); !v.IsError() {
 				t.Errorf("kept without the east: %+v", v)
 			}
 		}
-		if held(client, west) != "me" || held(other, east) != "" {
-			t.Errorf("in the west %q has the lock, in the east %q", held(client, west), held(other, east))
+		if lockOwner(client, west) != "me" || lockOwner(other, east) != "" {
+			t.Errorf("in the west %q has the lock, in the east %q", lockOwner(client, west), lockOwner(other, east))
 		}
 		c.Net.HealAll()
 		c.Wait("the loss of a part to be the loss of the session", func() bool {
 			return strings.HasPrefix(client.Do("SESSION.KEEPALIVE", id).Str, "NOSESSION ")
 		})
-		if held(client, west) != "" {
+		if lockOwner(client, west) != "" {
 			t.Error("a session that has ended in the east holds a lock in the west")
 		}
 	}, twoByTwo...)
@@ -96,7 +96,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 // TestWaitTimeoutDoesNotLimitSubSessionCreation acquires a lock in another region with a WAIT shorter than the
 // round trip that creates the sub-session.
 func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 50*time.Millisecond)
 		client := c.Client("east-1")
 		defer client.Close()
@@ -110,7 +110,7 @@ func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
 // TestConnSessionClosesWithConnection checks that a CONN session closes with its connection, unless another
 // connection has taken it over.
 func TestConnSessionClosesWithConnection(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		watcher := c.Client("east-2")
 		defer watcher.Close()
@@ -118,7 +118,7 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 		id := first.Do("SESSION.OPEN", "4000", "CONN", "GRACE", "1000").Str
 		first.Do("LOCK.ACQUIRE", key, "me", "0", "SESSION", id)
 		time.Sleep(time.Minute)
-		if held(watcher, key) != "me" {
+		if lockOwner(watcher, key) != "me" {
 			t.Fatal("the node does not keep the session of an open connection alive")
 		}
 		first.Close()
@@ -128,12 +128,12 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 			t.Fatalf("%+v", v)
 		}
 		time.Sleep(time.Minute)
-		if held(watcher, key) != "me" {
+		if lockOwner(watcher, key) != "me" {
 			t.Fatal("the session of a connection that was taken over has ended")
 		}
 		second.Close()
 		closed := time.Now()
-		c.Wait("the lock to be free", func() bool { return held(watcher, key) == "" })
+		c.Wait("the lock to be free", func() bool { return lockOwner(watcher, key) == "" })
 		if since := time.Since(closed); since < time.Second || since > 1500*time.Millisecond {
 			t.Errorf("it ended %v after the connection", since)
 		}
@@ -142,7 +142,7 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 
 // TestSessionsPerConnectionAreLimited also checks that closing a session frees its slot.
 func TestSessionsPerConnectionAreLimited(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		open := func() (n int) {
 			for range 2000 {
@@ -172,7 +172,7 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 // TestReopenedSessionMovesToNewConnection reopens a session on another connection, as after a lost reply, or
 // after the session ended while nodes still cache in which groups its ID held locks.
 func TestReopenedSessionMovesToNewConnection(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		watcher := c.Client("east-2")
 		defer watcher.Close()
@@ -193,11 +193,11 @@ func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 			}
 			first.Close()
 			time.Sleep(time.Minute)
-			if held(watcher, east) != "me" || held(watcher, west) != "me" {
+			if lockOwner(watcher, east) != "me" || lockOwner(watcher, west) != "me" {
 				t.Fatal("the session ended with the connection over which it was opened first")
 			}
 			second.Close()
-			c.Wait("the locks to be free", func() bool { return held(watcher, east) == "" && held(watcher, west) == "" })
+			c.Wait("the locks to be free", func() bool { return lockOwner(watcher, east) == "" && lockOwner(watcher, west) == "" })
 		}
 	}, twoByTwo...)
 }
@@ -205,7 +205,7 @@ func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 // TestSessionAgeGrowsInIdleGroup checks that the reported age of a session grows even if its group applies no
 // entries.
 func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
 		id := client.Do("SESSION.OPEN", "60000").Str
@@ -221,7 +221,7 @@ func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
 // TestEventsResumeFromCursorAfterLeaderChange checks that EVENTS returns each event of a lock exactly once and
 // in order.
 func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		node := "west-1"
 		client, reader := c.Client(node), c.Client(node)
@@ -284,7 +284,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 // TestSessionChannelNotifiesOfLosses checks that a subscriber to a session's channel, on any node, is notified
 // immediately when the session loses a lock in any region, and when it closes.
 func TestSessionChannelNotifiesOfLosses(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		id := client.Do("SESSION.OPEN", "60000").Str
@@ -294,7 +294,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 			defer s.Close()
 			listening = append(listening, s)
 		}
-		heard := func(want ...string) {
+		expectMessages := func(want ...string) {
 			t.Helper()
 			began := time.Now()
 			c.Wait("all to hear of it", func() bool {
@@ -320,16 +320,16 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 				t.Errorf("%s shows %d losses, want those of both regions", name, n)
 			}
 		}
-		heard(lost, lost)
+		expectMessages(lost, lost)
 		client.Do("SESSION.CLOSE", id)
-		heard(lost, lost, ended, ended) // one per sub-session
+		expectMessages(lost, lost, ended, ended) // one per sub-session
 	}, twoByTwo...)
 }
 
 // TestReopeningSessionRenewsTTL checks that a second SESSION.OPEN returns the existing session and restarts its
 // TTL.
 func TestReopeningSessionRenewsTTL(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		for range 4 {
@@ -345,7 +345,7 @@ func TestReopeningSessionRenewsTTL(t *testing.T) {
 // TestWaitWithExpiredSubSessionFails uses a session that has expired in the key's region but is still open in
 // its own. The node must not retry forever.
 func TestWaitWithExpiredSubSessionFails(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
 		defer client.Close()
@@ -354,7 +354,7 @@ func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 		c.Wait("leaders at home", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "east") && strings.HasPrefix(c.Leader("west"), "west")
 		})
-		c.cutRegions()
+		c.partitionRegions()
 		for cut := time.Now(); time.Since(cut) < 40*time.Second; time.Sleep(time.Second) {
 			client.Do("SESSION.KEEPALIVE", id) // reaches only the west
 		}
@@ -367,7 +367,7 @@ func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 }
 
 // partitionRegions partitions the two regions of twoByTwo from each other.
-func (c *Cluster) cutRegions() {
+func (c *Cluster) partitionRegions() {
 	for _, a := range []string{"east-1", "east-2"} {
 		for _, b := range []string{"west-1", "west-2"} {
 			c.Net.Cut(a, b)

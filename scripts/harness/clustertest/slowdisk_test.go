@@ -17,17 +17,17 @@ import (
 )
 
 // withSimDisks runs a test whose nodes have simulated disks, on which a write takes 2 to 6 ms.
-func onDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk), regions ...Region) {
+func withSimDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk), regions ...Region) {
 	t.Helper()
 	disks := map[string]*simdisk.Disk{}
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		for i, name := range c.Names() {
 			at := filepath.Join(t.TempDir(), name)
 			if err := os.Mkdir(at, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			disks[name] = simdisk.New(at, simdisk.WAL, rand.New(rand.NewPCG(1, uint64(i))))
-			wellAgain(disks[name])
+			restoreSpeed(disks[name])
 		}
 		c.Storage = func(node, group string) (*storage.Storage, error) { return disks[node].Storage(group) }
 	}, func(t *testing.T, c *Cluster) {
@@ -38,10 +38,10 @@ func onDisks(t *testing.T, test func(t *testing.T, c *Cluster, disks map[string]
 	}
 }
 
-func wellAgain(d *simdisk.Disk) { d.Slow(2*time.Millisecond, 6*time.Millisecond) }
+func restoreSpeed(d *simdisk.Disk) { d.Slow(2*time.Millisecond, 6*time.Millisecond) }
 
 // slowDown limits a disk to about three syncs per second.
-func slow(d *simdisk.Disk) { d.Slow(500*time.Millisecond, 700*time.Millisecond) }
+func slowDown(d *simdisk.Disk) { d.Slow(500*time.Millisecond, 700*time.Millisecond) }
 
 // writers write to a group until they are stopped.
 type writers struct {
@@ -111,7 +111,7 @@ func (c *Cluster) warned(node, text string) bool {
 // TestLeaderWithSlowDiskTransfersLeadership checks that clients see a pause, and then the latency of the new
 // leader's disk.
 func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
-	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		old := c.Leader("solo")
 		w := c.write("key", c.Names()...)
 		defer w.end()
@@ -119,7 +119,7 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 		if c.warned(old, "is slow") {
 			t.Error("a warning before the disk is slow")
 		}
-		slow(disks[old])
+		slowDown(disks[old])
 		began := time.Now()
 		c.Wait("another leader", func() bool { l := c.Leader("solo"); return l != "" && l != old })
 		if took := time.Since(began); took > 6*time.Second {
@@ -145,14 +145,14 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 // TestLeadershipStaysIfNoDiskIsFaster checks that leadership does not move if all disks are slow, or if the
 // leader's is slow only briefly.
 func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
-	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		leader := c.Leader("solo")
 		elected := c.elections("solo")
 		w := c.write("key", c.Names()...)
 		defer w.end()
-		slow(disks[leader])
+		slowDown(disks[leader])
 		time.Sleep(1500 * time.Millisecond)
-		wellAgain(disks[leader])
+		restoreSpeed(disks[leader])
 		time.Sleep(10 * time.Second)
 		if c.warned(leader, "is slow") {
 			t.Error("a warning after a moment")
@@ -165,7 +165,7 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 			t.Errorf("%s leads, not %s, after %d elections", c.Leader("solo"), leader, n-elected)
 		}
 		for _, d := range disks {
-			wellAgain(d)
+			restoreSpeed(d)
 		}
 	}, Region{"solo", 3})
 }
@@ -173,15 +173,15 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 // TestLeadershipDoesNotFlapWithSlowDisk slows the home voter's disk repeatedly. Leadership must move away only
 // once.
 func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
-	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		home := "east-1"
 		c.Transfer("east", home)
 		elected := c.elections("east")
 		w := c.write("key", "west-1")
 		for range 2 {
-			slow(disks[home])
+			slowDown(disks[home])
 			time.Sleep(8 * time.Second)
-			wellAgain(disks[home])
+			restoreSpeed(disks[home])
 			time.Sleep(40 * time.Second) // longer than LeaderReturnDelay
 		}
 		if n := c.elections("east") - elected; n != 1 || c.Leader("east") == home {
@@ -198,7 +198,7 @@ func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 // TestLeadershipTransferReportsOutcome transfers leadership from node to node while the leader's disk is very
 // slow.
 func TestLeadershipTransferReportsOutcome(t *testing.T) {
-	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		w := c.write("key", c.Names()...)
 		defer w.end()
 		names := c.Names()
@@ -215,7 +215,7 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 			if moved := said == "OK" && leader == to; !moved && (i < 3 || !strings.Contains(said, "node "+leader+" was elected")) {
 				t.Errorf("%d, from %s to %s: %q, and %s leads", i, old, to, said, leader)
 			}
-			wellAgain(disks[old])
+			restoreSpeed(disks[old])
 			time.Sleep(5 * time.Second)
 		}
 		old := c.Leader("solo")
@@ -233,46 +233,46 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 // TestSlowFollowerMakesOtherVotersUnsafeToRestart slows a follower's disk. Clients do not notice, but would if
 // another voter stopped.
 func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
-	onDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
+	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		all := c.Names()
 		leader := c.Leader("solo")
 		bad, good := all[(slices.Index(all, leader)+1)%3], all[(slices.Index(all, leader)+2)%3]
 		w := c.write("key", all...)
 		defer w.end()
-		c.complete(strings.Join(all, " "))
+		c.waitReadySet(strings.Join(all, " "))
 		spare := func(s client.Status) int {
 			return s.Health[slices.IndexFunc(s.Health, func(g client.GroupHealth) bool { return g.Group == "solo" })].Spare
 		}
 
-		slow(disks[bad])
+		slowDown(disks[bad])
 		time.Sleep(5 * time.Second)
-		c.says(leader, "a short pause is no slow disk", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 1 })
+		c.waitStatus(leader, "a short pause is no slow disk", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
 		time.Sleep(15 * time.Second)
 		for _, node := range all {
-			c.says(node, "only the slow node may be restarted", func(s client.Status) bool {
+			c.waitStatus(node, "only the slow node may be restarted", func(s client.Status) bool {
 				return s.Healthy && s.Needs(bad) == nil && len(s.Needs(leader)) > 0 && spare(s) == 0 &&
 					strings.Contains(strings.Join(s.Needs(good), "\n"), "group solo would stall on writes: "+bad+" has a very slow disk") &&
 					strings.Contains(strings.Join(s.Warnings, "\n"), "node "+bad+": its disk is slow")
 			})
 		}
 		slices.Sort(all)
-		c.complete(strings.Join(slices.DeleteFunc(slices.Clone(all), func(id string) bool { return id == bad }), " "))
+		c.waitReadySet(strings.Join(slices.DeleteFunc(slices.Clone(all), func(id string) bool { return id == bad }), " "))
 
-		wellAgain(disks[bad])
+		restoreSpeed(disks[bad])
 		time.Sleep(30 * time.Second)
-		c.says(leader, "the disk has to stay well", func(s client.Status) bool { return spare(s) == 0 })
+		c.waitStatus(leader, "the disk has to stay well", func(s client.Status) bool { return spare(s) == 0 })
 		time.Sleep(40 * time.Second)
-		c.says(leader, "any node may be restarted", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 1 })
-		c.complete(strings.Join(all, " "))
+		c.waitStatus(leader, "any node may be restarted", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
+		c.waitReadySet(strings.Join(all, " "))
 
 		for _, d := range disks {
 			d.Slow(260*time.Millisecond, 300*time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
-		c.says(leader, "a restart makes no difference where all disks are slow", func(s client.Status) bool { return needed(s, all...) == "" && spare(s) == 0 })
-		c.complete(strings.Join(all, " "))
+		c.waitStatus(leader, "a restart makes no difference where all disks are slow", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 0 })
+		c.waitReadySet(strings.Join(all, " "))
 		for _, d := range disks {
-			wellAgain(d)
+			restoreSpeed(d)
 		}
 	}, Region{"solo", 3})
 }

@@ -12,7 +12,7 @@ import (
 // TestLockWaitersSurviveClusterOutage makes all nodes unreachable for longer than the session TTL. A process
 // that only waits for a lock has nothing to lose, and keeps waiting afterwards.
 func TestLockWaitersSurviveClusterOutage(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		var clients []*client.Client
 		defer func() { // before the cluster closes, so that go-redis has time to stop dialing
@@ -21,7 +21,7 @@ func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 			}
 		}()
 		open := func() *client.Process {
-			cl, p := c.open(client.ProcessOptions{TTL: 3 * time.Second})
+			cl, p := c.openProcess(client.ProcessOptions{TTL: 3 * time.Second})
 			clients = append(clients, cl)
 			return p
 		}

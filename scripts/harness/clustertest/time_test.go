@@ -37,10 +37,10 @@ func (c *Cluster) keyIn(region string) string {
 	defer client.Close()
 	for _, key := range []string{"lock-a", "lock-b", "lock-c", "lock-d", "lock-e", "lock-f", "lock-g", "lock-h"} {
 		n := c.nodes[c.Leader(region)].running.Load()
-		before := requests(n.Statuses(), region)
+		before := appliedRequests(n.Statuses(), region)
 		client.Do("SET", key, "probe")
 		client.Do("DEL", key)
-		if requests(n.Statuses(), region) > before {
+		if appliedRequests(n.Statuses(), region) > before {
 			return key
 		}
 	}
@@ -119,7 +119,7 @@ func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 // TestTTLPausesWhileClusterIsDown checks that a TTL does not elapse while no node runs. Of the time before the
 // stop, only that since the last entry may be counted again.
 func TestTTLPausesWhileClusterIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v", "PX", "60000")
 		time.Sleep(20 * time.Second)
@@ -144,27 +144,27 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 // TestLeaderExpiresKeysActively checks that the leader writes an entry when keys are due to expire, and none
 // otherwise.
 func TestLeaderExpiresKeysActively(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		for range 3 {
 			client.Do("SET", "k", "v", "PX", "5000")
 		}
 		c.CheckDigests() // so that the last replica has applied all writes
-		before := entries(c)
+		before := appliedEntries(c)
 		time.Sleep(3 * time.Second)
-		if n := entries(c) - before; n != 0 {
+		if n := appliedEntries(c) - before; n != 0 {
 			t.Errorf("%d entries were written while nothing was due", n)
 		}
 		due := time.Now()
-		c.Wait("the key to be removed", func() bool { return entries(c) > before })
+		c.Wait("the key to be removed", func() bool { return appliedEntries(c) > before })
 		if late := time.Since(due); late > 3*time.Second {
 			t.Errorf("the key was removed %v after it was looked for, 2 s before it was due", late)
 		}
 		c.CheckDigests()
-		idle := entries(c)
+		idle := appliedEntries(c)
 		time.Sleep(time.Minute)
-		if n := entries(c) - idle; n != 0 {
+		if n := appliedEntries(c) - idle; n != 0 {
 			t.Errorf("%d entries were written by an idle cluster", n)
 		}
 	}, twoByTwo...)

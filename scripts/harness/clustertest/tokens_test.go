@@ -11,7 +11,7 @@ import (
 // TestRaiseTokensIsVersionGated checks that PHONON.RAISE-TOKENS needs a feature level that all nodes support,
 // because release 0.1.0 would stop at its entry. Once that level is reached, a node may be down.
 func TestRaiseTokensIsVersionGated(t *testing.T) {
-	bubbleOf(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		client.Do("PHONON.UPGRADE", "HOLD")

@@ -21,10 +21,10 @@ type cachingClient struct {
 	done  sync.WaitGroup
 	reply chan resp.Value
 
-	mu     sync.Mutex
-	values map[string]string
-	asked  string // the key under which to cache the next reply; "" for none
-	told   int    // the number of invalidations of all keys
+	mu         sync.Mutex
+	values     map[string]string
+	pendingKey string // the key under which to cache the next reply; "" for none
+	flushes    int    // the number of invalidations of all keys
 }
 
 // caching connects a client that enables CLIENT TRACKING with the given options.
@@ -34,7 +34,7 @@ func (c *Cluster) caching(node string, options ...string) *cachingClient {
 	k.Do("HELLO", "3")
 	k.done.Go(k.read)
 	c.Wait("tracking at "+node, func() bool {
-		v := k.ask("", append([]string{"CLIENT", "TRACKING", "ON"}, options...)...)
+		v := k.call("", append([]string{"CLIENT", "TRACKING", "ON"}, options...)...)
 		if v.IsError() && !strings.Contains(v.Str, "needs the present release on all nodes") {
 			c.t.Fatalf("CLIENT TRACKING at %s: %+v", node, v)
 		}
@@ -56,13 +56,13 @@ func (k *cachingClient) read() {
 		switch {
 		case push && v.Elems[1].Kind == resp.Nil:
 			clear(k.values)
-			k.told++
+			k.flushes++
 		case push:
 			for _, key := range v.Elems[1].Elems {
 				delete(k.values, key.Str)
 			}
-		case k.asked != "" && !v.IsError():
-			k.values[k.asked] = v.Str
+		case k.pendingKey != "" && !v.IsError():
+			k.values[k.pendingKey] = v.Str
 		}
 		k.mu.Unlock()
 		if !push {
@@ -72,9 +72,9 @@ func (k *cachingClient) read() {
 }
 
 // call sends a command, and caches its reply under key unless key is "".
-func (k *cachingClient) ask(key string, args ...string) resp.Value {
+func (k *cachingClient) call(key string, args ...string) resp.Value {
 	k.mu.Lock()
-	k.asked = key
+	k.pendingKey = key
 	k.mu.Unlock()
 	if _, err := k.conn.Write(respclient.AppendCommand(nil, args...)); err != nil {
 		return resp.Err(err.Error())
@@ -93,10 +93,10 @@ func (k *cachingClient) cached(key string) (value string, ok bool) {
 	return value, ok
 }
 
-func (k *cachingClient) warnings() int {
+func (k *cachingClient) flushCount() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.told
+	return k.flushes
 }
 
 func (k *cachingClient) close() {
@@ -109,7 +109,7 @@ func (k *cachingClient) close() {
 // TestTrackingInvalidatesOnEveryChange checks that each client that has read a key gets an invalidation,
 // whatever changes the key, on any node and in any region.
 func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		keys := []string{c.keyIn("east"), c.keyIn("west")}
 		var caches []*cachingClient
 		for _, name := range c.Names() {
@@ -124,7 +124,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 				{"DEL", key}, {"MSET", key, "5"}, {"FLUSHDB"}, {"SET", key, "6"}, {"FLUSHALL"},
 			} {
 				for _, k := range caches {
-					if v := k.ask(key, "GET", key); v.IsError() {
+					if v := k.call(key, "GET", key); v.IsError() {
 						t.Fatalf("GET at %s: %+v", k.name, v)
 					}
 				}
@@ -138,7 +138,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 				}
 			}
 			for _, k := range caches {
-				k.ask(key, "GET", key)
+				k.call(key, "GET", key)
 			}
 			writer.Pipeline([]string{"MULTI"}, []string{"SET", key, "7"}, []string{"EXEC"})
 			for _, k := range caches {
@@ -154,21 +154,21 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 // TestTrackingNoLoopSkipsOwnWrites checks that a NOLOOP client gets invalidations only for other clients'
 // writes, even if its own run on another node or in a script.
 func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			own, other := c.caching(name, "NOLOOP"), c.caching(name)
-			before := own.warnings()
+			before := own.flushCount()
 			for _, change := range [][]string{{"SET", "k", "1"}, {"EVAL", "return redis.call('SET', KEYS[1], 2)", "1", "k"}, {"DEL", "k"}} {
-				own.ask("k", "GET", "k")
-				other.ask("k", "GET", "k")
-				if v := own.ask("", change...); v.IsError() {
+				own.call("k", "GET", "k")
+				other.call("k", "GET", "k")
+				if v := own.call("", change...); v.IsError() {
 					t.Fatalf("%v: %+v", change, v)
 				}
 				c.Wait("news for the other client", func() bool { _, ok := other.cached("k"); return !ok })
-				if _, ok := own.cached("k"); !ok || own.warnings() > before {
+				if _, ok := own.cached("k"); !ok || own.flushCount() > before {
 					t.Errorf("a client at %s was told of its own %v", name, change)
 				}
-				other.ask("", "SET", "k", "other")
+				other.call("", "SET", "k", "other")
 				c.Wait("news for the client with NOLOOP", func() bool { _, ok := own.cached("k"); return !ok })
 			}
 			own.close()
@@ -180,16 +180,16 @@ func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
 // TestTrackingInvalidatesAllOnLeaderCrash checks that caches are flushed after a leader crash, which may have
 // lost invalidations.
 func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		away := "west-1"
 		k := c.caching(away)
 		defer k.close()
-		k.ask("k", "GET", "k")
+		k.call("k", "GET", "k")
 		c.Crash(leader)
 		c.Wait("the cache to be emptied", func() bool { _, ok := k.cached("k"); return !ok })
 		c.Wait("a new leader", func() bool { return c.Leader("east") != "" })
-		c.Wait("a value", func() bool { return !k.ask("k", "GET", "k").IsError() })
+		c.Wait("a value", func() bool { return !k.call("k", "GET", "k").IsError() })
 		w := c.Client("west-2")
 		defer w.Close()
 		w.Do("SET", "k", "1")
@@ -200,12 +200,12 @@ func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
 // TestTrackingInvalidatesAllOnPartition checks that a node that loses its change feed flushes its clients'
 // caches.
 func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		k := c.caching("west-2")
 		defer k.close()
-		k.ask("k", "GET", "k")
+		k.call("k", "GET", "k")
 		time.Sleep(time.Minute)
-		if _, ok := k.cached("k"); !ok || k.warnings() > 0 {
+		if _, ok := k.cached("k"); !ok || k.flushCount() > 0 {
 			t.Error("the client was told to forget a key that nobody has changed")
 		}
 		c.Net.Isolate("west-2")
@@ -216,7 +216,7 @@ func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
 			t.Errorf("the client kept a value for %v behind a cut link", took)
 		}
 		c.Net.HealAll()
-		c.Wait("a value", func() bool { return !k.ask("k", "GET", "k").IsError() })
+		c.Wait("a value", func() bool { return !k.call("k", "GET", "k").IsError() })
 		w := c.Client("east-1")
 		defer w.Close()
 		w.Do("SET", "k", "1")
@@ -231,7 +231,7 @@ const maxStale = 4 * time.Second
 // TestTrackingBoundsStalenessUnderFaults reads from caches on all nodes during writes, leader restarts and
 // partitions. Values only increase, so a cached value below one written more than maxStale ago is too stale.
 func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
-	spreading(t, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const keys = 8
 		name := func(i int) string { return fmt.Sprint("count-", i) }
 		type write struct {
@@ -273,7 +273,7 @@ func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 						}
 						checked.Add(1)
 					} else {
-						k.ask(key, "GET", key)
+						k.call(key, "GET", key)
 					}
 					time.Sleep(5 * time.Millisecond)
 				}

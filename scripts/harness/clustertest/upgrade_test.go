@@ -13,7 +13,7 @@ import (
 // version-gated commands name the command that finishes it.
 func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
-		bubbleOf(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
+		withSetup(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
 			level := func() int64 { return client.Do("PHONON.STATUS").Field("features").Int }

@@ -17,7 +17,7 @@ import (
 // TestACLUserAppliesOnAllNodes checks that a user created on one node can log in on every node, and that its
 // permissions also apply in scripts, which the leader runs.
 func TestACLUserAppliesOnAllNodes(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
@@ -72,7 +72,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 			check(node)
 		}
 		log := c.Client(c.Leader("eu"))
-		if v := log.Do("ACL", "LOG"); !mentions(v, "lua") || !mentions(v, "bob") {
+		if v := log.Do("ACL", "LOG"); !hasElement(v, "lua") || !hasElement(v, "bob") {
 			t.Errorf("the leader does not log what scripts were denied: %v", v)
 		}
 		log.Close()
@@ -128,7 +128,7 @@ func TestBootstrapWithUsersFileToleratesSlowStart(t *testing.T) {
 	if err := os.WriteFile(file, []byte("user default on >"+password+" ~* &* +@all\nuser app on >pw ~* +get\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	bubbleOf(t, func(c *Cluster) {
+	withSetup(t, func(c *Cluster) {
 		c.Network = func(n network) network { return slowPort{n} }
 		c.Configure = func(conf *config.Config) {
 			loaded, err := config.Load([]string{"--data-dir=" + conf.DataDir, "--region=eu", "--regions=eu=127.0.0.1:7379", "--resp-users-file=" + file}, nil)
@@ -148,12 +148,12 @@ func TestBootstrapWithUsersFileToleratesSlowStart(t *testing.T) {
 	}, Region{Name: "eu", Nodes: 3})
 }
 
-func mentions(v resp.Value, text string) bool {
+func hasElement(v resp.Value, text string) bool {
 	if v.Str == text {
 		return true
 	}
 	for _, e := range v.Elems {
-		if mentions(e, text) {
+		if hasElement(e, text) {
 			return true
 		}
 	}
@@ -176,15 +176,15 @@ var harmless = strings.Fields(`
 // TestEveryCommandChecksPermissions dry-runs each command as a user without permissions, and as a tenant with
 // all commands but only its own keys.
 func TestEveryCommandChecksPermissions(t *testing.T) {
-	bubble(t, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("eu-1")
 		defer admin.Close()
 		c.waitLevel(admin)
 		admin.Do("ACL", "SETUSER", "nobody", "on", "nopass")
 		admin.Do("ACL", "SETUSER", "tenant", "on", "nopass", "~mine:*", "&mine:*", "+@all", "-@admin", "-@dangerous")
 		var open []string
-		var look func(list []resp.Value)
-		look = func(list []resp.Value) {
+		var visit func(list []resp.Value)
+		visit = func(list []resp.Value) {
 			for _, info := range list {
 				name, arity := info.Elems[0].Str, int(info.Elems[1].Int)
 				call := strings.Split(name, "|")
@@ -192,7 +192,7 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 					call = append(call, "1") // it may be a key, a channel, or a number of keys
 				}
 				if len(info.Elems[9].Elems) > 0 { // a container command, which only has subcommands
-					look(info.Elems[9].Elems)
+					visit(info.Elems[9].Elems)
 					continue
 				}
 				if v := admin.Do(append([]string{"ACL", "DRYRUN", "nobody"}, call...)...); v.Str == "OK" != slices.Contains([]string{"auth", "hello", "quit", "reset"}, name) {
@@ -203,10 +203,10 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 				} else if v.IsError() {
 					t.Errorf("%q: %v", call, v)
 				}
-				look(info.Elems[9].Elems)
+				visit(info.Elems[9].Elems)
 			}
 		}
-		look(admin.Do("COMMAND").Elems)
+		visit(admin.Do("COMMAND").Elems)
 		if slices.Sort(open); !slices.Equal(open, harmless) {
 			t.Errorf("a tenant may use\n%s", strings.Join(open, " "))
 		}
