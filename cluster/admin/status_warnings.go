@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -95,13 +96,18 @@ func leaderWarnings(state *system.State, groups []health.GroupView, g *health.Gr
 // healthWarnings reports unwritable groups, lagging replicas, and groups that one more failure would make
 // unwritable.
 func healthWarnings(groups []health.GroupView) (list []string) {
-	var tight []string
+	var degraded, causes []string
 	for _, g := range groups {
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
 		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // smaller groups are covered by metadata.ResilienceWarnings
-			tight = append(tight, g.Name)
+			degraded = append(degraded, g.Name)
+			for _, r := range g.Health.Replicas {
+				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {
+					causes = append(causes, cause)
+				}
+			}
 		}
 		for _, r := range g.Health.Replicas {
 			if r.Behind {
@@ -109,8 +115,9 @@ func healthWarnings(groups []health.GroupView) (list []string) {
 			}
 		}
 	}
-	if len(tight) > 0 {
-		list = append(list, "degraded: one more failure loses quorum or stalls writes in "+strings.Join(tight, ", ")+"; phononctl node may-restart shows which nodes are safe to restart")
+	if len(degraded) > 0 {
+		list = append(list, fmt.Sprintf("degraded: %s. One more failure loses quorum or stalls writes in %s; phononctl node may-restart shows which nodes are safe to restart",
+			cmp.Or(strings.Join(causes, ", "), "too few voters"), strings.Join(degraded, ", ")))
 	}
 	return list
 }

@@ -311,7 +311,7 @@ func TestSettingsHashDependsOnDefaultPlacement(t *testing.T) {
 		return hex.EncodeToString(sum[:8])
 	}
 	if mark("", 2) != mark(placement.DefaultPrimary, 2) || mark("", 2) == mark(placement.DefaultSpread, 2) {
-		t.Error("the default is not primary")
+		t.Error("an unset default_placement must hash like primary, and unlike spread")
 	}
 	if mark(placement.DefaultSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
 		t.Error("the hash must match that of 64484a1 exactly when the placement is the same")

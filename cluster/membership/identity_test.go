@@ -26,7 +26,7 @@ func TestDataDirIsBoundToNodeAndRegion(t *testing.T) {
 	for i, node := range []string{"e1", ""} { // the configuration may omit the id
 		id, err := startAs(dir, node, "east")
 		if err != nil || id.Node != "e1" || id.Mark != first.Mark || id.Incarnation != uint64(i+2) || len(id.Groups) != 1 {
-			t.Errorf("start %d: %+v, %v", i+2, id, err)
+			t.Errorf("start %d: identity = %+v, %v; want the first one with a higher incarnation", i+2, id, err)
 		}
 	}
 	for _, tc := range []struct{ node, region, want string }{
@@ -34,14 +34,14 @@ func TestDataDirIsBoundToNodeAndRegion(t *testing.T) {
 		{"e1", "west", "a node cannot move between regions"},
 	} {
 		if _, err := startAs(dir, tc.node, tc.region); err == nil || !strings.Contains(err.Error(), tc.want) || !strings.Contains(err.Error(), IdentityFile) {
-			t.Errorf("%s in %s: %v", tc.node, tc.region, err)
+			t.Errorf("LoadIdentity(%s, %s) = %v, want %q", tc.node, tc.region, err, tc.want)
 		}
 		if err := CheckIdentity(dir, tc.node, tc.region); err == nil || !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("config check of %s in %s: %v", tc.node, tc.region, err)
+			t.Errorf("CheckIdentity(%s, %s) = %v, want %q", tc.node, tc.region, err, tc.want)
 		}
 	}
 	if err := errors.Join(CheckIdentity(dir, "e1", "east"), CheckIdentity(t.TempDir(), "e1", "east")); err != nil {
-		t.Errorf("config check: %v", err)
+		t.Errorf("CheckIdentity of a matching and an empty directory = %v, want nil", err)
 	}
 	if id, err := startAs(dir, "e1", "east"); err != nil || id.Incarnation != 4 {
 		t.Errorf("a rejected start raised the incarnation: %+v, %v", id, err)

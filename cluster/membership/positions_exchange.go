@@ -68,7 +68,7 @@ func (m *Membership) ExchangePositions(ctx context.Context, node string) error {
 		return err
 	}
 	if !m.Positions.hasMet(node) {
-		return fmt.Errorf("node %s is not at %s", node, addr)
+		return fmt.Errorf("expected node %s at %s, but another node replied", node, addr)
 	}
 	return nil
 }

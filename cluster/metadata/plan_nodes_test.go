@@ -160,11 +160,11 @@ func TestAddingOrRemovingNodeReplacesAtMostOneVoter(t *testing.T) {
 					}
 				}
 				if lost > 1+max(0, len(was.Voters)-len(g.Voters)) {
-					t.Errorf("seed %d: group %s had the voters %v, now %v", seed, g.Name, was.Voters, g.Voters)
+					t.Errorf("seed %d: voters of group %s changed from %v to %v, want at most one replaced", seed, g.Name, was.Voters, g.Voters)
 				}
 				for id, n := range g.Numbers {
 					if name := fmt.Sprint(g.Name, id, n); was.Numbers[id] != n && numbers[name] {
-						t.Errorf("seed %d: group %s: the number %d is given to %s again", seed, g.Name, n, id)
+						t.Errorf("seed %d: group %s: replica number %d was reused for %s", seed, g.Name, n, id)
 					} else {
 						numbers[name] = true
 					}

@@ -77,7 +77,7 @@ func (s *Sampler) elections(now time.Time) {
 	for name, g := range s.Groups() {
 		elected, term := g.Elections()
 		if elected > s.elected[name] {
-			s.AddEvent(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node leads group %s in term %d", name, term)})
+			s.AddEvent(Event{At: now.UnixMilli(), Group: name, What: fmt.Sprintf("the node became leader of group %s in term %d", name, term)})
 		}
 		s.elected[name] = elected
 	}

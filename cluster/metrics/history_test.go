@@ -69,7 +69,7 @@ func TestRecorderBoundsEventsByCountAndAge(t *testing.T) {
 	}
 	h.record(2*time.Hour, 1)
 	if got := h.Since(0).Events; len(got) != 0 {
-		t.Errorf("%d events are older than an hour", len(got))
+		t.Errorf("got %d events older than an hour, want none", len(got))
 	}
 }
 

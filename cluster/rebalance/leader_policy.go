@@ -113,7 +113,7 @@ func (l *Leader) ShedSlowDisk() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(checkInterval, false) {
 		if l.Writes.Slow() && l.Slow.mark() {
-			l.Log.Warn("the disk of this node is slow: no group should depend on it")
+			l.Log.Warn("this node's disk is too slow for any group to depend on")
 		}
 		for name, g := range l.Groups() {
 			waited, write := g.DiskWait()
@@ -121,7 +121,7 @@ func (l *Leader) ShedSlowDisk() {
 				continue
 			}
 			if l.Slow.mark() {
-				l.Log.Warn("the disk of this node is slow, and clients wait for it", "group", name, "write", write, "waited", waited)
+				l.Log.Warn("this node's disk is slow and is delaying clients", "group", name, "write", write, "waited", waited)
 			}
 			if !g.IsLeader() || waited < maxDiskWait || time.Now().Before(notBefore[name]) {
 				continue

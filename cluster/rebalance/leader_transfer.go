@@ -108,7 +108,7 @@ func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 func (l *Leader) handleTransfer(t transferRequest) error {
 	g := l.Groups()[t.Group]
 	if g == nil || !g.IsLeader() {
-		return errors.New("node " + l.Node + " does not lead the group any more")
+		return errors.New("node " + l.Node + " is no longer the group's leader")
 	}
 	return l.transferAndWait(g, t.To)
 }

@@ -217,7 +217,7 @@ func (m *migration) migrateChunk(at fsm.MigrationState) error {
 		return err
 	}
 	if m.progress().Closed < end {
-		return errors.New("another node leads the group")
+		return errors.New("this node lost leadership of the source group")
 	}
 	if took := time.Since(began); m.idle == 0 || took < m.idle {
 		m.idle = took

@@ -67,7 +67,7 @@ func (m *migration) resolve() error {
 	}
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
 	if at.Number != m.move || at.Text != m.text {
-		return errors.New("another node leads the group")
+		return errors.New("this node lost leadership of the source group")
 	}
 	for {
 		orphans, slot := m.snapshot().OrphanedKeys(maxScannedKeys), "0"
