@@ -147,7 +147,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			}
 		}
 		if strings.Contains(c.Logs(), secret) {
-			t.Error("the log has a secret")
+			t.Error("the log contains a secret")
 		}
 
 		token := admin.Do("LOCK.ACQUIRE", "job", "worker", "600000").Elems[0].Int
@@ -156,7 +156,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			t.Errorf("the history lacks %q", want)
 		}
 		if v := admin.Do("LOCK.AUDIT"); len(v.Elems) != 1 || v.Elems[0].Field("client").Str != browser+" console:root" || v.Elems[0].Field("owner").Str != "worker" {
-			t.Errorf("LOCK.AUDIT after the console has forced a lock for %s: %v", browser, v)
+			t.Errorf("LOCK.AUDIT after a forced release from the console by %s = %v", browser, v)
 		}
 		page, _ := c.browse(node, "root", "/hour", nil)
 		if unfolded, _, _ := strings.Cut(page, "<details>"); !strings.Contains(unfolded, "the node has started") {
@@ -200,7 +200,7 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 			}
 		}
 		if len(names) < 70 {
-			t.Errorf("only %d commands were tried", len(names))
+			t.Errorf("only %d commands were tested", len(names))
 		}
 	}, Region{"us", 1})
 }

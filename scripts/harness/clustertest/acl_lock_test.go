@@ -48,14 +48,14 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 			}
 		}
 		if v := locker.Do("LOCK.TOP", "BY", "HELD", "CLIENT", secret[:3]); len(v.Elems) != 0 {
-			t.Errorf("LOCK.TOP searches values: %v", v)
+			t.Errorf("LOCK.TOP matched a value that the user may not read: %v", v)
 		}
 		if v := admin.Do("LOCK.TOP", "BY", "HELD", "CLIENT", secret[:3]); len(v.Elems) != 1 {
 			t.Errorf("LOCK.TOP does not find phonon's lock by its owner: %v", v)
 		}
 		for key, offered := range map[string]bool{"data": false, "for-ever": false, "of-redis-py": true, "of-phonon.lock": true, "native": true} {
 			if page, _ := c.browse("us-1", "locker", "/lock?key="+key, nil); strings.Contains(page, secret) || strings.Contains(page, "Force release") != offered {
-				t.Errorf("the page of %s:\n%s", key, page)
+				t.Errorf("console page of %s reveals the value, or is wrong about offering a forced release:\n%s", key, page)
 			}
 		}
 
@@ -78,12 +78,12 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 		data := tokenOf("data")
 		locker.Pipeline([]string{"LOCK.RELEASE", "data", data}, []string{"SEM.RELEASE", "data", data}, []string{"LOCK.RELEASE", "native", data, "data"})
 		if admin.Do("EXISTS", "data").Int != 1 {
-			t.Error("a release has deleted data")
+			t.Error("a release deleted a plain string")
 		}
 		locker.Do("LOCK.RELEASE", "for-ever", tokenOf("for-ever"))
 		events, audit := admin.Do("EVENTS", "*", "FROM", "0"), admin.Do("LOCK.AUDIT")
 		if replyContains(events, secret) || replyContains(audit, secret) || !replyContains(events, "for-ever") || len(audit.Elems) != 2 {
-			t.Errorf("the records:\n%v\n%v", events, audit)
+			t.Errorf("EVENTS or LOCK.AUDIT reveals the value or lacks a record:\n%v\n%v", events, audit)
 		}
 		c.CheckDigests()
 	}, Region{"us", 3})
@@ -102,10 +102,10 @@ func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
 		token := fmt.Sprint(admin.Do("LOCK.ACQUIRE", "next", "worker", "1000").Elems[0].Int - 1)
 		said, _ := c.browse("us-1", "locker", "/lock", url.Values{"key": {"data"}, "token": {token}, "reason": {"why not"}})
 		if !strings.Contains(said, "not a lock") || admin.Do("EXISTS", "data").Int != 1 {
-			t.Errorf("the console takes an ordinary key: %s", said)
+			t.Errorf("the console force-released a plain string: %s", said)
 		}
 		if v := locker.Do("LOCK.FORCE", "data", token); v.Int != 1 || !replyContains(admin.Do("LOCK.AUDIT"), "s3cret") {
-			t.Errorf("LOCK.FORCE has another effect than on older nodes: %v", v)
+			t.Errorf("LOCK.FORCE = %v, want the same effect as on older nodes", v)
 		}
 		if v := locker.Do("LOCK.AUDIT"); len(v.Elems) != 1 || replyContains(v, "s3cret") {
 			t.Errorf("LOCK.AUDIT for a user without GET: %v", v)
@@ -144,7 +144,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 			tried++
 		}
 		if tried < 300 {
-			t.Errorf("only %d commands were tried", tried)
+			t.Errorf("only %d commands were tested", tried)
 		}
 
 		session := admin.Do("SESSION.OPEN", "600000", "NAME", "importer").Str
@@ -156,7 +156,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 			"/references": "totals", "/resource?name=totals": "counter",
 		} {
 			if page, _ := c.browse("us-1", "viewer", path, nil); !strings.Contains(page, want) || strings.Contains(page, "NOPERM") {
-				t.Errorf("%s lacks %q, or is refused:\n%s", path, want, page)
+				t.Errorf("%s lacks %q, or shows NOPERM:\n%s", path, want, page)
 			}
 		}
 	}, Region{"us", 1})

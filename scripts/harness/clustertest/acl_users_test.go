@@ -62,10 +62,10 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 				}
 			}
 			if v := bob.Do("LOCK.LIST", "0"); !strings.HasPrefix(v.Str, "NOPERM ") {
-				t.Errorf("%s: bob sees the locks of all: %v", node, v)
+				t.Errorf("%s: LOCK.LIST as bob = %v, want NOPERM", node, v)
 			}
 			if v := bob.Do("KEYS", "*"); len(v.Elems) != 1 || v.Elems[0].Str != "a" {
-				t.Errorf("%s: bob sees %v", node, v)
+				t.Errorf("%s: KEYS as bob = %v, want only a", node, v)
 			}
 		}
 		for _, node := range c.Names() {
@@ -73,7 +73,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		}
 		log := c.Client(c.Leader("eu"))
 		if v := log.Do("ACL", "LOG"); !hasElement(v, "lua") || !hasElement(v, "bob") {
-			t.Errorf("the leader does not log what scripts were denied: %v", v)
+			t.Errorf("the leader's ACL LOG lacks the denials in scripts: %v", v)
 		}
 		log.Close()
 
@@ -83,13 +83,13 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		defer bob.Close()
 		bob.Do("AUTH", "bob", "pw")
 		if v := bob.Do("EVAL", known, "1", "a", "me"); !strings.HasPrefix(v.Str, "NOPERM ") {
-			t.Errorf("a lock is released without the right to DEL: %v", v)
+			t.Errorf("release script without permission for DEL = %v, want NOPERM", v)
 		}
 		if v := admin.Do("ACL", "SETUSER", "bob", "+del"); v.IsError() {
 			t.Fatal(v)
 		}
 		if v := bob.Do("EVAL", known, "1", "a", "me"); v.Int != 1 {
-			t.Errorf("the lock is not released: %v", v)
+			t.Errorf("release script with permission for DEL = %v, want 1", v)
 		}
 
 		for _, node := range c.Names() { // users must be loaded before the first client connects
@@ -99,12 +99,12 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		c.WaitReady(c.Names()...)
 		admin = c.Client("eu-1")
 		if v := admin.Do("ACL", "DELUSER", "bob"); v.Int != 1 {
-			t.Errorf("bob is deleted: %v", v)
+			t.Errorf("ACL DELUSER bob = %v, want 1", v)
 		}
 		for _, node := range c.Names() {
 			client := c.Client(node)
 			if v := client.Do("AUTH", "bob", "pw"); !v.IsError() {
-				t.Errorf("%s: bob logs in after he was deleted: %v", node, v)
+				t.Errorf("%s: AUTH as the deleted user = %v, want an error", node, v)
 			}
 			client.Close()
 		}
@@ -143,7 +143,7 @@ func TestBootstrapWithUsersFileToleratesSlowStart(t *testing.T) {
 		client := c.Client("eu-1")
 		defer client.Close()
 		if v := client.Do("AUTH", "app", "pw"); v.Str != "OK" {
-			t.Errorf("the user of the file does not log in: %v", v)
+			t.Errorf("AUTH as a user from the users file = %v, want OK", v)
 		}
 	}, Region{Name: "eu", Nodes: 3})
 }
@@ -196,7 +196,7 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 					continue
 				}
 				if v := admin.Do(append([]string{"ACL", "DRYRUN", "nobody"}, call...)...); v.Str == "OK" != slices.Contains([]string{"auth", "hello", "quit", "reset"}, name) {
-					t.Errorf("a user without rights: %q: %v", call, v)
+					t.Errorf("ACL DRYRUN without permissions: %q = %v", call, v)
 				}
 				if v := admin.Do(append([]string{"ACL", "DRYRUN", "tenant"}, call...)...); v.Str == "OK" {
 					open = append(open, name)
@@ -208,7 +208,7 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 		}
 		visit(admin.Do("COMMAND").Elems)
 		if slices.Sort(open); !slices.Equal(open, harmless) {
-			t.Errorf("a tenant may use\n%s", strings.Join(open, " "))
+			t.Errorf("commands allowed to a tenant differ from harmless:\n%s", strings.Join(open, " "))
 		}
 	}, Region{Name: "eu", Nodes: 1})
 }

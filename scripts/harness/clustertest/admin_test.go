@@ -86,7 +86,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 			}
 		}
 		if voters < 3 {
-			t.Errorf("group %s has %d voters", g.Group, voters)
+			t.Errorf("group %s has %d voters, want at least 3", g.Group, voters)
 		}
 	}
 	for _, name := range []string{"", "east"} {
@@ -101,7 +101,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 		}
 	}
 	if _, err := admin.Digest(context.Background(), "nosuch"); err == nil || !strings.Contains(err.Error(), "only system, east, west") {
-		t.Errorf("digest of no group: %v", err)
+		t.Errorf("Digest of an unknown group = %v, want an error that lists the groups", err)
 	}
 }
 
@@ -124,8 +124,8 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 			}
 		}
 		c.Crash("east-1")
-		c.Wait("leaders", func() bool { return c.Leader("east") != "" && c.Leader("system") != "" })
-		c.Wait("gossip to find out", func() bool {
+		c.Wait("leaders of east and system", func() bool { return c.Leader("east") != "" && c.Leader("system") != "" })
+		c.Wait("gossip to report east-1 as dead", func() bool {
 			members, err := admin.Members(ctx)
 			i := slices.IndexFunc(members, func(m client.Member) bool { return m.ID == "east-1" })
 			return err == nil && members[i].Status == "dead"
@@ -140,7 +140,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 				if r.Node == "east-1" {
 					down++
 					if r.State != "unreachable" || r.Lag != -1 || r.LastContact != -1 {
-						t.Errorf("replica %+v of a node that is down", r)
+						t.Errorf("replica on the crashed node = %+v, want unreachable", r)
 					}
 				}
 			}
@@ -177,11 +177,11 @@ func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 					all[section] = map[string]string{}
 				case isField && section != "" && !strings.ContainsAny(value, "\r\n"):
 					if _, twice := all[section][key]; twice {
-						t.Errorf("INFO %v: %s is there twice", args, key)
+						t.Errorf("INFO %v: duplicate field %s", args, key)
 					}
 					all[section][key] = value
 				default:
-					t.Errorf("INFO %v: %q is no line of INFO", args, line)
+					t.Errorf("INFO %v: malformed line %q", args, line)
 				}
 			}
 			return all
@@ -204,21 +204,21 @@ func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 			}
 			one := parse(strings.ToUpper(section))
 			if len(one) != 1 || len(one[section]) < len(fields) {
-				t.Errorf("INFO %s has %v", section, one)
+				t.Errorf("INFO %s = %v, want only that section", section, one)
 			}
 		}
 		if got := full["keyspace"]; got["db0"] != "keys=1,expires=0,avg_ttl=0" || got["db3"] != "keys=2,expires=1,avg_ttl=100000" || len(got) != 2 {
 			t.Errorf("keyspace: %v", got)
 		}
 		if r, e := full["replication"]["role"], full["cluster"]["cluster_enabled"]; r != "master" || e != "0" {
-			t.Errorf("the role is %q, cluster_enabled %q: clients must take it for one server", r, e)
+			t.Errorf("role = %q, cluster_enabled = %q; want master and 0, as on a standalone server", r, e)
 		}
 		usual := parse()
 		if usual["commandstats"] != nil || usual["keyspace"] == nil || len(parse("default")) != len(usual) || len(parse("all")) != len(full) {
-			t.Errorf("INFO has %d sections of %d", len(usual), len(full))
+			t.Errorf("default INFO has %d of %d sections, want keyspace but not commandstats", len(usual), len(full))
 		}
 		if two := parse("server", "memory"); len(two) != 2 {
-			t.Errorf("INFO of two sections has %d", len(two))
+			t.Errorf("INFO server memory has %d sections, want 2", len(two))
 		}
 		if none := parse("nosuch"); len(none) != 0 {
 			t.Errorf("INFO nosuch: %v", none)
@@ -235,7 +235,7 @@ func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 		cl := c.Client("east-1")
 		for _, args := range [][]string{{"SET", "k", "v"}, {"GET", "k"}, {"XLEN", "s"}, {"DBSIZE"}, {"PHONON.GROUPS"}, {"PHONON.STATUS"}} {
 			if v := cl.Do(args...); !strings.HasPrefix(v.Str, "LOADING ") {
-				t.Errorf("%v on a node without a cluster: %+v", args, v)
+				t.Errorf("%v before the cluster has formed = %+v, want LOADING", args, v)
 			}
 		}
 		if v := cl.Do("INFO"); !strings.Contains(v.Str, "loading:1") {
@@ -273,7 +273,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 		}
 		const oom = "OOM command not allowed when used memory > 'maxmemory'."
 		limit("1kb")
-		c.Wait("the memory to be full", func() bool { return cl.Do("SET", "a", "2").Str == oom })
+		c.Wait("writes to fail with OOM", func() bool { return cl.Do("SET", "a", "2").Str == oom })
 		for _, step := range [][2]string{
 			{"GET a", "1"}, {"INCR n", oom}, {"MSET a 1 b 2", oom}, {"EXPIRE a 100", ""}, {"MULTI", "OK"}, {"GET a", "QUEUED"}, {"SET a 3", oom},
 			{"EXEC", "EXECABORT Transaction discarded because of previous errors."}, {"DEL a", ""}, {"GET a", ""},
@@ -288,7 +288,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 		for _, want := range []string{"EXECABORT Transaction discarded because of: " + oom, ""} {
 			far.Do("MULTI")
 			if v := far.Do("SET", "a", "2"); v.Str != "QUEUED" {
-				t.Errorf("queued at another node: %+v", v)
+				t.Errorf("SET in MULTI on another node = %+v, want QUEUED", v)
 			}
 			if v := far.Do("EXEC"); v.Str != want {
 				t.Errorf("EXEC at another node: %+v, want %q", v, want)
@@ -297,7 +297,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 		}
 		limit("0")
 		if v := cl.Do("SET", "a", "2"); v.IsError() {
-			t.Errorf("without a limit: %+v", v)
+			t.Errorf("SET without maxmemory = %+v, want OK", v)
 		}
 	}, twoByTwo...)
 }
@@ -351,14 +351,14 @@ func TestClusterCommandsDescribeTopology(t *testing.T) {
 				if strings.Contains(words[2], "master") {
 					masters++
 				} else if len(words[3]) != 40 || len(words) != 8 {
-					t.Errorf("CLUSTER NODES: a replica is %q", line)
+					t.Errorf("CLUSTER NODES: malformed replica line %q", line)
 				}
 				if strings.HasPrefix(words[2], "myself,") {
 					mine = words[0]
 				}
 			}
 			if masters != 2 || mine != id || len(id) != 40 {
-				t.Errorf("%s: %d masters, I am %q and %q", name, masters, mine, id)
+				t.Errorf("%s: %d masters, want 2; myself is %q, MYID is %q", name, masters, mine, id)
 			}
 			slots, shards := cl.Do("CLUSTER", "SLOTS").Elems, cl.Do("CLUSTER", "SHARDS").Elems
 			if len(slots) != 2 || len(shards) != 2 {

@@ -52,7 +52,7 @@ func (c *Cluster) restoreInto(what, via string, spread bool, regions ...Region) 
 	defer fresh.Close()
 	for i := range 20 { // in all regions
 		if v := fresh.Do("LOCK.ACQUIRE", fmt.Sprint(what, i), "me", "1000"); len(v.Elems) == 0 || v.Elems[0].Int <= lost || v.Elems[0].Int >= 1<<53 {
-			c.t.Errorf("%s: token %+v after %d", what, v, lost)
+			c.t.Errorf("%s: grant %+v, want a token above %d", what, v, lost)
 		}
 	}
 	next.CheckDigests()
@@ -100,7 +100,7 @@ func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 		var ended sync.Map
 		c.Fatal = func(node string, _ error) { ended.Store(node, true) }
 		c.region(client, "REMOVE", "east", "FORCE")
-		c.Wait("the nodes of the old region have left", func() bool {
+		c.Wait("the old region's nodes to exit", func() bool {
 			_, first := ended.Load("east-1")
 			_, second := ended.Load("east-2")
 			return first && second

@@ -84,13 +84,13 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v := <-waits; !strings.HasPrefix(v.Str, "LOADING") {
-			t.Errorf("the client that has waited for an element got %+v", v)
+			t.Errorf("blocked BLPOP = %+v, want LOADING", v)
 		}
 		if got.Kept != 2 || len(got.Places) != 2 || got.Places[0].Deleted+got.Places[1].Deleted != 2 || got.Places[0].Stored+got.Places[1].Stored != keys {
 			t.Errorf("%+v", got)
 		}
 		if v := admin.Do("DBSIZE"); int(v.Int) != keys+2 { // two locks are held
-			t.Errorf("%d keys", v.Int)
+			t.Errorf("DBSIZE = %d, want the restored keys and two locks", v.Int)
 		}
 		for key, want := range map[string]string{"key-1": "1xxx", "key-2": "mine", "key-more": "text", "other": "", "released since": ""} {
 			if v := admin.Do("GET", key); !strings.HasPrefix(v.Str, want) || (v.Str == "") != (want == "") {
@@ -98,10 +98,10 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 			}
 		}
 		if v := admin.Do("LOCK.CHECK", "leased", fmt.Sprint(held)); v.Int == 0 {
-			t.Error("the lock is lost")
+			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
 		if v := admin.Do("LOCK.ACQUIRE", "another", "me", "1000"); v.Elems[0].Int <= held {
-			t.Errorf("token %d after %d", v.Elems[0].Int, held)
+			t.Errorf("token %d is not above the earlier token %d", v.Elems[0].Int, held)
 		}
 
 		admin.Do("MSET", "key-1", "a", "other", "b")
@@ -171,8 +171,8 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 					"the leader dies": func() { c.Crash("solo-2") },
 				}[fault], "solo-2", "solo-3")
 				cancel()
-				c.Wait("the restore ends", func() bool { v := admin.Do("PHONON.RESTORE", "STATE"); return !v.IsError() && v.Field("id").Str == "" })
-				c.Wait("the keys are open", func() bool { return !admin.Do("GET", "a").IsError() })
+				c.Wait("the restore to finish", func() bool { v := admin.Do("PHONON.RESTORE", "STATE"); return !v.IsError() && v.Field("id").Str == "" })
+				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "a").IsError() })
 				keys := admin.Do("DBSIZE").Int
 				if outcomes[keys]++; keys != 3 && keys != 60 || !pending && (keys == 60) != (err == nil) {
 					t.Fatalf("%s at request %d: %d keys; pending %v, %v", fault, at, keys, pending, err)
@@ -226,7 +226,7 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 			return nil
 		})
 		if n, popped := admin.Do("GET", "n").Str, <-waits; err != nil || n != "2" || len(popped.Elems) != 2 {
-			t.Errorf("%v; n is %s; the waiter got %+v", err, n, popped)
+			t.Errorf("Replace = %v, n = %s, BLPOP = %+v; want nil, 2 and an element", err, n, popped)
 		}
 	})
 }
@@ -261,7 +261,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 			r := &inPlaceRestore{Cluster: c, file: file, prefix: "key-"}
 			damage := func() {
 				use(1)
-				c.Wait("there is room", func() bool { return !admin.Do("SET", "key-1", "damaged").IsError() })
+				c.Wait("writes to be accepted again", func() bool { return !admin.Do("SET", "key-1", "damaged").IsError() })
 			}
 			damage()
 			for _, n := range []int64{limit - 1<<10, limit + 1<<20} {
@@ -353,7 +353,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				}
 				defer cl.Close()
 				_, _, err = (&backup.Job{Client: cl}).Replace(context.Background(), bytes.NewReader(file), "w:", false, backup.Unsaved)
-				c.Wait("the keys are open", func() bool { return !admin.Do("GET", "w:1").IsError() })
+				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "w:1").IsError() })
 				got := admin.Do("GET", "w:1").Str + " " + admin.Do("GET", "w:2").Str
 				if outcomes[fmt.Sprint(err)]++; !lost.Load() || got != "damaged damaged" || err == nil {
 					t.Errorf("lags from %s, lost at %s: %s, %v", lagsFrom, lostAt, got, err)
@@ -441,7 +441,7 @@ func TestConcurrentRestoresInPlace(t *testing.T) {
 			}
 			working.Wait()
 			if v := admin.Do("DBSIZE"); v.Int != 60 || errs[0] != nil && errs[1] != nil {
-				t.Errorf("the second begins %d ms later: %+v; %v; %v", 2*late, v, errs[0], errs[1])
+				t.Errorf("restores %d ms apart: DBSIZE = %+v, want 60; errors: %v and %v", 2*late, v, errs[0], errs[1])
 				if _, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-3"); err != nil {
 					t.Fatal(err)
 				}

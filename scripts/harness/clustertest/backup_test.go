@@ -51,7 +51,7 @@ func (c *Cluster) checkFilled(client *Client, keys int) {
 	c.t.Helper()
 	for i := range keys {
 		if v := client.Do("GET", fmt.Sprint("key-", i)); !strings.HasPrefix(v.Str, fmt.Sprint(i, "xxx")) {
-			c.t.Errorf("key %d: %.20q", i, v.Str)
+			c.t.Errorf("GET key-%d = %.20q, want the value that fill wrote", i, v.Str)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 			t.Fatalf("%+v, %v", s, err)
 		}
 		if at := old.Do("PHONON.STATUS").Field("last_backup").Int; at != s.TimeMs/1000 {
-			t.Errorf("the cluster says that the last backup was made at %d, want %d", at, s.TimeMs/1000)
+			t.Errorf("last_backup = %d, want %d", at, s.TimeMs/1000)
 		}
 		lost := old.Do("LOCK.ACQUIRE", "after", "me", "60000").Elems[0].Int // a token granted after the backup
 
@@ -102,18 +102,18 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		to.checkFilled(fresh, keys)
 		for _, lock := range []string{"timed", "leased"} {
 			if v := fresh.Do("LOCK.ACQUIRE", lock, "other", "1000"); v.Kind == resp.Array {
-				t.Errorf("lock %s was given away: %+v", lock, v)
+				t.Errorf("restored lock %s was granted to another owner: %+v", lock, v)
 			}
 		}
 		if v := fresh.Do("LOCK.CHECK", "timed", fmt.Sprint(held)); v.Int == 0 {
 			t.Error("the holder's token is no longer valid")
 		}
 		if v := fresh.Do("LOCK.ACQUIRE", "new", "me", "1000").Elems[0].Int; v <= lost {
-			t.Errorf("token %d after %d", v, lost)
+			t.Errorf("token %d is not above the earlier token %d", v, lost)
 		}
-		to.Wait("the lock of the session is free", func() bool { return fresh.Do("LOCK.ACQUIRE", "leased", "other", "1000").Kind == resp.Array })
+		to.Wait("the restored session's lock to expire", func() bool { return fresh.Do("LOCK.ACQUIRE", "leased", "other", "1000").Kind == resp.Array })
 		if _, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); begun || err == nil || !strings.Contains(err.Error(), "the cluster is not empty") {
-			t.Errorf("restored twice: %v", err)
+			t.Errorf("second Restore = %v, want an error that the cluster is not empty", err)
 		}
 		to.CheckDigests()
 	})
@@ -171,12 +171,12 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 			t.Fatal(v.Str)
 		}
 		if v := fresh.Do("DBSIZE"); v.Int != 0 {
-			t.Errorf("%d keys after the cancel", v.Int)
+			t.Errorf("DBSIZE after CANCEL = %d, want 0", v.Int)
 		}
 		half()
 		to.Crash("solo-2") // the restore's ID is replicated, so it survives a restart
 		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they shut out clients during the restore: solo-2") {
-			t.Errorf("with a node down: %v", err)
+			t.Errorf("Restore with a node down = %v, want an error that names solo-2", err)
 		}
 		to.Start("solo-2")
 		to.WaitReady("solo-2")
@@ -188,7 +188,7 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 			t.Errorf("%d keys, want %d", v.Int, s.Keys())
 		}
 		if v := fresh.Do("LLEN", "list"); v.Int != 2 {
-			t.Errorf("the list has %d elements", v.Int)
+			t.Errorf("LLEN list = %d, want 2", v.Int)
 		}
 		to.CheckDigests()
 	})
@@ -229,7 +229,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 			cancelled := make(chan string, 1)
 			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
 				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
-					t.Errorf("a backup during the restore: %v", err)
+					t.Errorf("backup during a restore = %v, want an incomplete-data error", err)
 				}
 				go func() { cancelled <- fresh.Do("PHONON.RESTORE", "CANCEL").Str }()
 			}}
@@ -276,7 +276,7 @@ func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 			}
 			wg.Wait()
 			if (errs[0] == nil) == (errs[1] == nil) {
-				t.Errorf("the second begins %d ms later: %v; %v", 5*late, errs[0], errs[1])
+				t.Errorf("restores %d ms apart returned %v and %v, want exactly one to succeed", 5*late, errs[0], errs[1])
 			}
 			if keys, list := fresh.Do("DBSIZE"), fresh.Do("LLEN", "list"); keys.Int != s.Keys() || list.Int != 2 {
 				t.Errorf("%d keys, want %d; the list has %d elements %s", keys.Int, s.Keys(), list.Int, keys.Str)
@@ -316,7 +316,7 @@ func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 			t.Errorf("%+v, %v: want the keys of the first region as they were, and none of the second", s, err)
 		}
 		if keys != c.fill(client, 100_000) {
-			t.Fatal("the keys are not back")
+			t.Fatal("fill wrote a different number of keys")
 		}
 		c.Transfer("east", "east-1")
 		file = hookedBuffer{f: func() { c.Crash("east-1") }}

@@ -70,7 +70,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		expect := func(when, want string) {
 			t.Helper()
 			if got := w.got(); got != want {
-				t.Errorf("%s: written %q, want %q", when, got, want)
+				t.Errorf("%s: executed %q, want %q", when, got, want)
 			}
 		}
 		for i, name := range strings.Fields("a b a c") {
@@ -79,7 +79,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 			}
 		}
 		if r, ok := cache.Get("b"); !ok || !slices.Equal(r, record{"1"}) {
-			t.Errorf("b is %v, %t", r, ok)
+			t.Errorf("Get(b) = %v, %t; want [1], true", r, ok)
 		}
 		expect("with room", "")
 		if err := cache.Set(ctx, "d", record{"4"}); err != nil {
@@ -87,17 +87,17 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		}
 		expect("with one too many", "a:0+2")
 		if _, ok := cache.Get("a"); ok || cache.Len() != 3 {
-			t.Errorf("a is there: %t; %d are", ok, cache.Len())
+			t.Errorf("after eviction: a cached = %t, Len = %d; want false, 3", ok, cache.Len())
 		}
 		if all := slices.Sorted(maps.Keys(maps.Collect(cache.All()))); !slices.Equal(all, []string{"b", "c", "d"}) {
-			t.Errorf("there are %v", all)
+			t.Errorf("cached records = %v, want [b c d]", all)
 		}
 		for range 13 { // b is used, c and d are not
 			time.Sleep(time.Second)
 			cache.Get("b")
 		}
 		if got := w.got(); got != "c:3 d:4" && got != "d:4 c:3" {
-			t.Errorf("after the soft session: %q", got)
+			t.Errorf("executed after the soft expiry: %q, want c:3 and d:4", got)
 		}
 		for range 20 {
 			time.Sleep(time.Second)
@@ -115,7 +115,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 			t.Error(err)
 		}
 		if err := cache.Set(ctx, "f", record{"6"}); !errors.Is(err, client.ErrClosed) {
-			t.Errorf("set after the end: %v", err)
+			t.Errorf("Set after Close = %v, want ErrClosed", err)
 		}
 		if err := p.Close(ctx); err != nil {
 			t.Error(err)
@@ -140,16 +140,16 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := cache.Expire(ctx, "a"); !errors.Is(err, full) {
-			t.Errorf("expired with %v", err)
+			t.Errorf("Expire = %v, want the error of Execute", err)
 		}
 		time.Sleep(10 * time.Second)
 		w.set(nil)
 		time.Sleep(4 * time.Second)
 		if got := w.got(); got != "a:1" {
-			t.Errorf("written %q", got)
+			t.Errorf("executed records = %q", got)
 		}
 		if len(w.errs) == 0 || w.errs[0] != "a: the database is full" {
-			t.Errorf("told %q", w.errs)
+			t.Errorf("OnError calls = %q, want the error of Execute for record a", w.errs)
 		}
 
 		if err := cl.Redis().Set(ctx, client.DefaultPrefix+"b", "no JSON", 0).Err(); err != nil {
@@ -160,14 +160,14 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 		}
 		began := time.Now()
 		if err := cache.Expire(ctx, "b"); err == nil || !strings.Contains(err.Error(), "the record of phonon_b") || time.Since(began) > time.Second {
-			t.Errorf("a record that cannot be read, after %v: %v", time.Since(began), err)
+			t.Errorf("Expire of an undecodable record returned after %v with %v, want an immediate error", time.Since(began), err)
 		}
 		cl.Redis().Del(ctx, client.DefaultPrefix+"b")
 		if err := cache.Close(ctx); err != nil {
 			t.Error(err)
 		}
 		if got := w.got(); got != "b:2" {
-			t.Errorf("written %q", got)
+			t.Errorf("executed records = %q", got)
 		}
 		if err := p.Close(ctx); err != nil {
 			t.Error(err)
@@ -198,7 +198,7 @@ func TestCacheCloseWaitsForExecute(t *testing.T) {
 		}
 		<-began
 		if err := errors.Join(cache.Close(ctx), p.Close(ctx)); err != nil || !stored {
-			t.Errorf("stored: %t, %v", stored, err)
+			t.Errorf("Execute finished = %t, Close = %v; want true, nil", stored, err)
 		}
 	}, twoByTwo...)
 }

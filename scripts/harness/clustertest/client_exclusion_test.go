@@ -34,7 +34,7 @@ func (r *exclusionChecker) enter(kind, key string, n int, token uint64) (leave f
 	switch kind {
 	case "exclusive":
 		if r.writers[key]+r.readers[key] > 0 {
-			problem("%s: a writer with token %d beside %d writers and %d readers", key, token, r.writers[key], r.readers[key])
+			problem("%s: a writer with token %d overlaps %d writers and %d readers", key, token, r.writers[key], r.readers[key])
 		}
 		if token <= r.token[key] {
 			problem("%s: token %d after %d", key, token, r.token[key])
@@ -43,7 +43,7 @@ func (r *exclusionChecker) enter(kind, key string, n int, token uint64) (leave f
 		r.writers[key]++
 	case "shared":
 		if r.writers[key] > 0 {
-			problem("%s: a reader with token %d beside a writer", key, token)
+			problem("%s: a reader with token %d overlaps a writer", key, token)
 		}
 		if token <= r.token[key] {
 			problem("%s: a reader's token %d after %d", key, token, r.token[key])
@@ -51,7 +51,7 @@ func (r *exclusionChecker) enter(kind, key string, n int, token uint64) (leave f
 		r.readers[key]++
 	case "permits":
 		if r.permits[key]+n > permitLimit {
-			problem("%s: %d permits and %d more", key, r.permits[key], n)
+			problem("%s: %d permits held and %d more granted, above the limit", key, r.permits[key], n)
 		}
 		r.permits[key] += n
 	}
@@ -139,7 +139,7 @@ func holdersExclude(t *testing.T, seed uint64) {
 		}
 		t.Logf("%d grants, %d of them lost while they were held", r.grants, r.lost)
 		if r.grants == 0 {
-			t.Error("nothing was tried")
+			t.Error("no operation succeeded, so nothing was checked")
 		}
 	}, twoByTwo...)
 }

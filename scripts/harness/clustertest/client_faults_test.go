@@ -109,11 +109,11 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 		}
 		s.heal()
 		if got == 0 || gaveUp == 0 {
-			t.Errorf("got it %d times, gave it up %d times", got, gaveUp)
+			t.Errorf("%d acquisitions succeeded and %d were abandoned, want some of each", got, gaveUp)
 		}
 		watcher := c.Client("east-1")
 		defer watcher.Close()
-		c.Wait("all to be free", func() bool {
+		c.Wait("the session to hold nothing", func() bool {
 			owns := watcher.Do("SESSION.INFO", p.ID()).Field("owns")
 			return len(owns.Elems) == 0
 		})
@@ -177,19 +177,19 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 		if _, err := client.NewCache(p, update, client.CacheOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		c.Wait("all to be completed", func() bool {
+		c.Wait("all completions to be executed", func() bool {
 			keys, err := cl.Redis().Keys(context.Background(), "*").Result()
 			return err == nil && len(keys) == 0
 		})
 		p.Close(context.Background())
 		for id := range taken {
 			if s.ids[id] != 1 {
-				t.Errorf("update %s was stored %d times", id, s.ids[id])
+				t.Errorf("update %s was stored %d times, want 1", id, s.ids[id])
 			}
 		}
 		for id := range s.ids {
 			if !taken[id] {
-				t.Errorf("update %s was refused, and stored", id)
+				t.Errorf("update %s was stored although Set rejected it", id)
 			}
 		}
 		t.Logf("%d updates in %d generations, %d executed again", len(taken), len(slices.Concat(s.stored["user.0"], s.stored["user.1"], s.stored["user.2"], s.stored["user.3"], s.stored["user.4"])), s.again)
@@ -224,10 +224,10 @@ func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if n := executed.Load(); n < 80 || n > 120 {
-			t.Errorf("%d updates are written after 15 s, not those of the first 10", n)
+			t.Errorf("%d updates were executed after 15 s, want about 100 (the first 10 s)", n)
 		}
 		if n, err := r.Count(ctx); n == 0 || err != nil {
-			t.Errorf("the reference of the application is gone: %v", err)
+			t.Errorf("the application's reference was released: %v", err)
 		}
 		if err := cache.Close(ctx); err != nil {
 			t.Error(err)
@@ -295,10 +295,10 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		outage(6500 * time.Millisecond)
 		time.Sleep(ttl)
 		if l.Context().Err() != nil || p.Err() != nil {
-			t.Errorf("lost in a short outage: %v", p.Err())
+			t.Errorf("lock or session lost in a short outage: %v", p.Err())
 		}
 		if !errors.Is(context.Cause(forced.Context()), client.ErrLost) {
-			t.Errorf("taken by force in an outage: %v", context.Cause(forced.Context()))
+			t.Errorf("cause for the lock forced during the outage = %v, want ErrLost", context.Cause(forced.Context()))
 		}
 		mu.Lock()
 		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:14] != "jeopardy false" {
@@ -308,14 +308,14 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		mu.Unlock()
 		outage(11 * time.Second)
 		if !errors.Is(context.Cause(l.Context()), client.ErrSessionLost) {
-			t.Errorf("the lock: %v", context.Cause(l.Context()))
+			t.Errorf("cause for the lock after a long outage = %v, want ErrSessionLost", context.Cause(l.Context()))
 		}
 		<-closed
 		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:4] != "lost" {
 			t.Errorf("the callbacks were called with %q", events)
 		}
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrSessionLost) {
-			t.Errorf("released: %v", err)
+			t.Errorf("Unlock after the session was lost = %v, want ErrSessionLost", err)
 		}
 		next, err := cl.OpenProcess(ctx, client.ProcessOptions{})
 		if err != nil {
@@ -323,7 +323,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		}
 		again, err := next.TryLock(ctx, key, client.LockOptions{})
 		if err != nil || again.Token() <= l.Token() {
-			t.Errorf("the next process: %v", err)
+			t.Errorf("TryLock by a new process = %v, want a grant with a higher token", err)
 		}
 		over, cancel := context.WithCancel(ctx)
 		cancel()
@@ -331,7 +331,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 			t.Error(err)
 		}
 		if held := lockOwner(operator, key); held != "" {
-			t.Errorf("%s holds the lock of a process that was closed when the program was to end", held)
+			t.Errorf("%s still holds the lock after Close with a cancelled context", held)
 		}
 	}, twoByTwo...)
 }
@@ -355,13 +355,13 @@ func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		if p.Err() != nil {
-			t.Fatalf("lost while the pool is busy: %v", p.Err())
+			t.Fatalf("session lost while the connection pool is busy: %v", p.Err())
 		}
 		for _, name := range []string{"east-1", "east-2"} {
 			c.Net.Cut("process", name)
 			time.Sleep(20 * time.Second)
 			if l.Context().Err() != nil {
-				t.Fatalf("lost with %s: %v", name, context.Cause(l.Context()))
+				t.Fatalf("lock lost while %s is unreachable: %v", name, context.Cause(l.Context()))
 			}
 			c.Net.Heal("process", name)
 		}
@@ -394,14 +394,14 @@ func TestClientCloseStopsProcessesAndWaiters(t *testing.T) {
 		cl.Close()
 		began := time.Now()
 		if err := <-waited; !errors.Is(err, client.ErrSessionLost) {
-			t.Errorf("the call that waited: %v", err)
+			t.Errorf("blocked Lock = %v, want ErrSessionLost", err)
 		}
 		<-l.Context().Done()
 		if since := time.Since(began); since > time.Second {
-			t.Errorf("lost after %v", since)
+			t.Errorf("the lock's context was cancelled after %v, want at most 1s", since)
 		}
 		if err := p.Close(ctx); err == nil {
-			t.Error("a session was closed without a connection")
+			t.Error("Process.Close on a closed client succeeded, want an error")
 		}
 	}, twoByTwo...)
 }

@@ -322,13 +322,13 @@ func TestFlushBehindOlderCompletionReturns(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
 		if err := w.ExpireAll(ctx); err != nil {
-			t.Errorf("another process has executed the record: %v", err)
+			t.Errorf("ExpireAll after another process executed the record = %v, want nil", err)
 		}
 
 		token = block("second")
 		w.set("a", "2")
 		if err := w.ExpireAll(ctx); !errors.Is(err, client.ErrPending) || ctx.Err() != nil {
-			t.Errorf("the older executor hangs: %v", err)
+			t.Errorf("ExpireAll behind a hung executor = %v, want ErrPending", err)
 		}
 		w.do("REF.DONE", "phonon_a", token)
 		if w.flush(); stored.got() != "a:2" {
@@ -382,15 +382,15 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{Size: 3})
 		defer w.cl.Close()
 		if err := w.Set(ctx, "a", record{"\xff"}); !errors.Is(err, client.ErrRecord) || w.Len() != 0 {
-			t.Errorf("a string that JSON would change: %v", err)
+			t.Errorf("Set of invalid UTF-8 = %v, want ErrRecord", err)
 		}
 		w.set("large", strings.Repeat("x", 16<<20))
 		w.set("small", "1")
 		if err := w.ExpireAll(ctx); !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), "resp.max_bulk") {
-			t.Errorf("a record above the limit: %v", err)
+			t.Errorf("ExpireAll with an oversized record = %v, want ErrRecord", err)
 		}
 		if left := slices.Collect(maps.Keys(maps.Collect(w.All()))); !slices.Equal(left, []string{"large"}) || stored.got() != "small:1" {
-			t.Errorf("left are %q", left)
+			t.Errorf("remaining updates = %q, want only large", left)
 		}
 		w.set("b", "2")
 		w.set("c", "3")
@@ -479,7 +479,7 @@ func TestOnCompletionSurvivesALostSession(t *testing.T) {
 		cl.Do(ctx, "REF.ACQUIRE", "doc", "dead", "SESSION", session)
 		c.Wait("the completion to be done", func() bool { return cl.Redis().DBSize(ctx).Val() == 0 })
 		if calls.Load() != 2 || p.Err() != nil {
-			t.Errorf("%d calls, the process has ended with %v", calls.Load(), p.Err())
+			t.Errorf("%d callback calls, process error %v; want 2, nil", calls.Load(), p.Err())
 		}
 	}, twoByTwo...)
 }
@@ -528,7 +528,7 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 			w.flush()
 		}()
 		if w.flush(); len(s.ids) != 11 {
-			t.Errorf("stored %v", s.ids)
+			t.Errorf("stored updates = %v, want 11", s.ids)
 		}
 	}, twoByTwo...)
 }
@@ -578,7 +578,7 @@ func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
 		w.do("ACL", "SETUSER", "default", "resetkeys", "~views.*", "~phonon_views.*")
 		w.set("own", "2")
 		if w.flush(); stored.got() != "left:1 own:2" {
-			t.Error("not both records are stored")
+			t.Error("want both records stored, left before own")
 		}
 	}, twoByTwo...)
 }

@@ -157,7 +157,7 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 		<-first.Context().Done()
 		knew := time.Now()
 		if !errors.Is(context.Cause(first.Context()), client.ErrSessionLost) {
-			t.Errorf("it ended with %v", context.Cause(first.Context()))
+			t.Errorf("cause of the lock's context = %v, want ErrSessionLost", context.Cause(first.Context()))
 		}
 		second := <-got
 		if since := time.Since(died); since > 6*time.Second {
@@ -173,7 +173,7 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 			t.Error(err)
 		}
 		if err := first.Unlock(ctx); !errors.Is(err, client.ErrSessionLost) && !errors.Is(err, client.ErrNotApplied) {
-			t.Errorf("the lost lock was released: %v", err)
+			t.Errorf("Unlock of the lost lock = %v, want ErrSessionLost or ErrNotApplied", err)
 		}
 		a.Close(shortContext(t))
 		if err := b.Close(ctx); err != nil {
@@ -207,12 +207,12 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		check(err)
 		short, cancel := context.WithTimeout(ctx, 2*time.Second)
 		if _, err := p.Lock(short, "{r}k", client.LockOptions{}); err != context.DeadlineExceeded {
-			t.Errorf("a cancelled wait: %v", err)
+			t.Errorf("Lock with an expiring context = %v, want DeadlineExceeded", err)
 		}
 		cancel()
 		check(l.Unlock(ctx))
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLost) {
-			t.Errorf("released twice: %v", err)
+			t.Errorf("second Unlock = %v, want ErrLost", err)
 		}
 		time.Sleep(time.Second)
 		l, err = p.TryLock(ctx, "{r}k", client.LockOptions{})
@@ -274,14 +274,14 @@ func TestGoClientLockLifecycle(t *testing.T) {
 			return ctx.Err()
 		})
 		if !errors.Is(err, client.ErrLost) || !errors.Is(err, context.Canceled) {
-			t.Errorf("lost while f ran: %v", err)
+			t.Errorf("WithLock after a forced release = %v, want ErrLost and Canceled", err)
 		}
 		check(p.Close(ctx))
 		if v, err := cl.Do(ctx, "DBSIZE"); err != nil || v != int64(0) {
 			t.Errorf("%v keys are left: %v", v, err)
 		}
 		if _, err := p.Lock(ctx, "k", client.LockOptions{}); !errors.Is(err, client.ErrClosed) {
-			t.Errorf("a lock of a closed process: %v", err)
+			t.Errorf("Lock on a closed process = %v, want ErrClosed", err)
 		}
 	}, twoByTwo...)
 }
@@ -376,7 +376,7 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx := context.Background()
-		c.Wait("all to be completed", func() bool {
+		c.Wait("all completions to be executed", func() bool {
 			keys, err := cl.Redis().Keys(ctx, "*").Result()
 			return err == nil && len(keys) == 0
 		})
@@ -388,7 +388,7 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 		}
 		for id, n := range s.ids {
 			if n != 1 {
-				t.Errorf("update %s is stored %d times", id, n)
+				t.Errorf("update %s was stored %d times, want 1", id, n)
 			}
 		}
 		for id := range confirmed {
@@ -400,12 +400,12 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 		for name, list := range s.stored {
 			generations += len(list)
 			if !slices.IsSorted(list) {
-				t.Errorf("%s: generations %v", name, list)
+				t.Errorf("%s: generations were executed out of order: %v", name, list)
 			}
 		}
 		t.Logf("%d processes died; %d updates confirmed, %d stored, in %d generations, %d executed again", died.Load(), len(confirmed), len(s.ids), generations, s.again)
 		if len(confirmed) == 0 || generations == 0 {
-			t.Error("nothing was tried")
+			t.Error("no operation succeeded, so nothing was checked")
 		}
 	}, twoByTwo...)
 }

@@ -36,7 +36,7 @@ func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 			go func() {
 				l, err := standby.Lock(ctx, key, client.LockOptions{})
 				if err != nil {
-					t.Errorf("a standby gives up: %v", err)
+					t.Errorf("a waiting Lock failed: %v", err)
 				}
 				got <- l
 			}()
@@ -47,7 +47,7 @@ func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		if why := context.Cause(held.Context()); !errors.Is(why, client.ErrSessionLost) {
-			t.Errorf("the holder has not noticed: %v", why)
+			t.Errorf("cause of the holder's context = %v, want ErrSessionLost", why)
 		}
 		c.Net.HealAll()
 		for range 2 {

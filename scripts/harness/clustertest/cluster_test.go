@@ -54,7 +54,7 @@ func TestEveryNodeServesEveryKey(t *testing.T) {
 			for _, from := range c.Names() {
 				r := c.Client(from)
 				if v := r.Do("GET", key); v.Str != value {
-					t.Errorf("GET through %s of what was set through %s: %+v", from, to, v)
+					t.Errorf("GET through %s after SET through %s = %+v", from, to, v)
 				}
 				r.Close()
 			}
@@ -99,7 +99,7 @@ func TestIncrementsSurviveLeaderCrashes(t *testing.T) {
 		client := c.Client("west-2")
 		defer client.Close()
 		if v := client.Do("GET", "shared"); v.Str != fmt.Sprint(clients*increments) {
-			t.Errorf("shared counter is %+v, not %d", v, clients*increments)
+			t.Errorf("shared counter = %+v, want %d", v, clients*increments)
 		}
 		c.CheckDigests()
 	}, twoByTwo...)

@@ -37,12 +37,12 @@ func TestEveryRedisCommandIsImplementedOrListed(t *testing.T) {
 		for _, e := range list.Elems {
 			container, _, _ := strings.Cut(e.Str, "|")
 			if there, missing := slices.Contains(ours, e.Str), listed[e.Str] || listed[container]; there == missing {
-				t.Errorf("%s: a node has it: %v, it is listed as missing: %v", e.Str, there, missing)
+				t.Errorf("%s: implemented = %v, listed as missing = %v; want exactly one", e.Str, there, missing)
 			}
 		}
 		for name := range listed {
 			if !slices.ContainsFunc(list.Elems, func(e resp.Value) bool { return e.Str == name }) {
-				t.Errorf("%s is no command of Redis", name)
+				t.Errorf("%s is not a Redis command", name)
 			}
 			args := strings.Split(name, "|")
 			want := "ERR unknown command '" + name + "', with args beginning with: "
@@ -50,7 +50,7 @@ func TestEveryRedisCommandIsImplementedOrListed(t *testing.T) {
 				want = "ERR unknown subcommand '" + args[1] + "'. Try " + strings.ToUpper(args[0]) + " HELP."
 			}
 			if got := cl.Do(args...); got.Kind != resp.Error || got.Str != want {
-				t.Errorf("%s: %+v, not %s", name, got, want)
+				t.Errorf("%s = %+v, want %s", name, got, want)
 			}
 		}
 	}, Region{"east", 1})

@@ -38,7 +38,7 @@ func TestConnectionStateWorksAcrossNodes(t *testing.T) {
 			began := time.Now()
 			expect(t, []resp.Value{a.Do("BLPOP", list, "2")}, "nil")
 			if d := time.Since(began); d < 2*time.Second || d > 3*time.Second {
-				t.Errorf("waited %v", d)
+				t.Errorf("BLPOP with a timeout of 2 s returned after %v", d)
 			}
 
 			// A client that disconnects while it waits gets nothing.

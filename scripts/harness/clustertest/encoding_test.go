@@ -16,7 +16,7 @@ func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 				at := c.Client(name)
 				for key, want := range map[string]string{"h": hash, "s": set, "z": zset} {
 					if v := at.Do("OBJECT", "ENCODING", key); v.Str != want {
-						t.Errorf("%s at %s: %q, not %q", key, name, v.Str, want)
+						t.Errorf("OBJECT ENCODING %s at %s = %q, want %q", key, name, v.Str, want)
 					}
 				}
 				at.Close()
@@ -36,10 +36,10 @@ func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 		}
 		// Replies depend on this setting, so its value is fixed.
 		if v := at.Do("CONFIG", "SET", "hll-sparse-max-bytes", "3000"); v.Str != "OK" {
-			t.Errorf("setting what is set: %+v", v)
+			t.Errorf("CONFIG SET to the fixed value = %+v, want OK", v)
 		}
 		if v := at.Do("CONFIG", "SET", "hll-sparse-max-bytes", "4000"); !v.IsError() {
-			t.Errorf("a size that no node supports: %+v", v)
+			t.Errorf("CONFIG SET to another value = %+v, want an error", v)
 		}
 		at.Close()
 		for _, name := range c.Names() {

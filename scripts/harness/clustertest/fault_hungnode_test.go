@@ -63,9 +63,9 @@ func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 		c.Net.HealAll()
 		time.Sleep(10 * time.Second)
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		token = awaitReply(t, "the lock, when the node is back", first).Elems[0].Int
+		token = awaitReply(t, "the lock, after the node resumed", first).Elems[0].Int
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		awaitReply(t, "the lock of the last in line", third)
+		awaitReply(t, "the last waiter's lock", third)
 		holder.Do("RPUSH", list, "another")
 		awaitReply(t, "the next element", lost)
 	}, twoByTwo...)
@@ -86,14 +86,14 @@ func TestRetryOnAnotherNodeReceivesGrant(t *testing.T) {
 		c.Net.Isolate(hung)
 		again := c.startWaiter(other, acquire...)
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
-		grant := awaitReply(t, "the client at another node", again)
+		grant := awaitReply(t, "the retry on another node", again)
 		if grant.Kind != resp.Array {
 			t.Fatalf("%+v", grant)
 		}
 		if v := holder.Do("LOCK.RELEASE", key, strconv.FormatInt(grant.Elems[0].Int, 10)); v.Int != 0 {
-			t.Errorf("the lock has to be released %d times more", v.Int)
+			t.Errorf("LOCK.RELEASE left a hold count of %d, want 0", v.Int)
 		}
-		awaitReply(t, "who stands behind", behind)
+		awaitReply(t, "the next waiter", behind)
 		c.Net.HealAll()
 		<-lost
 	}, twoByTwo...)

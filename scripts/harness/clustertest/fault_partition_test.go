@@ -41,10 +41,10 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 						case strings.HasPrefix(v.Str, "CLUSTERDOWN "):
 							rejected++
 							if time.Since(cut) > 15*time.Second && took > 100*time.Millisecond {
-								t.Errorf("%s over %s: %q took %v, %v after the cut", key, node, v.Str, took, time.Since(cut))
+								t.Errorf("%s through %s: %q took %v, %v into the partition; want a fast failure", key, node, v.Str, took, time.Since(cut))
 							}
 						default:
-							t.Errorf("%s over %s: %+v", key, node, v)
+							t.Errorf("%s through %s: unexpected error %+v", key, node, v)
 						}
 						time.Sleep(50 * time.Millisecond)
 					}
@@ -54,7 +54,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 					time.Sleep(time.Minute) // for requests in flight to arrive
 					n := client.Do("INCRBY", key, "0").Int
 					if n < int64(done) || n > int64(done+unknown) || rejected < 500 || unknown > 2 {
-						t.Errorf("%s over %s counts %d: %d were done, %d unknown, %d refused", key, node, n, done, unknown, rejected)
+						t.Errorf("%s through %s: counter = %d after %d successes, %d unknown outcomes and %d rejections", key, node, n, done, unknown, rejected)
 					}
 				})
 			}

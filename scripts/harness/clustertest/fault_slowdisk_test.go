@@ -65,7 +65,7 @@ func (c *Cluster) write(key string, via ...string) *writers {
 				}
 				began := time.Now()
 				if v := client.Do("INCR", key); v.IsError() {
-					c.t.Errorf("INCR over %s: %+v", node, v)
+					c.t.Errorf("INCR through %s: %+v", node, v)
 				}
 				w.mu.Lock()
 				w.longest = max(w.longest, time.Since(began))
@@ -117,27 +117,27 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 		defer w.end()
 		time.Sleep(5 * time.Second)
 		if c.warned(old, "is slow") {
-			t.Error("a warning before the disk is slow")
+			t.Error("slow-disk warning before the disk is slow")
 		}
 		slowDown(disks[old])
 		began := time.Now()
-		c.Wait("another leader", func() bool { l := c.Leader("solo"); return l != "" && l != old })
+		c.Wait("a new leader", func() bool { l := c.Leader("solo"); return l != "" && l != old })
 		if took := time.Since(began); took > 6*time.Second {
-			t.Errorf("the lead moved after %v", took)
+			t.Errorf("leadership moved after %v, want at most 6s", took)
 		}
 		time.Sleep(3 * time.Second) // the slow node learns of the new leader late
 		if took := w.worst(); took > 4*time.Second {
-			t.Errorf("a write took %v while the lead moved", took)
+			t.Errorf("a write took %v during the leadership transfer", took)
 		}
 		time.Sleep(10 * time.Second)
 		if took := w.worst(); took > 100*time.Millisecond {
 			t.Errorf("a write took %v with the new leader", took)
 		}
 		if !c.warned(old, "node "+old+": its disk is slow") {
-			t.Error("no warning")
+			t.Error("no slow-disk warning")
 		}
 		if said := strings.Count(c.Logs(), "the disk of this node is slow"); said != 1 {
-			t.Errorf("the log says it %d times", said)
+			t.Errorf("the slow disk was logged %d times, want 1", said)
 		}
 	}, Region{"solo", 3})
 }
@@ -155,14 +155,14 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 		restoreSpeed(disks[leader])
 		time.Sleep(10 * time.Second)
 		if c.warned(leader, "is slow") {
-			t.Error("a warning after a moment")
+			t.Error("slow-disk warning after a brief slowdown")
 		}
 		for _, d := range disks {
 			d.Slow(100*time.Millisecond, 200*time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
 		if n := c.elections("solo"); c.Leader("solo") != leader || n != elected {
-			t.Errorf("%s leads, not %s, after %d elections", c.Leader("solo"), leader, n-elected)
+			t.Errorf("leader = %s, want %s; %d elections", c.Leader("solo"), leader, n-elected)
 		}
 		for _, d := range disks {
 			restoreSpeed(d)
@@ -185,10 +185,10 @@ func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 			time.Sleep(40 * time.Second) // longer than LeaderReturnDelay
 		}
 		if n := c.elections("east") - elected; n != 1 || c.Leader("east") == home {
-			t.Errorf("%d elections, and %s leads", n, c.Leader("east"))
+			t.Errorf("%d elections, leader %s; want 1 and a leader in the west", n, c.Leader("east"))
 		}
 		w.end()
-		c.Wait("the lead to return to a disk that stays well", func() bool {
+		c.Wait("leadership to return to the recovered disk", func() bool {
 			time.Sleep(10 * time.Second)
 			return c.Leader("east") == home
 		})
@@ -213,7 +213,7 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 			// to another node.
 			leader := c.Leader("solo")
 			if moved := said == "OK" && leader == to; !moved && (i < 3 || !strings.Contains(said, "node "+leader+" was elected")) {
-				t.Errorf("%d, from %s to %s: %q, and %s leads", i, old, to, said, leader)
+				t.Errorf("transfer %d from %s to %s = %q, but %s leads", i, old, to, said, leader)
 			}
 			restoreSpeed(disks[old])
 			time.Sleep(5 * time.Second)
@@ -224,7 +224,7 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 		client := c.Client(old)
 		defer client.Close()
 		if said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str; !strings.Contains(said, "not transferred: node "+away+" does not answer") || c.Leader("solo") != old {
-			t.Errorf("to a node that is cut off: %q, and %s leads", said, c.Leader("solo"))
+			t.Errorf("transfer to a partitioned node = %q, leader %s; want an error and no change", said, c.Leader("solo"))
 		}
 		c.Net.HealAll()
 	}, Region{"solo", 3})
@@ -246,7 +246,7 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 
 		slowDown(disks[bad])
 		time.Sleep(5 * time.Second)
-		c.waitStatus(leader, "a short pause is no slow disk", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
+		c.waitStatus(leader, "no disk is slow after a short stall", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
 		time.Sleep(15 * time.Second)
 		for _, node := range all {
 			c.waitStatus(node, "only the slow node may be restarted", func(s client.Status) bool {
@@ -260,7 +260,7 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 
 		restoreSpeed(disks[bad])
 		time.Sleep(30 * time.Second)
-		c.waitStatus(leader, "the disk has to stay well", func(s client.Status) bool { return spare(s) == 0 })
+		c.waitStatus(leader, "the recently slow voter is not yet a spare", func(s client.Status) bool { return spare(s) == 0 })
 		time.Sleep(40 * time.Second)
 		c.waitStatus(leader, "any node may be restarted", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 1 })
 		c.waitReadySet(strings.Join(all, " "))
@@ -269,7 +269,7 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 			d.Slow(260*time.Millisecond, 300*time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
-		c.waitStatus(leader, "a restart makes no difference where all disks are slow", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 0 })
+		c.waitStatus(leader, "any node may be restarted if all disks are slow", func(s client.Status) bool { return neededNodes(s, all...) == "" && spare(s) == 0 })
 		c.waitReadySet(strings.Join(all, " "))
 		for _, d := range disks {
 			restoreSpeed(d)

@@ -65,7 +65,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 		}
 		// The partitioned node cannot know the value, so it must return an error.
 		if v := before.Do("GET", key); !v.IsError() {
-			t.Errorf("the deposed leader answered %+v", v)
+			t.Errorf("GET at the deposed leader = %+v, want an error", v)
 		}
 		c.Net.HealAll()
 		c.Wait("the old leader to follow", func() bool { return before.Do("GET", key).Str == "new" })
@@ -86,15 +86,15 @@ func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 		c.Net.Heal(leader, "client")
 		v := client.Do("INCR", key)
 		if !v.IsError() || v.Str[:7] != "TIMEOUT" {
-			t.Errorf("INCR at a leader that is cut off: %+v", v)
+			t.Errorf("INCR at a partitioned leader = %+v, want TIMEOUT", v)
 		}
 		// The node has stepped down, and cannot reach the new leader.
 		v = client.Do("INCR", key)
 		if !v.IsError() {
-			t.Errorf("INCR at a node that is cut off: %+v", v)
+			t.Errorf("INCR at a partitioned follower = %+v, want an error", v)
 		}
 		c.Net.HealAll()
-		c.Wait("service", func() bool { return !client.Do("GET", key).IsError() })
+		c.Wait("reads to succeed again", func() bool { return !client.Do("GET", key).IsError() })
 		c.CheckDigests()
 	}, twoByTwo...)
 }
@@ -113,7 +113,7 @@ func TestClusterRestartsWithNewAddresses(t *testing.T) {
 		client = c.Client("west-2")
 		defer client.Close()
 		if v := client.Do("GET", "k"); v.Str != "v" {
-			t.Errorf("GET after the move: %+v", v)
+			t.Errorf("GET after the address change = %+v, want v", v)
 		}
 		c.CheckDigests()
 	}, twoByTwo...)
@@ -129,12 +129,12 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 		c.Start("east-1")
 		c.WaitReady("east-1", "west-1")
 		if l := c.Leader("east"); l != "west-1" {
-			t.Fatalf("%s leads east", l)
+			t.Fatalf("leader of east = %s, want west-1", l)
 		}
 		back := time.Now()
-		c.Wait("the lead to return", func() bool { return c.Leader("east") == "east-1" })
+		c.Wait("leadership to return to east-1", func() bool { return c.Leader("east") == "east-1" })
 		if after := time.Since(back); after < 20*time.Second {
-			t.Errorf("the lead returned after %v, before the home voter could be trusted", after)
+			t.Errorf("leadership returned after %v, before LeaderReturnDelay", after)
 		}
 		c.Start("east-2")
 		c.WaitReady("east-2")
@@ -167,7 +167,7 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 		}
 		wg.Wait()
 		if n := appliedRequests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east") - before; n != 0 {
-			t.Errorf("%d refusals were written to the log", n)
+			t.Errorf("%d failed acquisitions were written to the log, want 0", n)
 		}
 		if n := appliedEntries(c) - entriesBefore; n > pollers*polls {
 			t.Errorf("%d polls cost %d entries on all replicas", pollers*polls, n)
@@ -211,14 +211,14 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 		client.Do(mset...)
 		for i, v := range client.Do(mget...).Elems {
 			if want := fmt.Sprintf("vk%02d", i); v.Str != want {
-				t.Errorf("MGET: element %d is %+v, not %s", i, v, want)
+				t.Errorf("MGET element %d = %+v, want %s", i, v, want)
 			}
 		}
 		if n := client.Do("DBSIZE").Int; n != keys {
-			t.Errorf("DBSIZE is %d", n)
+			t.Errorf("DBSIZE = %d, want 40", n)
 		}
 		if n := len(client.Do("KEYS", "k*").Elems); n != keys {
-			t.Errorf("KEYS finds %d", n)
+			t.Errorf("KEYS returned %d keys, want 40", n)
 		}
 		seen, cursor := map[string]bool{}, "0"
 		for {
@@ -231,16 +231,16 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 			}
 		}
 		if len(seen) != keys {
-			t.Errorf("SCAN finds %d", len(seen))
+			t.Errorf("SCAN returned %d keys, want 40", len(seen))
 		}
 		if v := client.Do("RENAME", "k00", "k01"); v.Str != "OK" && v.Str[:9] != "CROSSSLOT" {
 			t.Errorf("RENAME: %+v", v)
 		}
 		if n := client.Do(del...).Int; n < keys-1 {
-			t.Errorf("DEL removes %d", n)
+			t.Errorf("DEL = %d, want at least 39", n)
 		}
 		if n := client.Do("DBSIZE").Int; n != 0 {
-			t.Errorf("DBSIZE is %d after DEL", n)
+			t.Errorf("DBSIZE after DEL = %d, want 0", n)
 		}
 	}, twoByTwo...)
 }
@@ -272,7 +272,7 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 		began := time.Now()
 		c.Stop(leader)
 		if took := time.Since(began); took > 12*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Stop took too long: %v", took)
 		}
 		writing.Wait()
 		withSpace.Store(nil)
@@ -298,7 +298,7 @@ func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
 		began := time.Now()
 		c.Stop(name)
 		if took := time.Since(began); took > 9500*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("Stop took too long: %v", took)
 		}
 		waiting.Wait()
 		c.Net.HealAll()
@@ -329,10 +329,10 @@ func TestStopAbortsSnapshot(t *testing.T) {
 		began := time.Now()
 		c.Stop(leader)
 		if took := time.Since(began); took > 3*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Stop took too long: %v", took)
 		}
 		if c.Leader("east") == "" {
-			t.Error("the lead was not handed over")
+			t.Error("leadership was not transferred")
 		}
 		c.Close()
 		for _, d := range disks {
@@ -368,7 +368,7 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 					client.Do("SET", "k", "v")
 					time.Sleep(time.Second) // for all voters to grant their leases
 					if took := c.failoverTime(old, client); took > limit {
-						t.Errorf("round %d: a write took %v", round, took)
+						t.Errorf("round %d: failover took too long: %v", round, took)
 					}
 					client.Close()
 					c.Start(old)
@@ -399,7 +399,7 @@ func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 		defer client.Close()
 		client.Do("SET", "k", "v")
 		if took := c.failoverTime("eu-1", client); took > 400*time.Millisecond {
-			t.Errorf("a write took %v", took)
+			t.Errorf("failover took too long: %v", took)
 		}
 	}, Region{Name: "eu", Nodes: 2}, Region{Name: "us", Nodes: 1})
 }
@@ -416,7 +416,7 @@ func TestVotersStaggerElections(t *testing.T) {
 		defer client.Close()
 		client.Do("SET", "k", "v")
 		if took := c.failoverTime("eu-1", client); took > 800*time.Millisecond {
-			t.Errorf("a write took %v", took)
+			t.Errorf("failover took too long: %v", took)
 		}
 	}, Region{Name: "eu", Nodes: 2}, Region{Name: "us", Nodes: 1})
 }

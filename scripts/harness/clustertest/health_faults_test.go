@@ -79,7 +79,7 @@ func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 	}
 	for _, row := range rows {
 		if code := row[1]; !slices.Contains(requestErrors, code) && !slices.ContainsFunc(faultCases, func(c faultCase) bool { return strings.HasPrefix(c.reply, code) }) {
-			t.Errorf("no case gets the error %s", code)
+			t.Errorf("no fault case provokes the error %s", code)
 		}
 	}
 }

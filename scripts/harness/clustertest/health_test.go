@@ -27,7 +27,7 @@ func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
 			return
 		}
 	}
-	c.t.Errorf("%s does not say that %s: %+v", node, what, last)
+	c.t.Errorf("status of %s does not report that %s: %+v", node, what, last)
 }
 
 // neededNodes lists those of nodes that are not safe to restart.
@@ -55,7 +55,7 @@ func (c *Cluster) waitReadySet(want string) {
 			return
 		}
 	}
-	c.t.Errorf("%q are ready, want %q", got, want)
+	c.t.Errorf("ready nodes = %q, want %q", got, want)
 }
 
 // TestStatusAndReadinessAgree fills the disk of one of three nodes and crashes another. Status and readiness
@@ -86,7 +86,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 does not answer")
 			})
 			if err := c.Node(name).ReadyNow(t.Context(), "east"); err == nil || !strings.Contains(err.Error(), "group east cannot be written") {
-				t.Errorf("the probe of %s for the group: %v", name, err)
+				t.Errorf("readiness of %s for group east = %v, want not writable", name, err)
 			}
 		}
 		c.waitReadySet("east-1") // failures of other nodes do not make it unready
@@ -94,14 +94,14 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		full.Store(false)
 		c.Start("east-3")
 		c.waitReadySet("east-1 east-2 east-3")
-		c.waitStatus("east-3", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
+		c.waitStatus("east-3", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		c.Node("east-1").Retire()
 		c.waitReadySet("east-2 east-3")
 		cl := c.Client("east-1")
 		defer cl.Close()
 		if v := cl.Do("SET", "k", "v"); v.Str != "OK" {
-			t.Errorf("a node that was told to stop answers %+v", v)
+			t.Errorf("SET on a retiring node = %+v, want OK", v)
 		}
 		c.Close()
 	})
@@ -121,7 +121,7 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 		c.Transfer("system", leader)
 		c.Net.Cut(others[0], others[1])
 		time.Sleep(time.Minute) // long enough to detect a dead node
-		c.waitStatus(others[0], "the network is cut", func(s client.Status) bool {
+		c.waitStatus(others[0], "the network is partitioned", func(s client.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
 			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && neededNodes(s, leader) != ""
 		})
@@ -166,7 +166,7 @@ func TestNodeStaysReadyWithoutLeader(t *testing.T) {
 		c.Crash("east-3")
 		time.Sleep(5 * time.Second)
 		if err := c.Node("east-1").ReadyNow(t.Context(), ""); err != nil {
-			t.Errorf("the first probe says: %v", err)
+			t.Errorf("first readiness probe = %v, want ready", err)
 		}
 	}, Region{"east", 3})
 }
@@ -182,7 +182,7 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 			c.Start(name)
 			c.Wait(name+" to be ready", func() bool { return c.Node(name).ReadyNow(context.Background(), "") == nil })
 		}
-		c.waitStatus("east-1", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
+		c.waitStatus("east-1", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
 	}, Region{"east", 3})
 }
 
@@ -224,7 +224,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 			}
 			c.recover(operator, "system")
 			c.recover(operator, "east")
-			c.waitStatus("east-1", "the other nodes are to be started", func(s client.Status) bool {
+			c.waitStatus("east-1", "the other nodes need a restart", func(s client.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
 				return strings.Contains(all, "node east-2 does not answer") && strings.Contains(all, "node east-3 does not answer") &&
 					strings.Count(all, "restart it") == 2 && !strings.Contains(all, "add nodes")
@@ -273,6 +273,6 @@ func TestStatusReportsRestore(t *testing.T) {
 			return !s.Healthy && len(s.Health) == 2 && neededNodes(s, c.Names()...) == "east-1 east-2 east-3"
 		})
 		operator.Do("PHONON.RESTORE", "CANCEL")
-		c.waitStatus("east-2", "all is well", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
+		c.waitStatus("east-2", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, c.Names()...) == "" })
 	}, Region{"east", 3})
 }

@@ -46,9 +46,9 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 		}
 		down := c.Leader("east")
 		c.Crash(down)
-		c.Wait("another leader", func() bool { return c.Leader("east") != "" && c.Leader("east") != down })
+		c.Wait("a new leader", func() bool { return c.Leader("east") != "" && c.Leader("east") != down })
 		leader := c.Client(c.Leader("east"))
-		c.Wait("all to wait at the new leader", func() bool {
+		c.Wait("all clients to wait at the new leader", func() bool {
 			return strings.Contains(leader.Do("INFO", "phonond").Str, fmt.Sprintf("waiting=%d,", len(lines)))
 		})
 		leader.Close()
@@ -62,7 +62,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 			}
 			select {
 			case g := <-grants:
-				t.Fatalf("client %d got it while another had it: %+v", g.client, g.reply)
+				t.Fatalf("client %d was granted a held lock: %+v", g.client, g.reply)
 			default:
 			}
 			if v := held.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10)); v.Kind != resp.Integer || v.Int != 0 {
@@ -70,10 +70,10 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 			}
 			g := <-grants
 			if g.client != i || g.reply.Kind != resp.Array {
-				t.Fatalf("client %d got it before %d: %+v", g.client, i, g.reply)
+				t.Fatalf("client %d was granted the lock before client %d: %+v", g.client, i, g.reply)
 			}
 			if token = g.reply.Elems[0].Int; token <= last {
-				t.Errorf("token %d after %d", token, last)
+				t.Errorf("token %d is not above the earlier token %d", token, last)
 			}
 			last, held = token, lines[i]
 		}
@@ -115,7 +115,7 @@ func TestLockInfoNamesHoldingClient(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				holder := client.Do("LOCK.INFO", key).Field("holders").Elems[0]
 				if who, since := holder.Field("client").Str, holder.Field("held-ms").Int; who != addr+" worker-7" || since < 4900 || since > 6000 {
-					t.Errorf("%v: taken by %q %d ms ago, not by %s worker-7 5 s ago", take, who, since, addr)
+					t.Errorf("%v: acquired by %q %d ms ago, want %s worker-7 5 s ago", take, who, since, addr)
 				}
 				client.Do("DEL", key)
 			}
@@ -134,10 +134,10 @@ func TestLockInfoNamesHoldingClient(t *testing.T) {
 			}()
 			time.Sleep(time.Second)
 			if queue := other.Do("LOCK.INFO", key).Field("queue").Elems; len(queue) != 1 || queue[0].Field("client").Str != addr+" worker-7" {
-				t.Errorf("%+v wait, not the client of %s", queue, addr)
+				t.Errorf("queue = %+v, want the client at %s", queue, addr)
 			}
 			if n := listedWaiters(other, key); n != 1 {
-				t.Errorf("LOCK.LIST says that %d wait", n)
+				t.Errorf("LOCK.LIST reports %d waiters, want 1", n)
 			}
 			<-waited
 		}

@@ -50,7 +50,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 			}
 			client.SetDeadline(time.Now().Add(100 * time.Millisecond))
 			client.Try("SET", "key", strings.Repeat("x", 1<<10))
-			c.Wait("another leader", func() bool { l := c.Leader("east"); return l != "" && l != victim })
+			c.Wait("a new leader", func() bool { l := c.Leader("east"); return l != "" && l != victim })
 			c.writeKeys("east-2", 1)
 			time.Sleep(2 * time.Second)
 			c.Crash(victim)
@@ -122,17 +122,17 @@ func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 		c.Start("east-2")
 		time.Sleep(10 * time.Second)
 		if err, ok := ended.Load("east-2"); ok {
-			t.Fatalf("no other node has more entries, but the node reports: %v", err)
+			t.Fatalf("the node exited although no peer reported more entries: %v", err)
 		}
 		c.Start("east-1")
-		c.Wait("the node ends itself", func() bool { _, ok := ended.Load("east-2"); return ok })
+		c.Wait("the node to exit", func() bool { _, ok := ended.Load("east-2"); return ok })
 		if err, _ := ended.Load("east-2"); !strings.Contains(err.(string), "acknowledged entry 1000 of term 9") {
-			t.Errorf("the node reports: %v", err)
+			t.Errorf("fatal error = %v, want it to name the acknowledged entry", err)
 		}
 		time.Sleep(30 * time.Second) // a real process would exit immediately; this node keeps running
 		for _, g := range []string{"system", "east"} {
 			if leader := c.Leader(g); leader != "" {
-				t.Errorf("%s leads group %s", leader, g)
+				t.Errorf("%s leads group %s, want no leader", leader, g)
 			}
 		}
 	}, Region{"east", 3})
@@ -145,7 +145,7 @@ func (c *Cluster) writeKeys(via string, writes int) {
 	defer client.Close()
 	for i := range writes {
 		if v := client.Do("INCR", fmt.Sprint("count:", i)); v.IsError() {
-			c.t.Fatalf("INCR by way of %s: %s", via, v.Str)
+			c.t.Fatalf("INCR through %s: %s", via, v.Str)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 			time.Sleep(after)
 			v := client.Do("PHONON.NODE", "STAY", "solo-1")
 			if left = strings.Contains(v.Str, "there is no node"); left && after > time.Second {
-				c.Wait("it ends", ended)
+				c.Wait("solo-1 to exit", ended)
 				return
 			}
 			if v.IsError() {
@@ -56,12 +56,12 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 				t.Errorf("after %v, solo-1 is ready, and the group has %v, with the voters %v", after, names, c.voters("solo"))
 			}
 			c.Crash("solo-3")
-			c.Wait("writes go on with its replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
+			c.Wait("writes to succeed with solo-1's replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
 			c.Start("solo-3")
 			c.WaitReady("solo-3")
 			c.CheckDigests()
 			if ended() {
-				t.Errorf("after %v, solo-1 ends although it is to stay", after)
+				t.Errorf("after %v, solo-1 exited despite STAY", after)
 			}
 		}, Region{"solo", 3})
 	}
@@ -87,7 +87,7 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	withSetup(t, func(c *Cluster) {
 		c.Storage = func(node, dir string) (*storage.Storage, error) {
 			if _, again := deleted.Load(node + "/" + dir); again {
-				t.Errorf("node %s opens %s again", node, dir)
+				t.Errorf("node %s reopened the deleted replica %s", node, dir)
 			}
 			return c.nodes[node].disk(dir)
 		}
@@ -134,7 +134,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 			c.Crash("solo-3")
 			c.Wipe("solo-3")
 			if v := client.Do("PHONON.STATUS").Field("features"); v.Int > 1 {
-				t.Fatalf("the level is %d already", v.Int)
+				t.Fatalf("feature level = %d, want 1", v.Int)
 			}
 			if remove {
 				if v := client.Do("PHONON.NODE", "REMOVE", "solo-3", "FORCE"); v.IsError() {
@@ -144,7 +144,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 			c.Start("solo-3")
 			c.WaitReady("solo-3")
 			c.Crash("solo-2")
-			c.Wait("writes go on with the new replica", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
+			c.Wait("writes to succeed with the new replica", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
 		}, Region{"solo", 3})
 	}
 }
@@ -166,7 +166,7 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 		}
 		disk := c.Wipe("east-3")
 		c.Start("east-3")
-		c.Wait("the node waits", func() bool { return strings.Contains(c.Logs(), "group east has no leader, and may need") })
+		c.Wait("the wiped node to log that it is waiting", func() bool { return strings.Contains(c.Logs(), "group east has no leader, and may need") })
 		c.Crash("east-3")
 		c.Restore("east-3", disk)
 		c.Start("east-3")
@@ -197,13 +197,13 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 		defer other.Close()
 		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(100 * time.Millisecond) {
 			if v := other.Do("LOCK.ACQUIRE", "held", "other", "600000"); !v.IsError() {
-				t.Fatalf("the lock with token %d is given to another owner: %+v", token, v)
+				t.Fatalf("the lock held with token %d was granted to another owner: %+v", token, v)
 			}
 		}
 		c.Start("solo-1")
 		c.WaitReady(c.Names()...)
 		if v := other.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
-			t.Error("the lock is lost")
+			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
 		c.CheckDigests()
 	}, Region{"solo", 3})
@@ -226,7 +226,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 		})
 		time.Sleep(time.Minute) // long enough for a promotion
 		c.Crash("solo-4")
-		c.Wait("writes go on", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
+		c.Wait("writes to succeed", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
 		c.Start("solo-3")
 		c.Start("solo-4")
 		c.WaitReady(c.Names()...)
@@ -247,7 +247,7 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 		}
 		client.Close()
 		for range 5 {
-			c.Wait("solo-3 ends", func() bool { return ends.Load() > 0 })
+			c.Wait("solo-3 to exit", func() bool { return ends.Load() > 0 })
 			c.Crash("solo-3")
 			ends.Store(0)
 			c.Start("solo-3") // as a supervisor does
@@ -265,7 +265,7 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 		defer client.Close()
 		for _, m := range client.Do("PHONON.MEMBERS").Elems {
 			if at := m.Field("cluster_addr").Str; at != addr(m.Field("id").Str, c.port(clusterPort)) {
-				t.Errorf("solo-1 believes that %s is at %s", m.Field("id").Str, at)
+				t.Errorf("solo-1 has a stale address for %s: %s", m.Field("id").Str, at)
 			}
 		}
 		c.CheckDigests()

@@ -32,7 +32,7 @@ func (c *Cluster) waitBalanced(client *Client) {
 			c.t.Logf("the last warnings: %q", warnings)
 		}
 	}()
-	c.Wait("nothing is left to be done", func() bool {
+	c.Wait("rebalancing to finish", func() bool {
 		time.Sleep(200 * time.Millisecond) // each status request queries all nodes
 		warnings = nil
 		for _, w := range client.Do("PHONON.STATUS").Field("warnings").Elems {
@@ -79,11 +79,11 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		}
 		c.waitBalanced(client)
 		if at := c.Leader("north"); !strings.HasPrefix(at, "north") {
-			t.Errorf("the group of the new region is led from %s", at)
+			t.Errorf("the new region's group is led by %s, want a node in the north", at)
 		}
 
 		c.region(client, "PRIMARY", "north")
-		counting("the keys are at home in the new region", func() bool {
+		counting("leadership to move to the new primary region", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
 		c.waitBalanced(client)
@@ -103,14 +103,14 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		ended := map[string]bool{}
 		c.Fatal = func(node string, err error) {
 			if !strings.HasPrefix(node, "east") {
-				t.Errorf("node %s ends itself: %v", node, err)
+				t.Errorf("node %s exited unexpectedly: %v", node, err)
 			}
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			ended[node] = true
 		}
 		c.region(client, "REMOVE", "EAST")
-		counting("the nodes of the old region have left", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return len(ended) == 3 })
+		counting("the old region's nodes to exit", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return len(ended) == 3 })
 		for name := range ended {
 			c.Crash(name)
 			c.Forget(name)
@@ -118,7 +118,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		c.waitBalanced(client)
 		c.checkFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
-			t.Error("the lock is lost")
+			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
 		c.CheckDigests()
 	}, Region{"east", 3}, Region{"west", 2})
@@ -143,7 +143,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		c.WaitReady("south-1")
 		lines := c.region(client, "SURVIVE", "Region")
 		if !slices.ContainsFunc(lines, func(s string) bool { return s == "group east: a write will wait 30ms for other regions, instead of 0s" }) {
-			t.Errorf("the costs are missing: %q", lines)
+			t.Errorf("the reply lacks the latency estimate: %q", lines)
 		}
 		c.waitBalanced(client)
 		for _, region := range []string{"east", "south"} {
@@ -154,7 +154,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 					down = append(down, name)
 				}
 			}
-			c.Wait("writes go on without region "+region, func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
+			c.Wait("writes to succeed without region "+region, func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
 			for _, name := range down {
 				c.Start(name)
 			}
@@ -187,12 +187,12 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 			c.Net.Cut("west", "east") // after a crash instead of a partition, the non-witness would campaign first
 			c.Net.Cut("west", "far")
 			began := time.Now()
-			c.Wait("the group is led by a node that has clients", func() bool {
+			c.Wait("a leader outside the witness region", func() bool {
 				elected = elected || c.Leader("west") == "far-1"
 				return strings.HasPrefix(c.Leader("west"), "east-")
 			})
 			if took := time.Since(began); took > 15*time.Second {
-				t.Errorf("that took %v", took)
+				t.Errorf("leadership reached the east after %v, want at most 15s", took)
 			}
 			c.Net.HealAll()
 			c.waitBalanced(client)

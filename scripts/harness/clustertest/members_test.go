@@ -42,13 +42,13 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 					other = names[2]
 				}
 				c.Crash(other)
-				c.Wait("writes go on with the replaced replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
+				c.Wait("writes to succeed with the replaced replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
 				c.Start(other)
 				c.WaitReady(other)
 			}
 			c.checkFilled(client, keys)
 			if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
-				t.Error("the lock is lost")
+				t.Error("LOCK.CHECK = 0, want the lock still held")
 			}
 		}, regions...)
 	}
@@ -69,7 +69,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 		ended := c.expectExit("solo-3")
 		c.Restore("solo-3", old)
 		c.Start("solo-3")
-		c.Wait("the old directory is refused", ended)
+		c.Wait("the node with the old data directory to exit", ended)
 		time.Sleep(time.Minute)
 		if v := client.Do("INCR", "n"); v.Int != 1 {
 			t.Errorf("%+v", v)
@@ -97,7 +97,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 			c.Add("solo-4", "solo")
 			ended := c.expectExit("solo-4")
 			c.Start("solo-4")
-			c.Wait("the new node is refused", ended)
+			c.Wait("the new node to be rejected", ended)
 			c.Crash("solo-4")
 			c.Forget("solo-4")
 			time.Sleep(time.Minute) // long enough for the original node to exit, if it were to
@@ -128,7 +128,7 @@ func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 		c.WaitReady("solo-2")
 		client := c.Client("solo-2")
 		defer client.Close()
-		c.Wait("the node says that it is refused", func() bool {
+		c.Wait("the node to warn that it is rejected", func() bool {
 			return slices.ContainsFunc(client.Do("PHONON.STATUS").Field("warnings").Elems, func(w resp.Value) bool {
 				return strings.Contains(w.Str, "remove its data_dir")
 			})
@@ -171,7 +171,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 		}
 		c.checkFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
-			t.Error("the lock is lost")
+			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
 		c.CheckDigests()
 		client.Close()
@@ -184,7 +184,7 @@ func (c *Cluster) expectExit(name string) (ended func() bool) {
 	var done atomic.Bool
 	c.Fatal = func(node string, err error) {
 		if node != name {
-			c.t.Errorf("node %s ends itself: %v", node, err)
+			c.t.Errorf("node %s exited unexpectedly: %v", node, err)
 		}
 		done.Store(true)
 	}
@@ -221,7 +221,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		if v := client.Do("PHONON.NODE", "REMOVE", "solo-3"); v.IsError() {
 			t.Fatal(v.Str)
 		}
-		c.Wait("solo-4 has a vote instead", func() bool {
+		c.Wait("solo-4 to become a voter", func() bool {
 			for _, g := range client.Do("PHONON.GROUPS").Elems {
 				for _, r := range g.Field("replicas").Elems {
 					if r.Field("node").Str == "solo-4" && r.Field("suffrage").Str != "voter" {
@@ -233,7 +233,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		})
 		ended := c.expectExit("solo-3")
 		c.Start("solo-3")
-		c.Wait("solo-3 stays off", ended)
+		c.Wait("the removed solo-3 to exit", ended)
 		c.Crash("solo-3")
 		c.Forget("solo-3")
 		if v := client.Do("PHONON.NODE", "REMOVE", "solo-4"); !v.IsError() {
@@ -277,7 +277,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 			}
 		}
 		c.Crash(leader)
-		c.Wait("the others go on", func() bool { return client.Do("PHONON.NODE", "RESUME").Str == "OK" })
+		c.Wait("PHONON.NODE RESUME to succeed", func() bool { return client.Do("PHONON.NODE", "RESUME").Str == "OK" })
 		c.Wait("the node has left", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
 		c.WaitReady("solo-4")
 		c.Forget(leader)

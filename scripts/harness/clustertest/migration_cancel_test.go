@@ -91,7 +91,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 						time.Sleep(delay)
 						number := r.list().Field("move").Int
 						r.must("PHONON.PLACE", "CANCEL")
-						r.Wait("the step has begun", func() bool { return step == 0 || r.list().Field("move").Int > number+int64(step) })
+						r.Wait("the rollback step to start", func() bool { return step == 0 || r.list().Field("move").Int > number+int64(step) })
 						time.Sleep(delay)
 						undo := tt.inject(r)
 						r.must("SESSION.CLOSE", h.closing)
@@ -139,7 +139,7 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 			h.check(t)
 		}
 		if v := r.admin.Do("PHONON.PLACE", "CANCEL"); !strings.Contains(v.Str, "no keys are being moved") {
-			t.Errorf("a cancel without a move: %+v", v)
+			t.Errorf("CANCEL without a migration = %+v, want an error", v)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 		r.Wait("no key is in transit", func() bool { return r.list().Field("still").Int == 1 })
 		moved := r.keysIn(r.admin, "west")
 		if moved == 0 || moved == migrationKeys {
-			t.Fatalf("%d keys have moved", moved)
+			t.Fatalf("%d keys have migrated, want some but not all", moved)
 		}
 		r.CheckDigests()
 		r.Net.Cut("east", "west")
@@ -172,11 +172,11 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 		time.Sleep(time.Second) // for the nodes to learn the migration's progress
 		for _, node := range []string{"west-1", "west-2"} {
 			if n := served(node); n != moved {
-				t.Errorf("%s serves %d keys, and %d have moved", node, n, moved)
+				t.Errorf("%s serves %d keys, want the %d migrated ones", node, n, moved)
 			}
 		}
 		if v := r.list(); fmt.Sprint(v.Field("unreachable")) != fmt.Sprint(resp.Strs("east")) {
-			t.Errorf("the list is %+v", v)
+			t.Errorf("PHONON.PLACE LIST = %+v, want east as unreachable", v)
 		}
 		if w := r.warned("the key migration is waiting"); !strings.Contains(w, "group east has no leader") || strings.Contains(w, `"phononctl`) {
 			t.Error(w)
@@ -198,7 +198,7 @@ func TestCancelMigrationWithLostTarget(t *testing.T) {
 		number := r.list().Field("move").Int
 		for _, args := range []string{"PHONON.PLACE CANCEL DRYRUN", "PHONON.PLACE CANCEL"} {
 			if r.list().Field("move").Int != number {
-				t.Error("the dry run has cancelled the move")
+				t.Error("the dry run cancelled the migration")
 			}
 			if v := r.must(strings.Fields(args)...); !strings.Contains(fmt.Sprint(v), "only once all groups are writable or recovered: group west has no leader") {
 				t.Errorf("%s: %+v", args, v)

@@ -94,7 +94,7 @@ func (r *migrationCluster) lastEntry(group string) (index uint64) {
 // begin starts the migration, and returns once some keys have migrated.
 func (r *migrationCluster) begin() {
 	r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
-	r.Wait("some keys have moved", func() bool { return r.list().Field("moved_percent").Int > 0 })
+	r.Wait("some keys to migrate", func() bool { return r.list().Field("moved_percent").Int > 0 })
 }
 
 // limit exhausts a resource, "disk" or "memory", on the given nodes.
@@ -125,7 +125,7 @@ func (r *migrationCluster) warned(text string) string {
 			}
 		}
 		if time.Now().After(deadline) {
-			r.t.Fatalf("no warning says %q: %+v", text, warnings)
+			r.t.Fatalf("no warning contains %q: %+v", text, warnings)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (r *migrationCluster) rolledBack() {
 	r.t.Helper()
 	r.waitMigrated(r.admin)
 	if rules := r.list().Field("rules").Elems; len(rules) != 1 || rules[0].Field("region").Str != "east" {
-		r.t.Fatalf("the rules are %+v", rules)
+		r.t.Fatalf("placement rules = %+v, want one for the east", rules)
 	}
 	if n := r.keysIn(r.admin, "west"); n != 0 {
 		r.t.Errorf("%d keys are left in the west", n)
@@ -180,7 +180,7 @@ func (h *holdings) check(t *testing.T) {
 		got := h.admin.Pipeline([]string{"LOCK.CHECK", key + ":held", fmt.Sprint(h.locks[i].Elems[0].Int)}, []string{"REF.TOUCH", key, "me"},
 			[]string{"EXISTS", key + ":freed"}, []string{"EXISTS", key + ":deleted"})
 		if got[0].Int != 1 || len(got[1].Elems) != 3 || got[1].Elems[2].Int != h.refs[i].Elems[1].Int || got[2].Int+got[3].Int != 0 {
-			t.Errorf("%s: the lock, the reference, the lock of the closed session and the deleted key: %+v", key, got)
+			t.Errorf("%s: got %+v; want the lock and reference held, and the closed session's lock and the deleted key absent", key, got)
 		}
 	}
 	h.must("RPUSH", "eu:queue", "job")
@@ -192,7 +192,7 @@ func (h *holdings) check(t *testing.T) {
 		h.must("LOCK.RELEASE", "eu:0:held", fmt.Sprint(token))
 		v := awaitReply(t, "the next waiter", waiter)
 		if len(v.Elems) != 3 || v.Elems[0].Int <= token {
-			t.Fatalf("a waiter gets %+v after the token %d", v, token)
+			t.Fatalf("a waiter got %+v, want a token above %d", v, token)
 		}
 		token = v.Elems[0].Int
 	}

@@ -15,7 +15,7 @@ import (
 
 // waitMigrated waits until all keys have migrated.
 func (c *Cluster) waitMigrated(client *Client) {
-	c.Wait("all keys have moved", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
+	c.Wait("all keys to migrate", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
 }
 
 // place runs PHONON.PLACE, and waits until the keys have migrated.
@@ -128,7 +128,7 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 			defer client.Close()
 			for range 12 {
 				if v := client.Do("SESSION.KEEPALIVE", session); len(v.Elems) != 2 || v.Elems[1].Int != 0 {
-					t.Errorf("the session has lost something: %+v", v)
+					t.Errorf("SESSION.KEEPALIVE = %+v, want no losses", v)
 				}
 				time.Sleep(time.Second)
 			}
@@ -140,24 +140,24 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 
 		c.place(admin, "PREFIX", "eu:", "west")
 		if c.keysIn(admin, "west") != 1 {
-			t.Error("the lock has not moved")
+			t.Error("the lock has not migrated")
 		}
 		if v := holder.Do("LOCK.CHECK", "eu:lock", token); v.Int != 1 {
 			t.Errorf("the holder has lost the lock: %+v", v)
 		}
 		select {
 		case v := <-first:
-			t.Errorf("the lock was given twice: %+v", v)
+			t.Errorf("the lock was granted twice: %+v", v)
 		case <-time.After(5 * time.Second):
 		}
 		holder.Do("LOCK.RELEASE", "eu:lock", token)
 		v := <-first
 		if len(v.Elems) != 3 || fmt.Sprint(v.Elems[0].Int) <= token {
-			t.Fatalf("the client that has waited longest gets %+v after the token %s", v, token)
+			t.Fatalf("the first waiter got %+v, want a token above %s", v, token)
 		}
 		admin.Do("LOCK.RELEASE", "eu:lock", fmt.Sprint(v.Elems[0].Int))
 		if v := <-second; len(v.Elems) != 3 {
-			t.Errorf("the second waiter gets %+v", v)
+			t.Errorf("the second waiter got %+v, want a grant", v)
 		}
 		<-alive
 	}, twoByTwo...)
@@ -191,11 +191,11 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 		j, done := c.backupJob("east-1")
 		defer done()
 		if _, err := j.Create(t.Context(), io.Discard); err != nil {
-			t.Errorf("a backup while the move is paused: %v", err)
+			t.Errorf("backup during a paused migration: %v", err)
 		}
 		admin.Do("PHONON.PLACE", "RESUME")
 		if _, err := j.Create(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "phononctl place --pause") {
-			t.Errorf("a backup while keys move: %v", err)
+			t.Errorf("backup during a migration = %v, want advice to pause it", err)
 		}
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
 			t.Errorf("FLUSHALL: %+v", v)
@@ -227,14 +227,14 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if here := c.keysIn(client, "west"); here != 0 {
-			t.Errorf("%d keys have moved without a copy outside the region", here)
+			t.Errorf("%d keys migrated without a replica outside the region", here)
 		}
 		c.Start("east-1")
 		c.waitMigrated(client)
 		c.Crash("west-1")
 		c.Crash("west-2")
 		c.recover(client, "west")
-		c.Wait("the keys are there", func() bool { return client.Do("DBSIZE").Int == keys })
+		c.Wait("all keys to be served", func() bool { return client.Do("DBSIZE").Int == keys })
 		for i := range keys {
 			if v := client.Do("GETSET", fmt.Sprint("job:", i), "new"); v.Str != "old" {
 				t.Errorf("job:%d: %+v", i, v)
@@ -267,8 +267,8 @@ func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
 		c.Start("west-2")
 		c.recover(client, "system")
 		c.recover(client, "east")
-		c.Wait("all keys are there once", func() bool { return client.Do("DBSIZE").Int == 2*keys })
-		c.Wait("the moved keys are those of their new group", func() bool { return client.Do("GET", "job:0").Str == "new" })
+		c.Wait("each key to be counted once", func() bool { return client.Do("DBSIZE").Int == 2*keys })
+		c.Wait("the new group to serve the migrated keys", func() bool { return client.Do("GET", "job:0").Str == "new" })
 		if v := client.Do("SET", "job:1", "new"); v.Str != "OK" {
 			t.Errorf("%+v", v)
 		}

@@ -56,7 +56,7 @@ func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
 			cl := c.Client(name)
 			for _, s := range standaloneSteps {
 				if got := shown(cl.Do(strings.Split(strings.TrimPrefix(s.command, "!"), "|")...)); got != s.want {
-					t.Errorf("%s: %s: %s, not %s", name, s.command, got, s.want)
+					t.Errorf("%s: %s = %s, want %s", name, s.command, got, s.want)
 				}
 			}
 			cl.Close()
@@ -110,10 +110,10 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 				}
 			}
 			if n := cl.Do("DBSIZE").Int; n != 60 {
-				t.Errorf("%s: %d keys", name, n)
+				t.Errorf("%s: DBSIZE = %d, want 60", name, n)
 			}
 			if n := len(cl.Do("KEYS", "*").Elems); n != 60 {
-				t.Errorf("%s: KEYS finds %d", name, n)
+				t.Errorf("%s: KEYS returned %d keys, want 60", name, n)
 			}
 			var seen []string
 			for cursor := ""; cursor != "0"; {
@@ -124,13 +124,13 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 				cursor = page.Elems[0].Str
 			}
 			if slices.Sort(seen); len(slices.Compact(seen)) != 60 {
-				t.Errorf("%s: SCAN finds %d", name, len(seen))
+				t.Errorf("%s: SCAN returned %d keys, want 60 distinct ones", name, len(seen))
 			}
 			if v := cl.Do("EVAL", "return redis.call('GET', ARGV[1])", "0", "eu:1"); !strings.Contains(v.Str, `"eu:1" lives in west`) {
 				t.Errorf("%s: %s", name, shown(v))
 			}
 			if v := cl.Do("EVAL", "return #redis.call('KEYS', ARGV[1])", "1", "eu:1", "eu:*"); v.Int != 20 {
-				t.Errorf("%s: %s keys of Europe are in Europe", name, shown(v))
+				t.Errorf("%s: a script in the west found %s keys with the prefix eu:, want 20", name, shown(v))
 			}
 		}
 	}, twoByTwo...)

@@ -32,7 +32,7 @@ func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 		for name, s := range subscribers {
 			c.Wait("the events at "+name, func() bool { return len(s.Got()) >= len(want) })
 			if got := s.Got(); !slices.Equal(got, want) {
-				t.Errorf("%s got %q, not %q", name, got, want)
+				t.Errorf("%s got %q, want %q", name, got, want)
 			}
 		}
 		set.Close()
@@ -51,7 +51,7 @@ func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 			t.Helper()
 			c.Wait(what, func() bool { return len(s.Got()) >= want })
 			if got := s.Got(); len(got) != want {
-				t.Fatalf("%s: %d events, not %d: %q", what, len(got), want, got)
+				t.Fatalf("%s: %d events, want %d: %q", what, len(got), want, got)
 			}
 		}
 		for round := range 3 {
@@ -118,7 +118,7 @@ func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
 				}
 				want = append(want, "__keyspace@0__:"+key+" incrby")
 			}
-			c.Wait("the events", func() bool { return len(s.Got()) >= len(want) })
+			c.Wait("the keyspace events", func() bool { return len(s.Got()) >= len(want) })
 		}
 		incr(10)
 		old := c.Leader("east")
@@ -132,7 +132,7 @@ func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
 		c.Wait("the key to expire", func() bool { return len(s.Got()) >= len(want) })
 		incr(10)
 		if got := s.Got(); !slices.Equal(got, want) {
-			t.Errorf("got %q", got)
+			t.Errorf("keyspace events = %q", got)
 		}
 		client.Close()
 		s.Close()
@@ -146,18 +146,18 @@ func TestConfigSetKeyspaceEventsHandlesErrors(t *testing.T) {
 		client := c.Client("east-1")
 		const want = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
 		if v := client.Do("CONFIG", "SET", "notify-keyspace-events", "Kq"); v.Str != want {
-			t.Errorf("a bad class: %+v", v)
+			t.Errorf("CONFIG SET with an unknown class = %+v, want Redis's error", v)
 		}
 		if v := client.Do("CONFIG", "GET", "notify-keyspace-events"); v.Elems[1].Str != "" {
-			t.Errorf("after that: %+v", v)
+			t.Errorf("CONFIG GET after the failed SET = %+v, want no classes", v)
 		}
 		c.Net.Isolate("west-2")
 		if v := client.Do("CONFIG", "SET", "notify-keyspace-events", "Kx"); v.Str != "OK" {
-			t.Errorf("without a node: %+v", v)
+			t.Errorf("CONFIG SET with a node unreachable = %+v, want OK", v)
 		}
 		c.Net.HealAll()
 		far := c.Client("west-2")
-		c.Wait("the node to follow", func() bool {
+		c.Wait("the partitioned node to learn the setting", func() bool {
 			return far.Do("CONFIG", "GET", "notify-keyspace-events").Elems[1].Str == "xK"
 		})
 		far.Close()

@@ -48,7 +48,7 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 				}
 			}
 			if v := client.Do("PUBLISH", "others", "x"); v.Kind != resp.Integer || v.Int != 0 {
-				t.Errorf("a channel without subscribers: %+v", v)
+				t.Errorf("PUBLISH without subscribers = %+v, want 0", v)
 			}
 			client.Close()
 		}
@@ -99,7 +99,7 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 				var i int
 				fmt.Sscan(text, &channel, &from, &i)
 				if i != next[from] {
-					t.Fatalf("%s got %q where %d was to come", name, text, next[from])
+					t.Fatalf("%s got %q, want message %d", name, text, next[from])
 				}
 				next[from]++
 			}
@@ -121,7 +121,7 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")
 		client := c.Client("east-1")
 		if v := client.Do("PUBLISH", "news", "before"); v.Int != 2 {
-			t.Errorf("before: %+v", v)
+			t.Errorf("PUBLISH before the partition = %+v, want 2", v)
 		}
 		c.Net.Isolate("west-2")
 		c.Net.Heal("west-2", "client")
@@ -134,11 +134,11 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if held := time.Since(began) - n*50*time.Millisecond; held > 1100*time.Millisecond {
-			t.Errorf("%d messages were held up for %v", n, held)
+			t.Errorf("%d messages were delayed by %v in total, want at most 1.1s", n, held)
 		}
-		c.Wait("the near one to have all", func() bool { return len(near.Got()) == n+1 })
+		c.Wait("the reachable subscriber to get all messages", func() bool { return len(near.Got()) == n+1 })
 		c.Net.HealAll()
-		c.Wait("messages to come again", func() bool {
+		c.Wait("delivery to resume", func() bool {
 			v := client.Do("PUBLISH", "news", "after")
 			got := far.Got()
 			return v.Int == 2 && got[len(got)-1] == "news after"
@@ -149,7 +149,7 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 			var i int
 			if k, _ := fmt.Sscan(text, &channel, &i); k == 2 {
 				if i <= last {
-					t.Errorf("%d came after %d", i, last)
+					t.Errorf("message %d arrived after message %d", i, last)
 				}
 				last = i
 			}
@@ -178,7 +178,7 @@ func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 		c.Start("west-2")
 		c.WaitReady("west-2")
 		back := c.Subscribe("west-2", "SUBSCRIBE", "news")
-		c.Wait("two to be counted", func() bool { return client.Do("PUBLISH", "news", "x").Int == 2 })
+		c.Wait("PUBLISH to count both subscribers", func() bool { return client.Do("PUBLISH", "news", "x").Int == 2 })
 		client.Close()
 		near.Close()
 		back.Close()

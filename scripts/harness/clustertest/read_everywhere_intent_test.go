@@ -82,10 +82,10 @@ func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 		c.Net.Cut("east", "west")
 		c.home.run("LOCK.ACQUIRE plain next 60000 WAIT 10000")
 		if took, held := time.Since(opened), c.home.run("EXISTS config:lock:0").Int; took > 3200*time.Millisecond || held != 1 {
-			t.Errorf("the ordinary lock was free after %v; the covered one was held then: %d", took, held)
+			t.Errorf("the ordinary lock was free after %v, want about 3s; EXISTS of the everywhere lock = %d, want 1", took, held)
 		}
 		c.Net.HealAll()
-		c.Wait("all covered locks are released", func() bool { return c.home.run("DBSIZE").Int == 2 })
+		c.Wait("all locks on everywhere keys to be released", func() bool { return c.home.run("DBSIZE").Int == 2 })
 		c.waitLocal("config:lock:0")
 	})
 }
@@ -168,7 +168,7 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 		c.place(admin, "PREFIX", "eu:", "west")
 		c.place(admin, "PREFIX", "eu:", "default")
 		if stop(); rejected == 0 {
-			t.Error("no script met the move")
+			t.Error("no script overlapped the migration")
 		}
 	}, Region{"east", 3}, Region{"west", 1})
 }

@@ -40,7 +40,7 @@ func withEverywhereKeys(t *testing.T, prepare func(*Cluster), test func(t *testi
 		}
 	}, func(t *testing.T, cluster *Cluster) {
 		c := &everywhereCluster{Cluster: cluster}
-		c.Wait("the leader is at home", func() bool { return strings.HasPrefix(c.Leader("east"), "east") })
+		c.Wait("a leader in the home region", func() bool { return strings.HasPrefix(c.Leader("east"), "east") })
 		c.home, c.away = c.connect(c.Leader("east")), c.connect("west-1")
 		c.waitLocal("config:probe")
 		c.home.run("SET config:warm 1") // a new leader waits out earlier leases
@@ -245,7 +245,7 @@ func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 		c.Net.HealAll()
 		c.waitLocal("config:probe")
 		if time.Since(began) > ttl-time.Second {
-			t.Errorf("the west is back only after %v", time.Since(began))
+			t.Errorf("the west resumed local reads only after %v, too close to the expiry", time.Since(began))
 			return
 		}
 		time.Sleep(ttl - time.Since(began)) // without an entry, which would advance the replica's clock
@@ -368,7 +368,7 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 			t.Error("the replica still applies entries")
 		}
 		if len(delayed) > 1 {
-			t.Errorf("writes were delayed by %v", delayed)
+			t.Errorf("write delays = %v, want at most one", delayed)
 		}
 		full.Store(false)
 		c.waitLocal("config:k")

@@ -28,7 +28,7 @@ func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
 			client.Do("SET", "a", fmt.Sprint(i))
 			began := time.Now()
 			if v := client.Do("GET", "a"); v.Str != fmt.Sprint(i) {
-				t.Errorf("%+v after SET a %d", v, i)
+				t.Errorf("GET a = %+v after SET a %d", v, i)
 			}
 			if took := time.Since(began); took > 5*time.Millisecond {
 				t.Errorf("read %d took %v", i, took)
@@ -72,7 +72,7 @@ func TestPartitionedLeaseholderServesNoStaleReads(t *testing.T) {
 			}
 			reader.SetDeadline(time.Now().Add(time.Second))
 			if v, err := reader.Try("GET", "a"); err == nil && v.Str == value {
-				t.Errorf("round %d: the old leader still answers %q", round, v.Str)
+				t.Errorf("round %d: the old leader returned the stale value %q", round, v.Str)
 			}
 			reader.Close()
 			writer.Close()

@@ -39,7 +39,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 					own := fmt.Sprint(name, i)
 					client.Do("SET", "own", own)
 					if v := client.Do("GET", "own"); v.Str != own {
-						t.Errorf("%s: %q instead of its own write %q", name, v.Str, own)
+						t.Errorf("%s: read %q after writing %q", name, v.Str, own)
 					}
 				}
 				began := time.Now()
@@ -49,7 +49,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 				}
 				var n int64
 				if _, err := fmt.Sscan(client.Do("GET", "n").Str, &n); err != nil || n < last || v.Int == 0 {
-					t.Fatalf("%s: %d after %d, %v", name, n, last, err)
+					t.Fatalf("%s: read %d after %d (error %v), want monotonic reads", name, n, last, err)
 				}
 				last = n
 				time.Sleep(5 * time.Millisecond)
@@ -63,17 +63,17 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 			client.Do("STRLEN", "n")
 			began := time.Now()
 			if v := client.Do("EXEC"); len(v.Elems) != 2 || v.Elems[1].Int != int64(len(v.Elems[0].Str)) || time.Since(began) > trip/2 {
-				t.Errorf("%s: %+v after %v", name, v, time.Since(began))
+				t.Errorf("%s: read-only EXEC = %+v after %v, want a consistent local read", name, v, time.Since(began))
 			}
 			home.Do("INCR", "n")
 			client.Do("WATCH", "n")
 			if v := client.Do("GET", "n"); v.Str != home.Do("GET", "n").Str {
-				t.Errorf("%s: %q is older than the version that WATCH has got", name, v.Str)
+				t.Errorf("%s: GET = %q, which is older than the watched version", name, v.Str)
 			}
 			client.Do("UNWATCH")
 			client.Do("READWRITE")
 			if began := time.Now(); client.Do("GET", "n").IsError() || time.Since(began) < trip {
-				t.Errorf("%s: a read after READWRITE took %v", name, time.Since(began))
+				t.Errorf("%s: a read after READWRITE took %v, want a round trip to the leader", name, time.Since(began))
 			}
 			client.Close()
 		}
@@ -91,7 +91,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if lasted := time.Since(cut); lasted < bound/2 || lasted > bound+15*time.Second {
-			t.Errorf("replies went on for %v after the region was cut off", lasted)
+			t.Errorf("local reads continued for %v into the partition, want about max_staleness", lasted)
 		}
 		c.Net.Heal("east", "west")
 	}, Region{"east", 3}, Region{"west", 3})
@@ -170,13 +170,13 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 			}
 			for _, name := range names {
 				if v := clients[name].Do("GET", "config:k"); v.Str != value {
-					t.Errorf("%s answers %q after %q", name, v.Str, value)
+					t.Errorf("%s: GET = %q after SET %q", name, v.Str, value)
 				}
 			}
 			time.Sleep(time.Duration(i) * 10 * time.Millisecond)
 		}
 		if slow > 5 {
-			t.Errorf("%d of 20 writes took longer than they have to", slow)
+			t.Errorf("%d of 20 writes took more than two round trips", slow)
 		}
 		if took, _ := timed(home, "SET", "other", "x"); took > trip/2 {
 			t.Errorf("a write of another key took %v", took)
@@ -184,10 +184,10 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 
 		c.Net.Cut("east", "west")
 		if took, v := timed(home, "SET", "config:k", "cut"); v.Str != "OK" || took > everywhere.LeaseDuration*11/10 {
-			t.Errorf("a write without the other region: %+v after %v", v, took)
+			t.Errorf("SET during the partition = %+v after %v, want OK within one lease", v, took)
 		}
 		if v := away.Do("GET", "config:k"); v.Str == "cut" || !v.IsError() {
-			t.Errorf("the region that is cut off answers %+v", v)
+			t.Errorf("GET in the partitioned region = %+v, want an error", v)
 		}
 		c.Net.HealAll()
 		c.Wait("the region has the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
@@ -195,9 +195,9 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 		if v := away.Do("PHONON.PLACE", "PREFIX", "config:", "home"); v.IsError() {
 			t.Fatal(v.Str)
 		}
-		c.Wait("writes are as quick as before", func() bool { took, _ := timed(home, "SET", "config:k", "home"); return took < trip/2 })
+		c.Wait("writes to need no cross-region round trip", func() bool { took, _ := timed(home, "SET", "config:k", "home"); return took < trip/2 })
 		if quick("west-1") {
-			t.Error("the other region still answers reads")
+			t.Error("the west still serves local reads")
 		}
 		if v := away.Do("PHONON.PLACE", "PREFIX", "other", "everywhere"); v.IsError() {
 			t.Fatal(v.Str)

@@ -44,7 +44,7 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 func (c *staleReads) waitLocal() {
 	c.t.Helper()
 	c.CheckDigests()
-	c.Wait("the replica answers", func() bool { return c.reader.latency("EXISTS probe") == 0 })
+	c.Wait("the local replica to serve reads", func() bool { return c.reader.latency("EXISTS probe") == 0 })
 }
 
 // replica returns the status of south-1's replica of group east.
@@ -98,7 +98,7 @@ func (c *staleReads) readers(commands ...string) map[string]*Client {
 	for _, command := range commands {
 		reader := c.Client("south-1")
 		reader.run("READONLY")
-		c.Wait("the replica answers", func() bool { return reader.latency("EXISTS probe") == 0 })
+		c.Wait("the local replica to serve reads", func() bool { return reader.latency("EXISTS probe") == 0 })
 		readers[command] = reader
 	}
 	return readers
@@ -152,7 +152,7 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 		readers := c.readers("EXISTS a b c", "KEYS *", "DBSIZE")
 		whole := c.replica().Bytes
 		c.admin.run("DEL b")
-		c.Wait("the replica has the deletion", func() bool { return c.replica().Bytes < whole })
+		c.Wait("the replica to apply the deletion", func() bool { return c.replica().Bytes < whole })
 		damaged := c.replica().Bytes
 		var restore sync.WaitGroup
 		restore.Go(func() {
@@ -174,7 +174,7 @@ func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 		readers := c.readers("KEYS *", "DBSIZE", "SCAN 0 COUNT 100", "SORT_RO ids BY nosort GET w:*", "EXISTS w:1 w:2 w:3 ids")
 		before := c.replica()
 		c.admin.run("PHONON.PLACE PREFIX w: east")
-		c.stall("the move has begun", func(s group.Status) bool { return s.Applied > before.Applied })
+		c.stall("the migration to start", func(s group.Status) bool { return s.Applied > before.Applied })
 		if c.replica().Bytes != before.Bytes {
 			t.Error("the keys arrived before the replica was stalled")
 		}

@@ -44,30 +44,30 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			}
 			c.recover(client, "system")
 			c.recover(client, "east")
-			c.Wait("writes go on", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 1 })
+			c.Wait("writes to succeed", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 1 })
 			if v := client.Do("GET", "{"+key+"}v"); v.Str != "before" {
 				t.Errorf("%+v", v)
 			}
 			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}other", "me", "600000"); len(v.Elems) == 0 || v.Elems[0].Int < token+1<<40 {
-				t.Errorf("after token %d came %+v", token, v)
+				t.Errorf("after token %d, the recovered group granted %+v, want a token at least 2^40 higher", token, v)
 			}
 			for _, name := range wiped {
 				c.Wipe(name)
 			}
 			c.Start("east-2")
-			c.Wait("the first node that is back has a vote, beside two others", func() bool {
+			c.Wait("east-2 to be one of three voters", func() bool {
 				return !slices.ContainsFunc([]string{"system", "east"}, func(group string) bool {
 					voters := c.voters(group)
 					return len(voters) < 3 || !slices.Contains(voters, "east-2")
 				})
 			})
 			c.Crash("west-2")
-			c.Wait("writes go on without another one", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 2 })
+			c.Wait("writes to succeed with west-2 down", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 2 })
 			c.Start("west-2")
 			c.Start("east-1")
 			c.WaitReady(c.Names()...)
 			c.CheckDigests()
-			c.Wait("the region has its group again", func() bool { return c.Leader("east") == "east-1" || c.Leader("east") == "east-2" })
+			c.Wait("leadership to return to the home region", func() bool { return c.Leader("east") == "east-1" || c.Leader("east") == "east-2" })
 			if v := client.Do("INCR", "{"+key+"}n"); v.Int != 3 {
 				t.Errorf("%+v", v)
 			}
@@ -94,7 +94,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 		client = c.Client("west-1")
 		defer client.Close()
 		c.recover(client, "system")
-		c.Wait("the end of the other group is known", func() bool {
+		c.Wait("PHONON.RECOVER to report the time of the last entry", func() bool {
 			left := client.Do("PHONON.RECOVER", "east")
 			replicas := left.Field("replicas").Elems
 			if len(replicas) == 0 {
@@ -125,9 +125,9 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 		c.recover(west, "system")
 		c.recover(west, "east")
 		if v := east.Do("SET", "{"+key+"}n", "lost"); v.Str != "OK" {
-			t.Errorf("the region that is cut off does not serve its clients: %+v", v)
+			t.Errorf("SET in the partitioned region = %+v, want OK", v)
 		}
-		c.Wait("the other side serves, too", func() bool { return west.Do("INCR", "{"+key+"}n").Int == 1 })
+		c.Wait("the recovered group to accept writes", func() bool { return west.Do("INCR", "{"+key+"}n").Int == 1 })
 		if v := west.Do("LOCK.CHECK", key, token); v.Int != 0 {
 			t.Errorf("the old token is valid where the group was recovered: %+v", v)
 		}
@@ -140,7 +140,7 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 		c.Wait("the region has the recovered state", func() bool { return east.Do("GET", "{"+key+"}n").Str == "1" })
 		for range 100 {
 			if v := east.Do("GET", "{"+key+"}n"); v.Str != "1" {
-				t.Fatalf("the old state is back: %+v", v)
+				t.Fatalf("GET = %+v, want the recovered value 1", v)
 			}
 		}
 		c.WaitReady(c.Names()...)
@@ -152,7 +152,7 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 			t.Errorf("the new token is not valid: %+v", v)
 		}
 		if v := east.Do("SESSION.KEEPALIVE", session); len(v.Elems) != 2 || v.Elems[1].Int == 0 {
-			t.Errorf("the session does not know that it has lost something: %+v", v)
+			t.Errorf("SESSION.KEEPALIVE = %+v, want a reported loss", v)
 		}
 	}, twoByTwo...)
 }
@@ -189,10 +189,10 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 				outcome <- client.Do("EXEC")
 			}
 			if v := <-outcome; v.Kind != resp.NilArray && v.Kind != resp.Nil {
-				t.Errorf("sent before the recovery: %v: %+v", early, v)
+				t.Errorf("EXEC (sent before the recovery: %v) = %+v, want nil", early, v)
 			}
 			if v := admin.Do("GET", key); v.Str != "1" {
-				t.Errorf("sent before the recovery: %v: the key is %+v", early, v)
+				t.Errorf("GET (EXEC sent before the recovery: %v) = %+v, want 1", early, v)
 			}
 		}, twoByTwo...)
 	}
@@ -223,7 +223,7 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 			}
 			client = c.Client("west-2")
 			defer client.Close()
-			c.Wait(fmt.Sprint("the data is there, after ", after), func() bool { return client.Do("GET", key).Str == "before" })
+			c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool { return client.Do("GET", key).Str == "before" })
 			c.Start("east-1")
 			c.Start("east-2")
 			c.WaitReady(c.Names()...)
@@ -266,7 +266,7 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 			}
 			operators.Wait()
 			for _, key := range keys {
-				c.Wait(fmt.Sprint("the data is there, after ", after), func() bool { return client.Do("GET", key).Str == "before" })
+				c.Wait(fmt.Sprint("the data to be readable, with a delay of ", after), func() bool { return client.Do("GET", key).Str == "before" })
 			}
 		}, Region{Name: "east", Nodes: 1}, Region{Name: "west", Nodes: 1})
 	}
@@ -291,7 +291,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 		c.Wait("both sides serve", func() bool { return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4 })
 		east.Do("SET", key, "east")
 		c.Net.HealAll()
-		c.Wait("all nodes have the state of one side", func() bool { return east.Do("GET", key).Str == "west" })
+		c.Wait("the west's state to win", func() bool { return east.Do("GET", key).Str == "west" })
 		c.WaitReady(c.Names()...)
 		c.CheckDigests()
 		if v := east.Do("GET", key); v.Str != "west" {
@@ -313,7 +313,7 @@ func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
 		c.Crash("west-1")
 		c.Crash("west-2")
 		c.recover(client, "west")
-		c.Wait("three voters that are up", func() bool {
+		c.Wait("three live voters", func() bool {
 			voters := c.voters("west")
 			return len(voters) == 3 && !slices.ContainsFunc(voters, func(v string) bool { return strings.HasPrefix(v, "west-") })
 		})
@@ -324,12 +324,12 @@ func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
 		}
 		defer other.Close()
 		c.Crash(lost)
-		c.Wait("the group serves without another node", func() bool { return other.Do("GET", key).Str == "v" })
+		c.Wait("reads to succeed after another crash", func() bool { return other.Do("GET", key).Str == "v" })
 		for _, name := range []string{lost, "west-1", "west-2"} {
 			c.Start(name)
 		}
 		c.WaitReady(c.Names()...)
-		c.Wait("the region has its group again", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
+		c.Wait("leadership to return to the home region", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
 		c.CheckDigests()
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 2})
 }

@@ -31,7 +31,7 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 			}
 		}
 		if n := appliedEntries(c) - before; n > 3*5 {
-			t.Errorf("the three replicas have applied %d entries", n)
+			t.Errorf("the three replicas applied %d entries, want at most 15", n)
 		}
 		client.Do("RPUSH", "list", "x")
 		sha := client.Do("SCRIPT", "LOAD", release).Str

@@ -47,7 +47,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 					}
 				}
 				if v := client.Do("FUNCTION", "LIST"); len(v.Elems) != 2 {
-					t.Errorf("%s lists %v", node, v)
+					t.Errorf("FUNCTION LIST on %s = %v, want 2 libraries", node, v)
 				}
 			}
 		}
@@ -74,7 +74,7 @@ func TestJoinedNodeHasFunctions(t *testing.T) {
 		joined := c.Client("solo-9")
 		defer joined.Close()
 		if v := joined.Do("FUNCTION", "LIST", "WITHCODE"); len(v.Elems) != 1 || v.Elems[0].Field("library_code").Str != library("f", "return 7") {
-			t.Errorf("the new node lists %v", v)
+			t.Errorf("FUNCTION LIST on the new node = %v, want library f", v)
 		}
 		if v := joined.Do("FCALL", "f", "0"); v.Int != 7 {
 			t.Errorf("%v", v)
@@ -127,7 +127,7 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 			c.Net.HealAll()
 			c.Transfer("solo", leader)
 			if v := client.Do("FCALL", name, "1", "k"); v.Int != 7 {
-				t.Errorf("round %d: %v", round, v)
+				t.Errorf("round %d: FCALL = %v, want 7", round, v)
 			}
 			client.Close()
 		}
@@ -201,7 +201,7 @@ func TestConcurrentFunctionLoads(t *testing.T) {
 			}
 		}
 		if nodes := len(c.Names()); rejected != nodes-1 {
-			t.Errorf("%d of %d libraries with the same function were refused", rejected, nodes)
+			t.Errorf("%d of %d libraries with the same function were rejected, want all but one", rejected, nodes)
 		}
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -229,7 +229,7 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 			t.Errorf("%d libraries of 300 kB were loaded, then %v", loaded, v)
 		}
 		if v := client.Do("FCALL", "f2", "0"); v.Str != strings.Repeat("<\xff", 150_000) {
-			t.Errorf("%.100q", v.Str)
+			t.Errorf("FCALL f2 = %.100q, want the library's string", v.Str)
 		}
 	}, Region{"solo", 3})
 }

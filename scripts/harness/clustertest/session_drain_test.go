@@ -107,7 +107,7 @@ func TestLargeSessionDrains(t *testing.T) {
 				}
 				s.awaitDraining()
 				if v := s.other.Do("SET", "big:other", "x"); v.Str != "OK" || s.released() || len(closed) > 0 {
-					t.Errorf("a write, or the reply to SESSION.CLOSE, is not between the entries: %+v", v)
+					t.Errorf("SET = %+v; want it served while the session drains, before SESSION.CLOSE returns", v)
 				}
 				for _, call := range [][]string{{"SESSION.KEEPALIVE", s.id}, {"LOCK.ACQUIRE", "big:new", "me", "0", "SESSION", s.id}} {
 					if v := s.other.Do(call...); !strings.HasPrefix(v.Str, "NOSESSION ") {
@@ -183,7 +183,7 @@ func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 		s.owner.Close()
 		c.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
 		if !s.released() {
-			t.Error("the session is draining")
+			t.Error("the session is draining, want it closed in one entry")
 		}
 		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != system.FeatureChunks {
 			t.Fatalf("feature level %d", level)

@@ -42,7 +42,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 
 		id := open()
 		if !strings.HasSuffix(id, "@west") {
-			t.Errorf("the session of a client in west is %s", id)
+			t.Errorf("session ID = %s, want the suffix @west", id)
 		}
 		for range 10 {
 			time.Sleep(3 * time.Second)
@@ -51,40 +51,40 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 			}
 		}
 		if owns := other.Do("SESSION.INFO", id).Field("owns"); len(owns.Elems) != 2 {
-			t.Errorf("it holds %+v", owns)
+			t.Errorf("the session owns %+v, want 2 locks", owns)
 		}
 		if list := other.Do("SESSION.LIST"); len(list.Elems) != 1 {
-			t.Errorf("%d sessions", len(list.Elems))
+			t.Errorf("unexpected number of sessions: %d", len(list.Elems))
 		}
 		silent := time.Now()
 		c.Wait("the locks of a silent client to be free", free)
 		if since := time.Since(silent); since < 5*time.Second || since > 6*time.Second {
-			t.Errorf("it ended after %v", since)
+			t.Errorf("the session expired after %v, want 5 to 6 s", since)
 		}
 
 		id = open()
 		if v := other.Do("SESSION.CLOSE", id); v.Int != 1 || !free() {
-			t.Errorf("closed: %+v; %q and %q hold the locks", v, lockOwner(other, east), lockOwner(other, west))
+			t.Errorf("SESSION.CLOSE = %+v, lock owners %q and %q; want 1 and none", v, lockOwner(other, east), lockOwner(other, west))
 		}
 
 		// Partition the regions: the session's keep-alives reach only the west.
 		id = client.Do("SESSION.OPEN", "15000").Str
 		client.Do("LOCK.ACQUIRE", west, "me", "0", "SESSION", id)
 		client.Do("LOCK.ACQUIRE", east, "me", "0", "SESSION", id)
-		c.Wait("leaders at home", func() bool {
+		c.Wait("leaders in their home regions", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "east") && strings.HasPrefix(c.Leader("west"), "west")
 		})
 		c.partitionRegions()
 		for cut := time.Now(); time.Since(cut) < 40*time.Second; time.Sleep(time.Second) {
 			if v := client.Do("SESSION.KEEPALIVE", id); !v.IsError() {
-				t.Errorf("kept without the east: %+v", v)
+				t.Errorf("SESSION.KEEPALIVE during the partition = %+v, want an error", v)
 			}
 		}
 		if lockOwner(client, west) != "me" || lockOwner(other, east) != "" {
-			t.Errorf("in the west %q has the lock, in the east %q", lockOwner(client, west), lockOwner(other, east))
+			t.Errorf("lock owners: west %q, east %q; want me and none", lockOwner(client, west), lockOwner(other, east))
 		}
 		c.Net.HealAll()
-		c.Wait("the loss of a part to be the loss of the session", func() bool {
+		c.Wait("the expired sub-session to close the session", func() bool {
 			return strings.HasPrefix(client.Do("SESSION.KEEPALIVE", id).Str, "NOSESSION ")
 		})
 		if lockOwner(client, west) != "" {
@@ -135,7 +135,7 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 		closed := time.Now()
 		c.Wait("the lock to be free", func() bool { return lockOwner(watcher, key) == "" })
 		if since := time.Since(closed); since < time.Second || since > 1500*time.Millisecond {
-			t.Errorf("it ended %v after the connection", since)
+			t.Errorf("the session closed %v after its connection, want the grace period of 1s", since)
 		}
 	}, twoByTwo...)
 }
@@ -154,18 +154,18 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 			return n
 		}
 		if n := open(); n != 1000 {
-			t.Errorf("%d sessions", n)
+			t.Errorf("unexpected number of sessions: %d", n)
 		}
 		id := client.Do("SESSION.LIST").Elems[0].Elems[1].Str
 		if v := client.Do("SESSION.KEEPALIVE", id, "CONN"); v.IsError() {
-			t.Errorf("one of them again: %s", v.Str)
+			t.Errorf("SESSION.KEEPALIVE CONN of an attached session: %s", v.Str)
 		}
 		client.Do("SESSION.CLOSE", id)
-		c.Wait("room for another", func() bool { return !client.Do("SESSION.OPEN", "86400000", "CONN").IsError() })
+		c.Wait("a free session slot", func() bool { return !client.Do("SESSION.OPEN", "86400000", "CONN").IsError() })
 		client.Close()
 		other := c.Client("east-2")
 		defer other.Close()
-		c.Wait("all to end", func() bool { return len(other.Do("SESSION.LIST").Elems) == 0 })
+		c.Wait("all sessions to close", func() bool { return len(other.Do("SESSION.LIST").Elems) == 0 })
 	}, twoByTwo...)
 }
 
@@ -194,7 +194,7 @@ func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 			first.Close()
 			time.Sleep(time.Minute)
 			if lockOwner(watcher, east) != "me" || lockOwner(watcher, west) != "me" {
-				t.Fatal("the session ended with the connection over which it was opened first")
+				t.Fatal("the session closed with its first connection")
 			}
 			second.Close()
 			c.Wait("the locks to be free", func() bool { return lockOwner(watcher, east) == "" && lockOwner(watcher, west) == "" })
@@ -252,7 +252,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 		}
 		if down := c.Leader("east"); down != node {
 			c.Crash(down)
-			c.Wait("another leader", func() bool { return c.Leader("east") != "" && c.Leader("east") != down })
+			c.Wait("a new leader", func() bool { return c.Leader("east") != "" && c.Leader("east") != down })
 		}
 		client.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
 		for i := range 3 {
@@ -270,13 +270,13 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 		if v := reader.Do("EVENTS", key, "FROM", "east:999999"); !v.IsError() {
-			t.Errorf("a cursor from the future: %+v", v)
+			t.Errorf("EVENTS with a future cursor = %+v, want an error", v)
 		}
 		if v := reader.Do("EVENTS", "*", "FROM", "0"); len(v.Elems) != 2 || len(v.Elems[1].Elems) != 8 {
 			t.Errorf("all events: %+v", v)
 		}
 		if top := reader.Do("LOCK.TOP"); len(top.Elems) != 1 {
-			t.Errorf("top: %+v", top)
+			t.Errorf("LOCK.TOP = %+v, want one lock", top)
 		}
 	}, twoByTwo...)
 }
@@ -297,7 +297,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 		expectMessages := func(want ...string) {
 			t.Helper()
 			began := time.Now()
-			c.Wait("all to hear of it", func() bool {
+			c.Wait("all subscribers to be notified", func() bool {
 				return !slices.ContainsFunc(listening, func(s *Subscriber) bool { return len(s.Got()) < len(want) })
 			})
 			if since := time.Since(began); since > 200*time.Millisecond {
@@ -305,7 +305,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 			}
 			for i, s := range listening {
 				if got := strings.Join(s.Got(), ","); got != strings.Join(want, ",") {
-					t.Errorf("%s heard %s", c.Names()[i], got)
+					t.Errorf("%s received %s", c.Names()[i], got)
 				}
 			}
 		}
@@ -351,7 +351,7 @@ func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 		defer client.Close()
 		id := client.Do("SESSION.OPEN", "15000").Str
 		client.Do("LOCK.ACQUIRE", key, "me", "0", "SESSION", id)
-		c.Wait("leaders at home", func() bool {
+		c.Wait("leaders in their home regions", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "east") && strings.HasPrefix(c.Leader("west"), "west")
 		})
 		c.partitionRegions()

@@ -77,7 +77,7 @@ func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 					return
 				}
 				if v.Str != "me" {
-					t.Errorf("the lock reads %+v", v)
+					t.Errorf("GET of the lock = %+v, want me", v)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -103,13 +103,13 @@ func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 		when := <-gone
 		lost := without()
 		if early := when.Sub(asked); early < ttl {
-			t.Errorf("the lock was gone %v after it was asked for", early)
+			t.Errorf("the lock expired %v after the request, before its TTL", early)
 		}
 		// Allow for the polling interval, and for the entry that the poll waits for.
 		if late := when.Sub(granted) - ttl; late > lost+500*time.Millisecond {
-			t.Errorf("the lock was gone %v after %v, with %v without a leader", late, ttl, lost)
+			t.Errorf("the lock expired %v later than its TTL of %v, with %v without a leader", late, ttl, lost)
 		}
-		t.Logf("gone after %v; %v of it without a leader", when.Sub(asked), lost)
+		t.Logf("expired after %v, including %v without a leader", when.Sub(asked), lost)
 		client.Close()
 		c.CheckDigests()
 		c.Close()
@@ -132,7 +132,7 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 		client = c.Client("west-1")
 		defer client.Close()
 		if left := client.Do("PTTL", "k").Int; left < 35_000 || left > 51_000 {
-			t.Errorf("%d ms are left of a minute after 20 s and a stop of an hour", left)
+			t.Errorf("PTTL = %d ms after 20 s of a 60 s TTL and an hour of downtime, want 35 to 51 s", left)
 		}
 		time.Sleep(51 * time.Second)
 		if v := client.Do("GET", "k"); v.Kind != resp.Nil {
@@ -159,7 +159,7 @@ func TestLeaderExpiresKeysActively(t *testing.T) {
 		due := time.Now()
 		c.Wait("the key to be removed", func() bool { return appliedEntries(c) > before })
 		if late := time.Since(due); late > 3*time.Second {
-			t.Errorf("the key was removed %v after it was looked for, 2 s before it was due", late)
+			t.Errorf("the key was removed after %v, want about 2s", late)
 		}
 		c.CheckDigests()
 		idle := appliedEntries(c)
@@ -183,7 +183,7 @@ func TestClusterWallTimeAdvancesWithoutLeader(t *testing.T) {
 		key := c.keyIn("east")
 		first := c.Client("west-1")
 		if v := first.Do("TIME"); len(v.Elems) != 2 || v.Elems[0].Str != strconv.FormatInt(time.Now().Unix(), 10) {
-			t.Errorf("at %d the first time is %+v", time.Now().Unix(), v)
+			t.Errorf("TIME at %d = %+v", time.Now().Unix(), v)
 		}
 		first.Close()
 		for range 3 {

@@ -56,7 +56,7 @@ func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 					c.checkTime(fmt.Sprintf("%s is %v ahead, and leads %s", wrong, by, group))
 				}
 				text := "node " + wrong + ": its clock is 1h0m0"
-				c.Wait("all nodes name the wrong clock", func() bool {
+				c.Wait("all nodes to warn about the wrong clock", func() bool {
 					return c.warns("east-1", text) && c.warns("east-2", text) && c.warns("east-3", text)
 				})
 				time.Sleep(time.Until(end) - time.Second)
@@ -69,11 +69,11 @@ func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 				}
 				client.Close()
 				c.SetWall(wrong, 0)
-				c.Wait("the warning goes away", func() bool { return !c.warns("east-1", "its clock is") })
+				c.Wait("the clock warning to clear", func() bool { return !c.warns("east-1", "its clock is") })
 			}
 		}
 		if n := strings.Count(c.Logs(), "its clock is"); n < 3*2 || n > 3*2*3 {
-			t.Errorf("%d lines in the logs of three nodes name a clock that was wrong six times", n)
+			t.Errorf("%d log lines warn about the clock, want 6 to 18", n)
 		}
 		c.CheckDigests()
 	}, Region{"east", 3})
@@ -105,15 +105,15 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 				}
 				c.WaitReady("east-1", "east-2")
 				if tt.late && tt.wrong != "" {
-					c.Wait("the clocks are compared", func() bool { return c.warns("east-1", "there is no majority") })
+					c.Wait("the warning that the clocks have no majority", func() bool { return c.warns("east-1", "there is no majority") })
 					client := c.Client("east-2")
 					defer client.Close()
 					if at, _ := strconv.ParseInt(client.Do("TIME").Elems[0].Str, 10, 64); time.Since(time.Unix(at, 0)) < 23*time.Hour {
-						t.Errorf("one of two clocks has set the time to %v", time.Unix(at, 0))
+						t.Errorf("the cluster wall time advanced to %v although the two clocks disagree", time.Unix(at, 0))
 					}
 					c.Start("east-3")
 					c.WaitReady("east-3")
-					c.Wait("the time is set ahead", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
+					c.Wait("the cluster wall time to advance", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
 				}
 				time.Sleep(10 * time.Millisecond) // the new leader's clock advances the time
 				c.checkTime("after a day off")
@@ -136,49 +136,49 @@ func TestClockSetCorrectsClusterTime(t *testing.T) {
 		client.Do("SET", "k", "v", "PX", "100000")
 		last := client.Do("XADD", "s", "*", "f", "v").Str
 		all(c, 0)
-		c.Wait("the warning", func() bool {
+		c.Wait("the warning about the cluster wall time", func() bool {
 			return c.warns("west-2", "its wall time is 1h0m0s ahead of the majority of nodes; to preview a correction, run phononctl clock set --dry-run")
 		})
 		dry := client.Do("PHONON.CLOCK", "SET", "DRYRUN")
 		if len(dry.Elems) < 2 {
-			t.Fatalf("it would change %+v", dry)
+			t.Fatalf("PHONON.CLOCK SET DRYRUN = %+v, want each group moved back by an hour", dry)
 		}
 		keys := int64(0)
 		for _, g := range dry.Elems {
 			keys += g.Field("expiring_keys").Int
 			if by := g.Field("moved_ms").Int; by < -3_601_000 || by > -3_599_000 {
-				t.Errorf("it would change %+v", g)
+				t.Errorf("PHONON.CLOCK SET DRYRUN = %+v, want each group moved back by an hour", g)
 			}
 		}
 		if keys != 1 {
-			t.Errorf("%d keys have a time to live", keys)
+			t.Errorf("expiring_keys = %d, want 1", keys)
 		}
 
 		c.Crash("east-2")
 		if v := client.Do("PHONON.CLOCK", "SET"); !v.IsError() || !strings.Contains(v.Str, "do not answer, or run an older release: east-2") {
-			t.Errorf("while a node is down: %+v", v)
+			t.Errorf("PHONON.CLOCK SET with a node down = %+v, want an error that names east-2", v)
 		}
 		c.Start("east-2")
 		c.WaitReady("east-2")
 		var done resp.Value
-		c.Wait("the time is set", func() bool { done = client.Do("PHONON.CLOCK", "SET"); return !done.IsError() })
+		c.Wait("PHONON.CLOCK SET to succeed", func() bool { done = client.Do("PHONON.CLOCK", "SET"); return !done.IsError() })
 		if len(done.Elems) != len(dry.Elems) {
-			t.Errorf("it has changed %+v", done)
+			t.Errorf("PHONON.CLOCK SET = %+v, want the groups of the dry run", done)
 		}
 		c.checkTime("after the correction")
 		if v := client.Do("PHONON.CLOCK", "SET"); v.IsError() || len(v.Elems) != 0 {
-			t.Errorf("the second command has changed %+v", v)
+			t.Errorf("second PHONON.CLOCK SET = %+v, want no changes", v)
 		}
 		if left := client.Do("PTTL", "k").Int; left > 100_000 || left < 50_000 {
-			t.Errorf("%d ms are left", left)
+			t.Errorf("PTTL = %d ms, want 50 to 100 s", left)
 		}
 		if at := client.Do("PEXPIRETIME", "k").Int; time.Until(time.UnixMilli(at)) > 100*time.Second {
-			t.Errorf("the key expires at %v", time.UnixMilli(at))
+			t.Errorf("the key expires at %v, want within 100 s", time.UnixMilli(at))
 		}
 		if id := client.Do("XADD", "s", "*", "f", "v").Str; id[:13] != last[:13] {
-			t.Errorf("the id %s follows %s", id, last)
+			t.Errorf("stream ID %s follows %s, want the same timestamp", id, last)
 		}
-		c.Wait("the warning goes away", func() bool { return !c.warns("west-2", "its wall time") })
+		c.Wait("the clock warning to clear", func() bool { return !c.warns("west-2", "its wall time") })
 		c.CheckDigests()
 	}, twoByTwo...)
 }

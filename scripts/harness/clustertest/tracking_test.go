@@ -134,7 +134,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 					}
 				}
 				for _, k := range caches {
-					c.Wait(fmt.Sprintf("news of %q of %s at %s", change, key, k.name), func() bool { _, ok := k.cached(key); return !ok })
+					c.Wait(fmt.Sprintf("the invalidation after %q of %s at %s", change, key, k.name), func() bool { _, ok := k.cached(key); return !ok })
 				}
 			}
 			for _, k := range caches {
@@ -142,7 +142,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 			}
 			writer.Pipeline([]string{"MULTI"}, []string{"SET", key, "7"}, []string{"EXEC"})
 			for _, k := range caches {
-				c.Wait("news of a transaction at "+k.name, func() bool { _, ok := k.cached(key); return !ok })
+				c.Wait("the invalidation after a transaction at "+k.name, func() bool { _, ok := k.cached(key); return !ok })
 			}
 		}
 		for _, k := range caches {
@@ -164,12 +164,12 @@ func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
 				if v := own.call("", change...); v.IsError() {
 					t.Fatalf("%v: %+v", change, v)
 				}
-				c.Wait("news for the other client", func() bool { _, ok := other.cached("k"); return !ok })
+				c.Wait("the other client's invalidation", func() bool { _, ok := other.cached("k"); return !ok })
 				if _, ok := own.cached("k"); !ok || own.flushCount() > before {
-					t.Errorf("a client at %s was told of its own %v", name, change)
+					t.Errorf("a NOLOOP client at %s got an invalidation for its own %v", name, change)
 				}
 				other.call("", "SET", "k", "other")
-				c.Wait("news for the client with NOLOOP", func() bool { _, ok := own.cached("k"); return !ok })
+				c.Wait("the NOLOOP client's invalidation", func() bool { _, ok := own.cached("k"); return !ok })
 			}
 			own.close()
 			other.close()
@@ -189,11 +189,11 @@ func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
 		c.Crash(leader)
 		c.Wait("the cache to be emptied", func() bool { _, ok := k.cached("k"); return !ok })
 		c.Wait("a new leader", func() bool { return c.Leader("east") != "" })
-		c.Wait("a value", func() bool { return !k.call("k", "GET", "k").IsError() })
+		c.Wait("GET to succeed", func() bool { return !k.call("k", "GET", "k").IsError() })
 		w := c.Client("west-2")
 		defer w.Close()
 		w.Do("SET", "k", "1")
-		c.Wait("news from the new leader", func() bool { _, ok := k.cached("k"); return !ok })
+		c.Wait("an invalidation from the new leader", func() bool { _, ok := k.cached("k"); return !ok })
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
@@ -206,21 +206,21 @@ func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
 		k.call("k", "GET", "k")
 		time.Sleep(time.Minute)
 		if _, ok := k.cached("k"); !ok || k.flushCount() > 0 {
-			t.Error("the client was told to forget a key that nobody has changed")
+			t.Error("an unchanged key was invalidated")
 		}
 		c.Net.Isolate("west-2")
 		c.Net.Heal("west-2", "client")
 		began := time.Now()
 		c.Wait("the cache to be emptied", func() bool { _, ok := k.cached("k"); return !ok })
 		if took := time.Since(began); took > maxStale {
-			t.Errorf("the client kept a value for %v behind a cut link", took)
+			t.Errorf("the client cached a value for %v during the partition", took)
 		}
 		c.Net.HealAll()
-		c.Wait("a value", func() bool { return !k.call("k", "GET", "k").IsError() })
+		c.Wait("GET to succeed", func() bool { return !k.call("k", "GET", "k").IsError() })
 		w := c.Client("east-1")
 		defer w.Close()
 		w.Do("SET", "k", "1")
-		c.Wait("news after the link is mended", func() bool { _, ok := k.cached("k"); return !ok })
+		c.Wait("an invalidation after the partition healed", func() bool { _, ok := k.cached("k"); return !ok })
 	}, twoByTwo...)
 }
 
@@ -269,7 +269,7 @@ func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 						hits.Add(1)
 						value, _ := strconv.ParseInt(text, 10, 64)
 						if want := least(key, now.Add(-maxStale)); value < want {
-							t.Errorf("%s: a client at %s has %d of %s, although %d was written %v ago", now.Format("05.000"), k.name, value, key, want, maxStale)
+							t.Errorf("%s: a client at %s has cached %d for %s, although %d was written %v ago", now.Format("05.000"), k.name, value, key, want, maxStale)
 						}
 						checked.Add(1)
 					} else {

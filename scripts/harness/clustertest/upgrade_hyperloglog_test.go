@@ -18,11 +18,11 @@ func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
 			for _, args := range [][]string{{"PFADD", "k", "a"}, {"PFCOUNT", "k"}, {"EVAL", script, "1", "s"}} {
 				v := client.Do(args...)
 				if rejected := strings.HasPrefix(v.Str, resp.ErrVersionGated.Str); rejected != (level == 1) || !rejected && v.Int != 1 {
-					t.Errorf("a cluster of level %d: %q: %+v", level, args, v)
+					t.Errorf("feature level %d: %q = %+v", level, args, v)
 				}
 			}
 			c.waitLevel(client)
-			c.Wait("the node knows the new level", func() bool { return !client.Do("PFADD", "k", "b").IsError() })
+			c.Wait("PFADD to be enabled", func() bool { return !client.Do("PFADD", "k", "b").IsError() })
 			if v := client.Do("PFCOUNT", "k"); v.Int != int64(2-level) {
 				t.Errorf("%+v", v)
 			}

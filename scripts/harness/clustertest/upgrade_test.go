@@ -29,7 +29,7 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 				time.Sleep(10 * time.Second)
 			}
 			if level() != int64(old) {
-				t.Fatalf("the level is %d", level())
+				t.Fatalf("feature level = %d, want it unchanged", level())
 			}
 			merges := [][]string{{"REF.MERGE", "r", "p", "", "payload"}, {"REF.RELEASE", "r", "p", "DEFER"}}
 			for _, args := range merges {
@@ -49,10 +49,10 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 				c.Crash("solo-3")
 				c.Wipe("solo-3")
 				c.Start("solo-3")
-				c.Wait("the node without data says what it waits for", func() bool { return strings.Contains(c.Logs(), "phononctl upgrade finish") })
+				c.Wait("the wiped node to log that it waits for the upgrade", func() bool { return strings.Contains(c.Logs(), "phononctl upgrade finish") })
 			}
 			client.Do("PHONON.UPGRADE", "FINISH")
-			c.Wait("the upgrade ends", func() bool { return level() == system.Features })
+			c.Wait("the upgrade to finish", func() bool { return level() == system.Features })
 			if v := client.Do("PHONON.UPGRADE", "STATUS"); v.IsError() || v.Field("held").Int != 0 || v.Field("back_to").Str != "" {
 				t.Errorf("%+v", v)
 			}

@@ -19,11 +19,11 @@ func TestRaiseTokensIsVersionGated(t *testing.T) {
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		c.Crash("west-2")
 		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
-			t.Errorf("with a node down: %+v", v)
+			t.Errorf("PHONON.RAISE-TOKENS during the upgrade = %+v, want a version-gate error", v)
 		}
 		for region, key := range keys {
 			if v := client.Do("LOCK.ACQUIRE", key, "me", "1000"); v.Elems[0].Int > above {
-				t.Errorf("group %s has raised its tokens all the same", region)
+				t.Errorf("group %s raised its tokens although the command failed", region)
 			}
 		}
 		c.Start("west-2")
@@ -32,11 +32,11 @@ func TestRaiseTokensIsVersionGated(t *testing.T) {
 		c.waitLevel(client)
 		c.Crash("west-2")
 		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); v.Str != "OK" {
-			t.Errorf("with a node down, after the upgrade: %+v", v)
+			t.Errorf("PHONON.RAISE-TOKENS with a node down, after the upgrade = %+v, want OK", v)
 		}
 		for region, key := range keys {
 			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}another", "me", "1000"); v.Elems[0].Int <= above {
-				t.Errorf("group %s gives token %d", region, v.Elems[0].Int)
+				t.Errorf("group %s granted token %d, want one above the raised floor", region, v.Elems[0].Int)
 			}
 		}
 		c.CheckDigests()
