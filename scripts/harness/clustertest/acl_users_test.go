@@ -21,9 +21,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
-		if v := admin.Do("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "&news", "+@all", "-del", "-@admin"); v.IsError() {
-			t.Fatal(v)
-		}
+		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "&news", "+@all", "-del", "-@admin")
 		admin.Do("SET", "b", "secret")
 		session := admin.Do("SESSION.OPEN", "600000", "ID", "of-root").Str
 		admin.Do("LOCK.ACQUIRE", "private", "root", "0", "SESSION", session)
@@ -85,16 +83,12 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		if v := bob.Do("EVAL", known, "1", "a", "me"); !strings.HasPrefix(v.Str, "NOPERM ") {
 			t.Errorf("release script without permission for DEL = %v, want NOPERM", v)
 		}
-		if v := admin.Do("ACL", "SETUSER", "bob", "+del"); v.IsError() {
-			t.Fatal(v)
-		}
+		admin.mustDo("ACL", "SETUSER", "bob", "+del")
 		if v := bob.Do("EVAL", known, "1", "a", "me"); v.Int != 1 {
 			t.Errorf("release script with permission for DEL = %v, want 1", v)
 		}
 
-		for _, node := range c.Names() { // users must be loaded before the first client connects
-			c.Crash(node)
-		}
+		c.crashAll() // users must be loaded before the first client connects
 		c.StartAll()
 		c.WaitReady(c.Names()...)
 		admin = c.Client("eu-1")

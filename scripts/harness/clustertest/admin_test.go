@@ -265,9 +265,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 		limit := func(value string) {
 			for _, name := range c.Names() {
 				admin := c.Client(name)
-				if v := admin.Do("CONFIG", "SET", "maxmemory", value); v.IsError() {
-					t.Fatal(v)
-				}
+				admin.mustDo("CONFIG", "SET", "maxmemory", value)
 				admin.Close()
 			}
 		}

@@ -412,9 +412,7 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
 			defer admin.Close()
-			if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
-				t.Fatal(v.Str)
-			}
+			admin.mustDo("PHONON.UPGRADE", "HOLD")
 			file, _ := c.takeBackup("solo-1")
 			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
 			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {

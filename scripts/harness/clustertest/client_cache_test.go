@@ -81,11 +81,11 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		if r, ok := cache.Get("b"); !ok || !slices.Equal(r, record{"1"}) {
 			t.Errorf("Get(b) = %v, %t; want [1], true", r, ok)
 		}
-		expect("with room", "")
+		expect("below capacity", "")
 		if err := cache.Set(ctx, "d", record{"4"}); err != nil {
 			t.Fatal(err)
 		}
-		expect("with one too many", "a:0+2")
+		expect("above capacity", "a:0+2")
 		if _, ok := cache.Get("a"); ok || cache.Len() != 3 {
 			t.Errorf("after eviction: a cached = %t, Len = %d; want false, 3", ok, cache.Len())
 		}
@@ -103,14 +103,14 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 			time.Sleep(time.Second)
 			cache.Get("b")
 		}
-		expect("after the hard session", "b:1")
+		expect("after the hard expiry", "b:1")
 		if err := cache.Set(ctx, "e", record{"5"}); err != nil {
 			t.Fatal(err)
 		}
 		if err := cache.Expire(ctx, "e"); err != nil {
 			t.Fatal(err)
 		}
-		expect("when asked to", "e:5")
+		expect("after Expire", "e:5")
 		if err := errors.Join(cache.Expire(ctx, "nobody"), cache.Close(ctx), cache.Close(ctx)); err != nil {
 			t.Error(err)
 		}

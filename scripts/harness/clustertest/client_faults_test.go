@@ -130,9 +130,7 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 // despite lost replies, cancelled calls and concurrent updates.
 func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
-		update := merging
-		update.Execute = s.execute
+		s, update := newStore()
 		var mu sync.Mutex
 		taken := map[string]bool{}
 		var workers sync.WaitGroup

@@ -323,9 +323,7 @@ var merging = client.Update[record]{Merge: func(before, from record) record { re
 // whose merge was confirmed must be executed, and no update or generation twice.
 func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		s := &store{generation: map[string]uint64{}, stored: map[string][]uint64{}, ids: map[string]int{}}
-		update := merging
-		update.Execute = s.execute
+		s, update := newStore()
 		var mu sync.Mutex
 		confirmed := map[string]bool{}
 		var died, next atomic.Int64

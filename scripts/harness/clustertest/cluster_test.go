@@ -40,6 +40,30 @@ func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *
 	})
 }
 
+// crashAll crashes every node.
+func (c *Cluster) crashAll() {
+	for _, name := range c.Names() {
+		c.Crash(name)
+	}
+}
+
+// partitionFromPeers partitions a node from all other nodes, but not from its clients.
+func (c *Cluster) partitionFromPeers(node string) {
+	for _, peer := range c.Names() {
+		if peer != node {
+			c.Net.Cut(node, peer)
+		}
+	}
+}
+
+// mustDo sends a command, and stops the test on an error reply.
+func (c *Client) mustDo(args ...string) {
+	c.t.Helper()
+	if v := c.Do(args...); v.IsError() {
+		c.t.Fatalf("%.60q: %s", args, v.Str)
+	}
+}
+
 var twoByTwo = []Region{{"east", 2}, {"west", 2}}
 
 func TestEveryNodeServesEveryKey(t *testing.T) {

@@ -42,9 +42,7 @@ func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 			t.Errorf("CONFIG SET to another value = %+v, want an error", v)
 		}
 		at.Close()
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		c.StartAll()
 		check("hashtable", "hashtable", "skiplist")
 	}, twoByTwo...)

@@ -10,12 +10,7 @@ import (
 
 // startWaiter sends a blocking command on a new connection to node, and returns the channel for its reply.
 func (c *Cluster) startWaiter(node string, args ...string) <-chan resp.Value {
-	client, got := c.Client(node), make(chan resp.Value, 1)
-	go func() {
-		defer client.Close()
-		reply, _ := client.Try(args...)
-		got <- reply
-	}()
+	got := c.async(node, args...)
 	time.Sleep(100 * time.Millisecond) // so that the next waiter is queued after this one
 	return got
 }

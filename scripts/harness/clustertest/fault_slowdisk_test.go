@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -101,13 +100,6 @@ func (c *Cluster) elections(group string) (n int64) {
 	return n
 }
 
-func (c *Cluster) warned(node, text string) bool {
-	client := c.Client(node)
-	defer client.Close()
-	v := client.Do("PHONON.STATUS")
-	return strings.Contains(fmt.Sprintf("%+v", v), text)
-}
-
 // TestLeaderWithSlowDiskTransfersLeadership checks that clients see a pause, and then the latency of the new
 // leader's disk.
 func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
@@ -116,7 +108,7 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 		w := c.write("key", c.Names()...)
 		defer w.end()
 		time.Sleep(5 * time.Second)
-		if c.warned(old, "is slow") {
+		if c.warns(old, "is slow") {
 			t.Error("slow-disk warning before the disk is slow")
 		}
 		slowDown(disks[old])
@@ -133,7 +125,7 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 		if took := w.worst(); took > 100*time.Millisecond {
 			t.Errorf("a write took %v with the new leader", took)
 		}
-		if !c.warned(old, "node "+old+": its disk is slow") {
+		if !c.warns(old, "node "+old+": its disk is slow") {
 			t.Error("no slow-disk warning")
 		}
 		if said := strings.Count(c.Logs(), "the disk of this node is slow"); said != 1 {
@@ -154,7 +146,7 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		restoreSpeed(disks[leader])
 		time.Sleep(10 * time.Second)
-		if c.warned(leader, "is slow") {
+		if c.warns(leader, "is slow") {
 			t.Error("slow-disk warning after a brief slowdown")
 		}
 		for _, d := range disks {

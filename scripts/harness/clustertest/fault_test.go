@@ -32,7 +32,7 @@ func appliedRequests(all []group.Status, name string) int64 {
 // excludes the system group, to which nodes write their addresses at any time.
 func appliedEntries(c *Cluster) (n int64) {
 	for _, name := range c.Names() {
-		if running := c.nodes[name].running.Load(); running != nil {
+		if running := c.Node(name); running != nil {
 			for _, s := range running.Statuses() {
 				if s.Group != placement.System {
 					n += s.Entries
@@ -52,11 +52,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 		before := c.Client(old)
 		defer before.Close()
 		before.Do("SET", key, "old")
-		for _, other := range c.Names() {
-			if other != old {
-				c.Net.Cut(old, other)
-			}
-		}
+		c.partitionFromPeers(old)
 		c.Wait("a new leader", func() bool { l := c.Leader("east"); return l != "" && l != old })
 		after := c.Client(c.Leader("east"))
 		defer after.Close()
@@ -105,9 +101,7 @@ func TestClusterRestartsWithNewAddresses(t *testing.T) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v")
 		client.Close()
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		c.Move()
 		c.StartAll()
 		client = c.Client("west-2")
@@ -150,7 +144,7 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 		holder := c.Client("east-1")
 		defer holder.Close()
 		holder.Do("SET", key, "holder", "NX", "PX", "600000")
-		before := appliedRequests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east")
+		before := appliedRequests(c.Node(c.Leader("east")).Statuses(), "east")
 		entriesBefore := appliedEntries(c)
 		var wg sync.WaitGroup
 		const pollers, polls = 50, 20
@@ -166,7 +160,7 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := appliedRequests(c.nodes[c.Leader("east")].running.Load().Statuses(), "east") - before; n != 0 {
+		if n := appliedRequests(c.Node(c.Leader("east")).Statuses(), "east") - before; n != 0 {
 			t.Errorf("%d failed acquisitions were written to the log, want 0", n)
 		}
 		if n := appliedEntries(c) - entriesBefore; n > pollers*polls {
@@ -290,11 +284,7 @@ func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
 		var waiting sync.WaitGroup
 		waiting.Go(func() { client.Try("BLPOP", key, "0") })
 		time.Sleep(time.Second) // for BLPOP to reach the leader
-		for _, other := range c.Names() {
-			if other != name {
-				c.Net.Cut(name, other)
-			}
-		}
+		c.partitionFromPeers(name)
 		began := time.Now()
 		c.Stop(name)
 		if took := time.Since(began); took > 9500*time.Millisecond {

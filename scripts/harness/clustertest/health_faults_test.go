@@ -18,8 +18,6 @@ import (
 	"phonond/cluster/config"
 )
 
-const httpPort = 8379
-
 // faultCluster is a cluster of 2+2 nodes with HTTP ports. All keys live in group east, which east-1 leads.
 type faultCluster struct {
 	*Cluster
@@ -51,7 +49,7 @@ var faultCases = []faultCase{
 	{"home region down", "west-1", crashed("east-1", "east-2"), "CLUSTERDOWN", "group east has no leader", false},
 	{"regions partitioned", "west-1", partitioned("east", "west"), "CLUSTERDOWN", "group east has no leader", false},
 	{"regions partitioned, home side", "east-2", partitioned("east", "west"), "OK", "group west has no leader", true},
-	{"no link to the leader", "west-2", partitioned("west-2", "east-1"), "CLUSTERDOWN", "check the network", false},
+	{"partitioned from the leader", "west-2", partitioned("west-2", "east-1"), "CLUSTERDOWN", "check the network", false},
 	{"starting", "east-2", startsWithFullDisk("east-2"), "LOADING", "LOADING", false},
 	{"restore", "west-1", toggled("east-1", "PHONON.RESTORE BEGIN id 1", "PHONON.RESTORE CANCEL"), "LOADING", "restore", false},
 	{"writes paused", "east-2", toggled("east-2", "CLIENT PAUSE 3600000 WRITE", "CLIENT UNPAUSE"), noReply, "CLIENT PAUSE", false},
@@ -106,7 +104,7 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 func TestServezAfterRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {
-			conf.HTTP.Listen = addr(conf.Node, httpPort)
+			withConsole(conf)
 			if spread {
 				Spread(conf)
 			}
@@ -132,7 +130,7 @@ func withFaultCluster(t *testing.T, test func(faultCluster)) {
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
 			limitMemory(conf)
-			conf.HTTP.Listen = addr(conf.Node, httpPort)
+			withConsole(conf)
 		}
 		c.Space = func(node string) (uint64, uint64, error) {
 			if bytes, ok := free.Load(node); ok {
@@ -190,7 +188,7 @@ func (r faultCluster) checkReports(test faultCase) {
 		_, metrics := r.get(leader, "/metrics")
 		alert = alert || !strings.Contains(metrics, "\nphonond_group_writable{group=\"east\"} 1\n")
 	}
-	expect("the condition of an alert", alert, !works, "")
+	expect("the alert condition", alert, !works, "")
 }
 
 func (r faultCluster) set(node string) string { return r.reply(node, "SET", "k", "v") }
@@ -236,7 +234,7 @@ func (r faultCluster) get(node, path string) (ok bool, body string) {
 			return r.Net.Host("client", "").Dial(ctx, addr)
 		},
 	}}
-	reply, err := web.Get("http://default:" + password + "@" + addr(node, httpPort) + path)
+	reply, err := web.Get("http://default:" + password + "@" + addr(node, consolePort) + path)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -175,9 +175,7 @@ func TestNodeStaysReadyWithoutLeader(t *testing.T) {
 // After a full stop, the first node has no leader to catch up with.
 func TestNodesBecomeReadyOneByOne(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		for _, name := range c.Names() {
 			c.Start(name)
 			c.Wait(name+" to be ready", func() bool { return c.Node(name).ReadyNow(context.Background(), "") == nil })
@@ -203,7 +201,7 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 			})
 			c.Crash("east-1")
 			for _, group := range []string{"system", "east"} {
-				c.Wait("group "+group+" goes on", func() bool { return c.Leader(group) != "" })
+				c.Wait("a leader of group "+group, func() bool { return c.Leader(group) != "" })
 			}
 		}, Region{"east", 3})
 	}
@@ -261,9 +259,7 @@ func TestStatusReportsRestore(t *testing.T) {
 		operator := c.Client("east-1")
 		defer operator.Close()
 		c.waitLevel(operator)
-		if v := operator.Do("PHONON.RESTORE", "BEGIN", "id", "1"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		operator.mustDo("PHONON.RESTORE", "BEGIN", "id", "1")
 		c.waitStatus("east-2", "no group serves clients", func(s client.Status) bool {
 			for _, g := range s.Health {
 				if g.Readable || g.Writable || g.Why != "a backup is being restored" {

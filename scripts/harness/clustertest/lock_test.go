@@ -17,7 +17,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 		key := c.keyIn("east")
 		first := c.Client("west-2")
 		if v := first.Do("LOCK.ACQUIRE", key, "first", "3600000"); v.Kind != resp.Array {
-			t.Fatalf("%+v", v)
+			t.Fatalf("LOCK.ACQUIRE = %+v, want a grant", v)
 		}
 		type grant struct {
 			client int

@@ -21,7 +21,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 		name   string
 		happen func(t *testing.T, c *Cluster)
 	}{
-		{"killed in the middle of writes", func(t *testing.T, c *Cluster) {
+		{"crash during writes", func(t *testing.T, c *Cluster) {
 			for round := range 8 {
 				c.writeKeys(victim, 3)
 				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // before, during and after a report of log positions
@@ -31,17 +31,15 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 				c.WaitReady(victim)
 			}
 		}},
-		{"all killed at once", func(t *testing.T, c *Cluster) {
+		{"crash of all nodes", func(t *testing.T, c *Cluster) {
 			c.writeKeys(victim, 3)
 			time.Sleep(1500 * time.Millisecond)
-			for _, name := range c.Names() {
-				c.Crash(name)
-			}
+			c.crashAll()
 			for _, name := range c.Names() {
 				c.Start(name)
 			}
 		}},
-		{"entries that were never committed are taken back", func(t *testing.T, c *Cluster) {
+		{"uncommitted entries are truncated", func(t *testing.T, c *Cluster) {
 			c.Transfer("east", victim)
 			client := c.Client(victim)
 			defer client.Close()
@@ -60,7 +58,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 			c.CheckDigests()
 			c.Crash(victim)
 		}},
-		{"away for long, and a snapshot is installed", func(t *testing.T, c *Cluster) {
+		{"snapshot installed after long downtime", func(t *testing.T, c *Cluster) {
 			c.Crash(victim)
 			for i := range 6 {
 				c.writeKeys("east-2", 40)
@@ -73,7 +71,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			c.Crash(victim)
 		}},
-		{"the others have forgotten what they knew", func(t *testing.T, c *Cluster) {
+		{"peers restart", func(t *testing.T, c *Cluster) {
 			c.Crash(victim)
 			for _, name := range []string{"east-2", "east-3"} {
 				c.Crash(name)
@@ -104,9 +102,7 @@ func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 	withSetup(t, func(c *Cluster) {
 		c.Fatal = func(node string, err error) { ended.Store(node, err.Error()) }
 	}, func(t *testing.T, c *Cluster) {
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		var id struct{ Seat string }
 		b, err := os.ReadFile(filepath.Join(c.dir, "east-2", "node.json"))
 		if err == nil {

@@ -21,7 +21,7 @@ func (c *Cluster) members(name string) []string {
 	if leader == "" {
 		return nil
 	}
-	all := c.nodes[leader].running.Load().Statuses()
+	all := c.Node(leader).Statuses()
 	i := slices.IndexFunc(all, func(s group.Status) bool { return s.Group == name })
 	if i < 0 {
 		return nil
@@ -38,9 +38,7 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 			defer client.Close()
 			c.waitLevel(client)
 			c.Transfer("solo", "solo-1")
-			if v := client.Do("PHONON.NODE", "LEAVE", "solo-1", "FORCE"); v.IsError() {
-				t.Fatal(v.Str)
-			}
+			client.mustDo("PHONON.NODE", "LEAVE", "solo-1", "FORCE")
 			ended := c.expectExit("solo-1")
 			time.Sleep(after)
 			v := client.Do("PHONON.NODE", "STAY", "solo-1")
@@ -70,7 +68,7 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 // voters returns the nodes of a group's voters according to its leader.
 func (c *Cluster) voters(name string) []string {
 	if leader := c.Leader(name); leader != "" {
-		for _, s := range c.nodes[leader].running.Load().Statuses() {
+		for _, s := range c.Node(leader).Statuses() {
 			if s.Group == name {
 				return s.Voters
 			}
@@ -137,9 +135,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 				t.Fatalf("feature level = %d, want 1", v.Int)
 			}
 			if remove {
-				if v := client.Do("PHONON.NODE", "REMOVE", "solo-3", "FORCE"); v.IsError() {
-					t.Fatal(v.Str)
-				}
+				client.mustDo("PHONON.NODE", "REMOVE", "solo-3", "FORCE")
 			}
 			c.Start("solo-3")
 			c.WaitReady("solo-3")
@@ -157,12 +153,12 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 		defer client.Close()
 		c.waitLevel(client)
 		if v := client.Do("SET", "k", "v"); v.Str != "OK" {
-			t.Fatalf("%+v", v)
+			t.Fatalf("SET = %+v, want OK", v)
 		}
 		c.Crash("east-2")
 		c.Crash("east-3")
 		if v := client.Do("PHONON.NODE", "REMOVE", "east-3"); !v.IsError() || !strings.Contains(v.Str, "group east has no leader") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.NODE REMOVE = %+v, want \"group east has no leader\"", v)
 		}
 		disk := c.Wipe("east-3")
 		c.Start("east-3")
@@ -172,7 +168,7 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 		c.Start("east-3")
 		c.WaitReady("east-3")
 		if v := client.Do("GET", "k"); v.Str != "v" {
-			t.Errorf("%+v", v)
+			t.Errorf("GET = %+v, want v", v)
 		}
 	}, Region{"east", 3}, Region{"west", 2})
 }
@@ -242,9 +238,7 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 		c.waitLevel(client)
 		var ends atomic.Int32 // fatal errors of solo-3's current process
 		c.Fatal = func(string, error) { ends.Add(1) }
-		if v := client.Do("PHONON.NODE", "LEAVE", "solo-3"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		client.mustDo("PHONON.NODE", "LEAVE", "solo-3")
 		client.Close()
 		for range 5 {
 			c.Wait("solo-3 to exit", func() bool { return ends.Load() > 0 })
@@ -256,9 +250,7 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 		c.Wipe("solo-3")
 		c.Start("solo-3")
 		c.WaitReady("solo-3")
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		c.Move()
 		c.StartAll()
 		client = c.Client("solo-1")

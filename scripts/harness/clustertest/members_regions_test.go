@@ -87,9 +87,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
 		c.waitBalanced(client)
-		for _, name := range c.Names() { // all must remember the new region after a restart, even without the system group
-			c.Crash(name)
-		}
+		c.crashAll() // all must remember the new region after a restart, even without the system group
 		for _, name := range c.Names() {
 			c.Start(name)
 		}
@@ -98,7 +96,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		client = c.Client("west-1")
 
 		if v := client.Do("PHONON.REGION", "REMOVE", "north"); !v.IsError() || !strings.Contains(v.Str, "phononctl region primary") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.REGION REMOVE = %+v, want \"phononctl region primary\"", v)
 		}
 		ended := map[string]bool{}
 		c.Fatal = func(node string, err error) {
@@ -135,7 +133,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		defer client.Close()
 		c.waitLevel(client)
 		if v := client.Do("PHONON.REGION", "SURVIVE", "region"); !v.IsError() || !strings.Contains(v.Str, "nodes in three regions") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.REGION SURVIVE = %+v, want \"nodes in three regions\"", v)
 		}
 		c.region(client, "WITNESS", "south")
 		c.Add("south-1", "south")
@@ -180,7 +178,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 		c.Wait("the node of the witness region has joined", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
 		c.waitBalanced(client)
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.TRANSFER-LEADER = %+v, want \"is in a witness region and cannot lead\"", v)
 		}
 		for elected := false; !elected; { // either region may win the election
 			c.Wait("the home region leads", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })

@@ -72,7 +72,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 		c.Wait("the node with the old data directory to exit", ended)
 		time.Sleep(time.Minute)
 		if v := client.Do("INCR", "n"); v.Int != 1 {
-			t.Errorf("%+v", v)
+			t.Errorf("INCR = %+v, want 1", v)
 		}
 	}, Region{"solo", 3})
 }
@@ -102,7 +102,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 			c.Forget("solo-4")
 			time.Sleep(time.Minute) // long enough for the original node to exit, if it were to
 			if v := client.Do("INCR", "n"); v.Int != 1 {
-				t.Errorf("%+v", v)
+				t.Errorf("INCR = %+v, want 1", v)
 			}
 		}, Region{"solo", nodes})
 	}
@@ -152,9 +152,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			c.WaitReady(name)
 			client.Close()
 			client = c.Client(name)
-			if v := client.Do("PHONON.NODE", "LEAVE", old); v.IsError() {
-				t.Fatal(v.Str)
-			}
+			client.mustDo("PHONON.NODE", "LEAVE", old)
 			ended := c.expectExit(old)
 			c.Wait("node "+old+" has left", func() bool {
 				if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
@@ -210,17 +208,15 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		}
 		c.Crash("solo-3")
 		if v := client.Do("PHONON.NODE", "LEAVE", "solo-3"); !v.IsError() || !strings.Contains(v.Str, "phononctl node remove solo-3") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.NODE LEAVE = %+v, want \"phononctl node remove solo-3\"", v)
 		}
 		if v := client.Do("PHONON.NODE", "REMOVE", "solo-3", "DRYRUN"); v.IsError() || len(v.Elems) == 0 || !strings.Contains(v.Elems[0].Str, "solo-4") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.NODE REMOVE = %+v", v)
 		}
 		if v := client.Do("PHONON.STATUS").Field("nodes"); v.Int != 4 {
 			t.Errorf("a dry run has removed a node: %d are left", v.Int)
 		}
-		if v := client.Do("PHONON.NODE", "REMOVE", "solo-3"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		client.mustDo("PHONON.NODE", "REMOVE", "solo-3")
 		c.Wait("solo-4 to become a voter", func() bool {
 			for _, g := range client.Do("PHONON.GROUPS").Elems {
 				for _, r := range g.Field("replicas").Elems {
@@ -237,7 +233,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		c.Crash("solo-3")
 		c.Forget("solo-3")
 		if v := client.Do("PHONON.NODE", "REMOVE", "solo-4"); !v.IsError() {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.NODE REMOVE = %+v, want an error", v)
 		}
 		c.CheckDigests()
 	}, Region{"solo", 4})
@@ -259,9 +255,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 		client.Close()
 		client = c.Client(leader)
 		client.Do("PHONON.NODE", "PAUSE")
-		if v := client.Do("PHONON.NODE", "LEAVE", leader, "FORCE"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		client.mustDo("PHONON.NODE", "LEAVE", leader, "FORCE")
 		if s := client.Do("PHONON.STATUS"); s.Field("healthy").Int != 1 || !strings.Contains(fmt.Sprint(s.Field("warnings")), "node "+leader+" is leaving") {
 			t.Errorf("%+v", s)
 		}
@@ -273,7 +267,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 		c.Wait("the new node serves clients", func() bool { return client.Do("GET", "k").Str == "v" })
 		for range 20 {
 			if v := client.Do("SET", "k", "v"); v.IsError() {
-				t.Errorf("%+v", v)
+				t.Errorf("SET = %+v, want no error", v)
 			}
 		}
 		c.Crash(leader)

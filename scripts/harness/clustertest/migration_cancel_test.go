@@ -59,11 +59,11 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 		inject func(*migrationCluster) (undo func())
 		always bool
 	}{
-		"leader of source crashes": {crash("east-1"), true},
-		"leader of target crashes": {crash("west-1"), false},
-		"copy of source crashes":   {crash("west-2"), true},
-		"all disks are low":        {func(r *migrationCluster) func() { return r.limit("disk", all...) }, false},
-		"all memory is full":       {func(r *migrationCluster) func() { return r.limit("memory", all...) }, true},
+		"leader of source crashes":   {crash("east-1"), true},
+		"leader of target crashes":   {crash("west-1"), false},
+		"follower of source crashes": {crash("west-2"), true},
+		"all disks are low":          {func(r *migrationCluster) func() { return r.limit("disk", all...) }, false},
+		"all memory is full":         {func(r *migrationCluster) func() { return r.limit("memory", all...) }, true},
 		"partition": {func(r *migrationCluster) func() {
 			r.Net.Cut("east", "west")
 			time.Sleep(10 * time.Second)
@@ -220,7 +220,7 @@ func TestCancelMigrationIsVersionGated(t *testing.T) {
 		r.must("PHONON.PLACE", "PAUSE")
 		r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
 		if v := r.admin.Do("PHONON.PLACE", "CANCEL"); !strings.Contains(v.Str, "phononctl upgrade finish") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"phononctl upgrade finish\"", v)
 		}
 		if w := r.warned("is paused"); strings.Contains(w, "--cancel") {
 			t.Error(w)
@@ -243,7 +243,7 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 		setFree(0)
 		r.warned("the disks of group west are full")
 		if v := r.must("PHONON.PLACE", "CANCEL"); !strings.Contains(fmt.Sprint(v), "the disks of group west are full") {
-			t.Errorf("%+v", v)
+			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"the disks of group west are full\"", v)
 		}
 		const fullMark = 2 * lowDisk / 8
 		r.free.Store("east-1", uint64(fullMark+300<<10))

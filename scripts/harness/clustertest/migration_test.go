@@ -174,9 +174,7 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 			admin.Do("SET", fmt.Sprint("eu:", i), "x")
 		}
 		admin.Do("PHONON.PLACE", "PAUSE")
-		if v := admin.Do("PHONON.PLACE", "PREFIX", "eu:", "west"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
 		for args, says := range map[string]string{
 			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB has to wait",
 			"PHONON.PLACE PREFIX us: west":    "keys are being moved already",
@@ -222,9 +220,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 			c.t.Fatalf("the group west has the voters %v", c.voters("west"))
 		}
 		c.Crash("east-1") // the only replica outside the region
-		if v := client.Do("PHONON.PLACE", "PREFIX", "job:", "west"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		client.mustDo("PHONON.PLACE", "PREFIX", "job:", "west")
 		time.Sleep(time.Minute)
 		if here := c.keysIn(client, "west"); here != 0 {
 			t.Errorf("%d keys migrated without a replica outside the region", here)
@@ -270,7 +266,7 @@ func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
 		c.Wait("each key to be counted once", func() bool { return client.Do("DBSIZE").Int == 2*keys })
 		c.Wait("the new group to serve the migrated keys", func() bool { return client.Do("GET", "job:0").Str == "new" })
 		if v := client.Do("SET", "job:1", "new"); v.Str != "OK" {
-			t.Errorf("%+v", v)
+			t.Errorf("SET = %+v, want OK", v)
 		}
 		c.Wait("the old copies are deleted", func() bool { return c.keysIn(client, "east") == keys })
 	}, twoByTwo...)

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"phonond/cluster/config"
-	"phonond/redisproto/resp"
 )
 
 // step is a command of an application written for standalone Redis, with Redis's reply.
@@ -34,28 +33,13 @@ var standaloneSteps = []step{
 	{"MULTI", "OK"}, {"FLUSHALL", "QUEUED"}, {"DBSIZE", "QUEUED"}, {"!EXEC", "[OK 0]"},
 }
 
-// shown returns a short text for a reply.
-func shown(v resp.Value) string {
-	switch v.Kind {
-	case resp.Integer:
-		return fmt.Sprint(v.Int)
-	case resp.Array:
-		var parts []string
-		for _, e := range v.Elems {
-			parts = append(parts, shown(e))
-		}
-		return "[" + strings.Join(parts, " ") + "]"
-	}
-	return v.Str
-}
-
 // TestStandaloneRedisWorkloadsRunOnAnyNode runs standaloneSteps with the default placement.
 func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			for _, s := range standaloneSteps {
-				if got := shown(cl.Do(strings.Split(strings.TrimPrefix(s.command, "!"), "|")...)); got != s.want {
+				if got := formatReply(cl.Do(strings.Split(strings.TrimPrefix(s.command, "!"), "|")...)); got != s.want {
 					t.Errorf("%s: %s = %s, want %s", name, s.command, got, s.want)
 				}
 			}
@@ -86,7 +70,7 @@ func TestCrossRegionCommandsAreRejectedWithAdvice(t *testing.T) {
 			}
 			if !strings.HasPrefix(got.Str, redis) || !strings.Contains(got.Str, "west") && !strings.Contains(got.Str, "several regions") ||
 				!strings.Contains(got.Str, "{tag}") && !strings.Contains(got.Str, "by itself") {
-				t.Errorf("%s: %s", command, shown(got))
+				t.Errorf("%s: %s", command, formatReply(got))
 			}
 		}
 	}, twoByTwo...)
@@ -127,10 +111,10 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 				t.Errorf("%s: SCAN returned %d keys, want 60 distinct ones", name, len(seen))
 			}
 			if v := cl.Do("EVAL", "return redis.call('GET', ARGV[1])", "0", "eu:1"); !strings.Contains(v.Str, `"eu:1" lives in west`) {
-				t.Errorf("%s: %s", name, shown(v))
+				t.Errorf("%s: %s", name, formatReply(v))
 			}
 			if v := cl.Do("EVAL", "return #redis.call('KEYS', ARGV[1])", "1", "eu:1", "eu:*"); v.Int != 20 {
-				t.Errorf("%s: a script in the west found %s keys with the prefix eu:, want 20", name, shown(v))
+				t.Errorf("%s: a script in the west found %s keys with the prefix eu:, want 20", name, formatReply(v))
 			}
 		}
 	}, twoByTwo...)

@@ -43,7 +43,7 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 			}
 		}},
-		{"move", 100, func(c *Cluster, admin *Client, _ string) { c.place(admin, "PREFIX", "ttl:", "west") }},
+		{"migration", 100, func(c *Cluster, admin *Client, _ string) { c.place(admin, "PREFIX", "ttl:", "west") }},
 	}
 	withSetup(t, func(c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond)

@@ -84,9 +84,7 @@ func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 		client.Do("CONFIG", "SET", "notify-keyspace-events", "E$")
 		client.Close()
 		s.Close()
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		c.StartAll()
 		s = c.Subscribe("west-1", "PSUBSCRIBE", "__keyevent@0__:*")
 		want = 0

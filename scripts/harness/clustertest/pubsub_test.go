@@ -169,7 +169,7 @@ func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 		began := time.Now()
 		for range 50 {
 			if v := client.Do("PUBLISH", "news", "x"); v.Int != 1 {
-				t.Errorf("%+v", v)
+				t.Errorf("PUBLISH = %+v, want 1", v)
 			}
 		}
 		if took := time.Since(began); took > 1100*time.Millisecond {

@@ -130,7 +130,7 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 			[]string{"SET config:k new"}},
 		{"keyspace event of another key", []string{"CONFIG SET notify-keyspace-events Kl", "SUBSCRIBE __keyspace@0__:log"}, push,
 			[]string{"MULTI", "SET config:k new", "RPUSH log l", "EXEC"}},
-		{"message of a script", []string{"SUBSCRIBE news"}, push,
+		{"message published by a script", []string{"SUBSCRIBE news"}, push,
 			[]string{"EVAL redis.call('SET',KEYS[1],'new');redis.call('PUBLISH','news','x') 1 config:k"}},
 	}
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {

@@ -42,7 +42,7 @@ func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
 		}
 		client.Do("SET", "a", "after")
 		if v := client.Do("GET", "a"); v.Str != "after" {
-			t.Errorf("%+v", v)
+			t.Errorf("GET = %+v, want after", v)
 		}
 	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
 }
@@ -61,14 +61,10 @@ func TestPartitionedLeaseholderServesNoStaleReads(t *testing.T) {
 			}
 			value := fmt.Sprint("old ", round)
 			reader.Do("SET", "a", value)
-			for _, name := range c.Names() {
-				if name != old {
-					c.Net.Cut(old, name)
-				}
-			}
+			c.partitionFromPeers(old)
 			writer := c.Client(other)
 			if v := writer.Do("SET", "a", "new"); v.Str != "OK" {
-				t.Fatalf("%+v", v)
+				t.Fatalf("SET = %+v, want OK", v)
 			}
 			reader.SetDeadline(time.Now().Add(time.Second))
 			if v, err := reader.Try("GET", "a"); err == nil && v.Str == value {

@@ -28,7 +28,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 		for _, name := range []string{"west-1", "west-2", "west-3"} { // one of them has no replica
 			client := c.Client(name)
 			if v := client.Do("READONLY"); v.Str != "OK" {
-				t.Fatalf("%+v", v)
+				t.Fatalf("READONLY = %+v, want OK", v)
 			}
 			quick, last := 0, int64(-1)
 			for i := range 200 {
@@ -160,7 +160,7 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 		}
 		home.Do("SET", "config:k", "0")
 		for _, name := range names {
-			c.Wait(name+" answers reads", func() bool { return quick(name) })
+			c.Wait(name+" to serve local reads", func() bool { return quick(name) })
 		}
 		slow := 0
 		for i := range 20 {
@@ -192,16 +192,12 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 		c.Net.HealAll()
 		c.Wait("the region has the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
 
-		if v := away.Do("PHONON.PLACE", "PREFIX", "config:", "home"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		away.mustDo("PHONON.PLACE", "PREFIX", "config:", "home")
 		c.Wait("writes to need no cross-region round trip", func() bool { took, _ := timed(home, "SET", "config:k", "home"); return took < trip/2 })
 		if quick("west-1") {
 			t.Error("the west still serves local reads")
 		}
-		if v := away.Do("PHONON.PLACE", "PREFIX", "other", "everywhere"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		away.mustDo("PHONON.PLACE", "PREFIX", "other", "everywhere")
 		c.Wait("other keys are read everywhere", func() bool { took, v := timed(away, "GET", "other"); return took < trip/10 && v.Str == "x" })
 	}, Region{"east", 3}, Region{"west", 3})
 }

@@ -28,7 +28,7 @@ func (c *Cluster) recover(client *Client, group string) {
 // without their disks.
 func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 	for _, wiped := range [][]string{nil, {"east-1"}, {"east-2"}, {"east-1", "east-2"}} {
-		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
 			defer client.Close()
 			c.waitLevel(client)
@@ -40,13 +40,13 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 				c.Crash(name)
 			}
 			if v := client.Do("PHONON.RECOVER", "west"); !v.IsError() {
-				t.Errorf("%+v", v)
+				t.Errorf("PHONON.RECOVER = %+v, want an error", v)
 			}
 			c.recover(client, "system")
 			c.recover(client, "east")
 			c.Wait("writes to succeed", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 1 })
 			if v := client.Do("GET", "{"+key+"}v"); v.Str != "before" {
-				t.Errorf("%+v", v)
+				t.Errorf("GET = %+v, want before", v)
 			}
 			if v := client.Do("LOCK.ACQUIRE", "{"+key+"}other", "me", "600000"); len(v.Elems) == 0 || v.Elems[0].Int < token+1<<40 {
 				t.Errorf("after token %d, the recovered group granted %+v, want a token at least 2^40 higher", token, v)
@@ -69,7 +69,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			c.CheckDigests()
 			c.Wait("leadership to return to the home region", func() bool { return c.Leader("east") == "east-1" || c.Leader("east") == "east-2" })
 			if v := client.Do("INCR", "{"+key+"}n"); v.Int != 3 {
-				t.Errorf("%+v", v)
+				t.Errorf("INCR = %+v, want 3", v)
 			}
 		}, twoByTwo...)
 	}
@@ -78,7 +78,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 // TestRecoverFromRestartedSurvivors restarts the surviving nodes before the recovery, so that they have not
 // applied their logs. The cluster is too young to have snapshots.
 func TestRecoverFromRestartedSurvivors(t *testing.T) {
-	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		c.waitLevel(client)
 		key := c.keyIn("east")
@@ -86,9 +86,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 		written := time.Now()
 		c.CheckDigests() // so that the replica in region west has it
 		client.Close()
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		c.Start("west-1")
 		c.Start("west-2")
 		client = c.Client("west-1")
@@ -112,7 +110,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 // first is only partitioned and keeps serving. After the partition heals, all nodes must have the recovered
 // state. Earlier fencing tokens are invalid, and their holders are notified.
 func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
-	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
@@ -202,7 +200,7 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 // resume the recovery without losing data.
 func TestRecoveryResumesAfterCrash(t *testing.T) {
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {
-		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
 			c.waitLevel(client)
 			key := "{" + c.keyIn("east") + "}v"
@@ -239,7 +237,7 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 // operators' commands overlap.
 func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 	for after := time.Duration(0); after < 6*time.Second; after += 2 * time.Second {
-		withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client, other := c.Client("east-1"), c.Client("east-1")
 			defer client.Close()
 			defer other.Close()
@@ -275,7 +273,7 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 // TestRecoveryOnBothSidesOfPartition recovers the leaderless groups on each side of a partition. The side that
 // recovered the system group wins, and its state replaces that of groups that the other side recovered.
 func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
-	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
@@ -295,7 +293,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 		c.WaitReady(c.Names()...)
 		c.CheckDigests()
 		if v := east.Do("GET", key); v.Str != "west" {
-			t.Errorf("%+v", v)
+			t.Errorf("GET = %+v, want west", v)
 		}
 	}, twoByTwo...)
 }
@@ -303,7 +301,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 // TestRecoveredGroupRefillsVotersFromLiveNodes loses one region, but not the system group's quorum. The
 // recovered group must get its full number of voters among the live nodes.
 func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
-	withConfig(t, Spread, func(t *testing.T, c *Cluster) {
+	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
 		c.waitLevel(client)

@@ -17,7 +17,7 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 		defer client.Close()
 		client.Do("SET", "a", "me")
 		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // caches the script in the group
-			t.Fatalf("%+v", v)
+			t.Fatalf("EVAL = %+v, want 1", v)
 		}
 		var pairs [][]string
 		for i := range 30 {
@@ -50,11 +50,11 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 			t.Errorf("%+v", v)
 		}
 		if v := client.Do("EVALSHA", sha, "1", "a", "me"); !strings.HasPrefix(v.Str, "NOSCRIPT ") {
-			t.Errorf("%+v", v)
+			t.Errorf("EVALSHA = %+v, want \"NOSCRIPT\"", v)
 		}
 		client.Do("EVAL", release, "1", "a", "me")
 		if v := client.Do("EVALSHA", sha, "1", "a", "me"); v.IsError() || v.Int != 0 {
-			t.Errorf("%+v", v)
+			t.Errorf("EVALSHA = %+v", v)
 		}
 		// The group caches the client's script and the equivalent built-in script.
 		if info := client.Do("INFO", "memory").Str; !strings.Contains(info, "\r\nnumber_of_cached_scripts:2\r\n") {

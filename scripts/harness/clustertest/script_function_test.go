@@ -52,9 +52,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 			}
 		}
 		check(c.Names()...)
-		for _, node := range c.Names() {
-			c.Crash(node)
-		}
+		c.crashAll()
 		c.StartAll()
 		c.WaitReady(c.Names()...)
 		check(c.Names()...)
@@ -77,7 +75,7 @@ func TestJoinedNodeHasFunctions(t *testing.T) {
 			t.Errorf("FUNCTION LIST on the new node = %v, want library f", v)
 		}
 		if v := joined.Do("FCALL", "f", "0"); v.Int != 7 {
-			t.Errorf("%v", v)
+			t.Errorf("FCALL = %v, want 7", v)
 		}
 	}, Region{"solo", 3})
 }
@@ -99,7 +97,7 @@ func TestFunctionLoadIsVersionGated(t *testing.T) {
 			}
 		}
 		if v := client.Do("FCALL", "f", "0"); v.Str != "ERR Function not found" {
-			t.Errorf("%v", v)
+			t.Errorf("FCALL = %v, want ERR Function not found", v)
 		}
 		c.Net.HealAll()
 		c.Wait("the function is loaded", func() bool { return client.Do("FUNCTION", "LOAD", library("f", "return 7")).Str == "f" })
@@ -206,7 +204,7 @@ func TestConcurrentFunctionLoads(t *testing.T) {
 		client := c.Client("solo-1")
 		defer client.Close()
 		if v := client.Do("FUNCTION", "LIST"); len(v.Elems) != len(c.Names())+1 {
-			t.Errorf("%v", v)
+			t.Errorf("FUNCTION LIST = %v", v)
 		}
 	}, Region{"solo", 5})
 }
@@ -243,9 +241,7 @@ func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 		c.waitLevel(admin)
 		admin.load(t, "read", "return redis.call('get', args[1])")
 		admin.load(t, "drop", "return redis.call('del', keys[1])")
-		if v := admin.Do("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "+@all", "-del"); v.IsError() {
-			t.Fatal(v)
-		}
+		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "+@all", "-del")
 		admin.Do("MSET", "a", "mine", "b", "secret")
 		bob.Do("AUTH", "bob", "pw")
 		for _, step := range []struct{ call, want string }{
@@ -282,10 +278,10 @@ func TestRestoreReplacesFunctions(t *testing.T) {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		if v := fresh.Do("FCALL", "kept", "0"); v.Str != "kept" {
-			t.Errorf("%v", v)
+			t.Errorf("FCALL = %v, want kept", v)
 		}
 		if v := fresh.Do("FCALL", "gone", "0"); v.Str != "ERR Function not found" {
-			t.Errorf("%v", v)
+			t.Errorf("FCALL = %v, want ERR Function not found", v)
 		}
 	})
 }

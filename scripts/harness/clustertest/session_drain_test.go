@@ -90,7 +90,7 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 // clients are served between the entries, the session stays closed, and a waiter gets its last lock.
 func TestLargeSessionDrains(t *testing.T) {
 	for name, tt := range map[string]struct{ node, end string }{
-		"close": {"east-1", "close"}, "close of a part": {"west-1", "close"}, "expiry": {"east-1", ""}, "connection of a part": {"west-1", "CONN"},
+		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSpreadKeys(t, func(t *testing.T, c *Cluster) {
@@ -132,17 +132,15 @@ func TestLargeSessionDrains(t *testing.T) {
 
 func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 	for name, disturb := range map[string]func(s largeSession){
-		"a crash of the leader": func(s largeSession) { s.Crash("east-1") },
-		"a restart of all nodes": func(s largeSession) {
+		"leader crash": func(s largeSession) { s.Crash("east-1") },
+		"restart of all nodes": func(s largeSession) {
 			// Replicas take a snapshot each second, so they restart from one with a draining session.
 			s.Wait("half of the locks to be released", func() bool { return lockOwner(s.other, largeLock(largeLocks/2)) == "" })
-			for _, name := range s.Names() {
-				s.Crash(name)
-			}
+			s.crashAll()
 			s.StartAll()
 		},
-		"a move of its keys": func(s largeSession) { s.place(s.other, "PREFIX", "big:", "west") },
-		"a new session with its id": func(s largeSession) {
+		"migration of its keys": func(s largeSession) { s.place(s.other, "PREFIX", "big:", "west") },
+		"reopening with the same ID": func(s largeSession) {
 			if v := s.other.Do("SESSION.OPEN", "20000", "ID", "large"); v.Str != s.id || !s.released() {
 				s.t.Errorf("SESSION.OPEN has replied before all was released: %+v", v)
 			}
@@ -176,9 +174,7 @@ func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		if v := admin.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
-			t.Fatal(v.Str)
-		}
+		admin.mustDo("PHONON.UPGRADE", "HOLD")
 		s := c.openLarge("east-1", "CONN")
 		s.owner.Close()
 		c.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })

@@ -47,7 +47,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 		for range 10 {
 			time.Sleep(3 * time.Second)
 			if v := other.Do("SESSION.KEEPALIVE", id); v.Kind != resp.Array || v.Elems[0].Int != 5000 {
-				t.Fatalf("%+v", v)
+				t.Fatalf("SESSION.KEEPALIVE = %+v", v)
 			}
 		}
 		if owns := other.Do("SESSION.INFO", id).Field("owns"); len(owns.Elems) != 2 {
@@ -102,7 +102,7 @@ func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
 		defer client.Close()
 		id := client.Do("SESSION.OPEN", "5000").Str
 		if v := client.Do("LOCK.ACQUIRE", c.keyIn("west"), "me", "0", "SESSION", id, "WAIT", "1"); len(v.Elems) != 3 {
-			t.Errorf("%+v", v)
+			t.Errorf("LOCK.ACQUIRE = %+v, want a grant", v)
 		}
 	}, twoByTwo...)
 }
@@ -125,7 +125,7 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		second := c.Client("west-1")
 		if v := second.Do("SESSION.KEEPALIVE", id, "CONN"); v.Kind != resp.Array {
-			t.Fatalf("%+v", v)
+			t.Fatalf("SESSION.KEEPALIVE = %+v, want an array", v)
 		}
 		time.Sleep(time.Minute)
 		if lockOwner(watcher, key) != "me" {
@@ -361,7 +361,7 @@ func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 		c.Net.HealAll()
 		c.Wait("the west to reach the east", func() bool { return !client.Do("GET", key).IsError() })
 		if v := client.Do("LOCK.ACQUIRE", key, "me", "0", "SESSION", id, "WAIT", "60000"); !strings.HasPrefix(v.Str, "NOSESSION ") {
-			t.Errorf("%+v", v)
+			t.Errorf("LOCK.ACQUIRE = %+v, want \"NOSESSION\"", v)
 		}
 	}, twoByTwo...)
 }

@@ -36,7 +36,7 @@ func (c *Cluster) keyIn(region string) string {
 	client := c.Client(c.Names()[0])
 	defer client.Close()
 	for _, key := range []string{"lock-a", "lock-b", "lock-c", "lock-d", "lock-e", "lock-f", "lock-g", "lock-h"} {
-		n := c.nodes[c.Leader(region)].running.Load()
+		n := c.Node(c.Leader(region))
 		before := appliedRequests(n.Statuses(), region)
 		client.Do("SET", key, "probe")
 		client.Do("DEL", key)
@@ -124,9 +124,7 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 		client.Do("SET", "k", "v", "PX", "60000")
 		time.Sleep(20 * time.Second)
 		client.Close()
-		for _, name := range c.Names() {
-			c.Crash(name)
-		}
+		c.crashAll()
 		time.Sleep(time.Hour)
 		c.StartAll()
 		client = c.Client("west-1")

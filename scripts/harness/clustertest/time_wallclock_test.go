@@ -86,15 +86,13 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 		what  string
 		wrong string
 		late  bool // the third node starts later
-	}{{"all clocks are right", "", false}, {"one is wrong", "east-1", false}, {"only two are there", "", true}, {"one of two is wrong", "east-1", true}} {
+	}{{"all clocks correct", "", false}, {"one clock wrong", "east-1", false}, {"two nodes up", "", true}, {"two nodes up, one clock wrong", "east-1", true}} {
 		t.Run(tt.what, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *Cluster) {
 				client := c.Client("east-1")
 				client.Do("SET", "k", "v")
 				client.Close()
-				for _, name := range c.Names() {
-					c.Crash(name)
-				}
+				c.crashAll()
 				if time.Sleep(24 * time.Hour); tt.wrong != "" {
 					c.SetWall(tt.wrong, time.Hour)
 				}
@@ -116,7 +114,7 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 					c.Wait("the cluster wall time to advance", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
 				}
 				time.Sleep(10 * time.Millisecond) // the new leader's clock advances the time
-				c.checkTime("after a day off")
+				c.checkTime("after a day of downtime")
 			}, Region{"east", 3})
 		})
 	}

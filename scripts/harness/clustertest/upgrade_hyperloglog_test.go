@@ -24,7 +24,7 @@ func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
 			c.waitLevel(client)
 			c.Wait("PFADD to be enabled", func() bool { return !client.Do("PFADD", "k", "b").IsError() })
 			if v := client.Do("PFCOUNT", "k"); v.Int != int64(2-level) {
-				t.Errorf("%+v", v)
+				t.Errorf("PFCOUNT = %+v", v)
 			}
 			c.CheckDigests()
 		}, Region{"solo", 3})

@@ -18,7 +18,7 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 			defer client.Close()
 			level := func() int64 { return client.Do("PHONON.STATUS").Field("features").Int }
 			if v := client.Do("PHONON.UPGRADE", "HOLD"); v.IsError() || v.Field("held").Int != 1 || v.Field("back_to").Str == "" {
-				t.Fatalf("%+v", v)
+				t.Fatalf("PHONON.UPGRADE HOLD = %+v", v)
 			}
 			time.Sleep(time.Minute) // long enough for the leader to raise the level, if it were to
 			c.Crash("solo-2")
@@ -54,11 +54,11 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 			client.Do("PHONON.UPGRADE", "FINISH")
 			c.Wait("the upgrade to finish", func() bool { return level() == system.Features })
 			if v := client.Do("PHONON.UPGRADE", "STATUS"); v.IsError() || v.Field("held").Int != 0 || v.Field("back_to").Str != "" {
-				t.Errorf("%+v", v)
+				t.Errorf("PHONON.UPGRADE STATUS = %+v", v)
 			}
 			c.WaitReady("solo-3")
 			if v := client.Do("PFADD", "k", "a"); v.Int != 1 {
-				t.Errorf("%+v", v)
+				t.Errorf("PFADD = %+v, want 1", v)
 			}
 			for _, args := range merges {
 				if v := client.Do(args...); v.IsError() {
@@ -66,7 +66,7 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 				}
 			}
 			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release b77a793") {
-				t.Errorf("%+v", v)
+				t.Errorf("PHONON.UPGRADE HOLD = %+v, want \"too late to roll back to release b77a793\"", v)
 			}
 			c.CheckDigests()
 		}, Region{"solo", 3})
