@@ -87,7 +87,7 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 			t.Errorf("blocked BLPOP = %+v, want LOADING", v)
 		}
 		if got.Kept != 2 || len(got.Places) != 2 || got.Places[0].Deleted+got.Places[1].Deleted != 2 || got.Places[0].Stored+got.Places[1].Stored != keys {
-			t.Errorf("%+v", got)
+			t.Errorf("Replace = %+v, want 2 locks kept, 2 keys deleted and all keys stored", got)
 		}
 		if v := admin.Do("DBSIZE"); int(v.Int) != keys+2 { // two locks are held
 			t.Errorf("DBSIZE = %d, want the restored keys and two locks", v.Int)

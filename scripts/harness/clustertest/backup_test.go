@@ -85,7 +85,7 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		var file bytes.Buffer
 		s, err := from.save("west-2", &file)
 		if err != nil || s.Keys() != int64(keys+2) {
-			t.Fatalf("%+v, %v", s, err)
+			t.Fatalf("backup = %+v, %v; want all keys and both locks", s, err)
 		}
 		if at := old.Do("PHONON.STATUS").Field("last_backup").Int; at != s.TimeMs/1000 {
 			t.Errorf("last_backup = %d, want %d", at, s.TimeMs/1000)
@@ -97,7 +97,7 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		defer done()
 		r, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 		if err != nil || !begun || r.Restored != s.Keys() {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("Restore = %+v, %v; want all keys restored", r, err)
 		}
 		to.checkFilled(fresh, keys)
 		for _, lock := range []string{"timed", "leased"} {
@@ -238,7 +238,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 			if err == nil {
 				want = keys
 			} else if begun || !strings.Contains(err.Error(), "it was cancelled") {
-				t.Errorf("%v, %v", begun, err)
+				t.Errorf("Restore: begun = %v, error %v; want a cancellation", begun, err)
 			}
 			if v := fresh.Do("DBSIZE"); v.IsError() || v.Int != int64(want) || (reply == "OK") != (err != nil) {
 				t.Errorf("restore: %v, cancel: %s; %d keys, want %d %s", err, reply, v.Int, want, v.Str)
@@ -321,7 +321,7 @@ func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 		c.Transfer("east", "east-1")
 		file = hookedBuffer{f: func() { c.Crash("east-1") }}
 		if s, err := c.save("east-2", &file); err == nil || !strings.Contains(err.Error(), `is not on node "east-1" any more`) {
-			t.Errorf("%+v, %v", s, err)
+			t.Errorf("backup during a crash of its source = %+v, %v; want an error that names east-1", s, err)
 		}
 		c.Start("east-1")
 		c.WaitReady("east-1")

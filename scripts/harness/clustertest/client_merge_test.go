@@ -397,7 +397,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 		if err := w.Set(ctx, "d", record{"4"}); !errors.Is(err, client.ErrRecord) {
 			t.Errorf("evicting the large record: %v", err)
 		}
-		w.set("d", "4") // evicts another one
+		w.set("d", "4") // evicts a different record
 	}, twoByTwo...)
 }
 

@@ -83,7 +83,7 @@ func TestRetryOnAnotherNodeReceivesGrant(t *testing.T) {
 		holder.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10))
 		grant := awaitReply(t, "the retry on another node", again)
 		if grant.Kind != resp.Array {
-			t.Fatalf("%+v", grant)
+			t.Fatalf("retried LOCK.ACQUIRE = %+v, want a grant", grant)
 		}
 		if v := holder.Do("LOCK.RELEASE", key, strconv.FormatInt(grant.Elems[0].Int, 10)); v.Int != 0 {
 			t.Errorf("LOCK.RELEASE left a hold count of %d, want 0", v.Int)

@@ -373,17 +373,17 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 // connections to the third replica from before that replica restarted.
 func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		const settled = 3 * time.Second
+		const quietPeriod = 3 * time.Second
 		c.Net.Latency("eu", "us", time.Millisecond)
 		for _, leader := range []string{"eu-1", "eu-2", "eu-1"} {
 			c.Transfer("eu", leader)
-			time.Sleep(settled)
+			time.Sleep(quietPeriod)
 		}
 		c.Crash("us-1")
-		time.Sleep(settled)
+		time.Sleep(quietPeriod)
 		c.Start("us-1")
 		c.WaitReady("us-1")
-		time.Sleep(settled)
+		time.Sleep(quietPeriod)
 
 		client := c.Client("us-1")
 		defer client.Close()

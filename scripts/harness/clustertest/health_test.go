@@ -30,7 +30,7 @@ func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
 	c.t.Errorf("status of %s does not report that %s: %+v", node, what, last)
 }
 
-// neededNodes lists those of nodes that are not safe to restart.
+// neededNodes lists the given nodes that are not safe to restart.
 func neededNodes(s client.Status, nodes ...string) (list string) {
 	for _, n := range nodes {
 		if s.Needs(n) != nil {

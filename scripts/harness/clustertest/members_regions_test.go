@@ -66,7 +66,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 		}
 
 		if lines := c.region(client, "ADD", "north", "DRYRUN"); len(lines) != 1 || !strings.HasPrefix(lines[0], "group north starts on the nodes ") {
-			t.Errorf("%q", lines)
+			t.Errorf("PHONON.REGION ADD DRYRUN = %q, want one line about the new group", lines)
 		}
 		c.region(client, "ADD", "north")
 		counting("the new group has a leader", func() bool { return c.Leader("north") != "" })

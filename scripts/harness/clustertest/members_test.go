@@ -257,7 +257,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 		client.Do("PHONON.NODE", "PAUSE")
 		client.mustDo("PHONON.NODE", "LEAVE", leader, "FORCE")
 		if s := client.Do("PHONON.STATUS"); s.Field("healthy").Int != 1 || !strings.Contains(fmt.Sprint(s.Field("warnings")), "node "+leader+" is leaving") {
-			t.Errorf("%+v", s)
+			t.Errorf("PHONON.STATUS = %+v, want healthy with a warning about the leaving node", s)
 		}
 		client.Close()
 		c.Add("solo-4", "solo")

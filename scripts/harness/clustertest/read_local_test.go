@@ -119,7 +119,7 @@ func TestGoClientReadNearReadsLocally(t *testing.T) {
 		for range 50 {
 			began := time.Now()
 			if v, err := near.Do(t.Context(), "GET", "k"); err != nil || v != "v" {
-				t.Fatalf("%v, %v", v, err)
+				t.Fatalf("GET k = %v, %v; want v", v, err)
 			}
 			if time.Since(began) < trip/2 {
 				quick++

@@ -43,11 +43,11 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 		// A failing script keeps its position in the pipeline.
 		in := client.Pipeline([]string{"EVALSHA", sha, "1", "list", "me"}, []string{"DEL", "list"}, []string{"SET", "list", "me"}, []string{"GET", "list"})
 		if !strings.HasPrefix(in[0].Str, "WRONGTYPE ") || in[1].Int != 1 || in[3].Str != "me" {
-			t.Errorf("%+v", in)
+			t.Errorf("pipeline with a failing script = %+v, want WRONGTYPE, 1, OK, me", in)
 		}
 		in = client.Pipeline([]string{"SCRIPT", "FLUSH"}, []string{"EVALSHA", sha, "1", "a", "me"})
 		if v := in[1]; !strings.HasPrefix(v.Str, "NOSCRIPT ") {
-			t.Errorf("%+v", v)
+			t.Errorf("EVALSHA after a pipelined SCRIPT FLUSH = %+v, want NOSCRIPT", v)
 		}
 		if v := client.Do("EVALSHA", sha, "1", "a", "me"); !strings.HasPrefix(v.Str, "NOSCRIPT ") {
 			t.Errorf("EVALSHA = %+v, want \"NOSCRIPT\"", v)

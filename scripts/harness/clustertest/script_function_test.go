@@ -270,12 +270,12 @@ func TestRestoreReplacesFunctions(t *testing.T) {
 		from.fill(old, 10)
 		var file bytes.Buffer
 		if s, err := from.save("west-2", &file); err != nil || s.Libraries != 1 {
-			t.Fatalf("%+v, %v", s, err)
+			t.Fatalf("backup = %+v, %v; want 1 library", s, err)
 		}
 		j, done := to.backupJob("solo-1")
 		defer done()
 		if r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err != nil || r.Libraries != 1 {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("Restore = %+v, %v; want 1 library", r, err)
 		}
 		if v := fresh.Do("FCALL", "kept", "0"); v.Str != "kept" {
 			t.Errorf("FCALL = %v, want kept", v)

@@ -39,7 +39,7 @@ func (c *Cluster) openLarge(node string, options ...string) largeSession {
 	}
 	for _, v := range s.owner.Pipeline(commands...) {
 		if v.Kind != resp.Array {
-			c.t.Errorf("%+v", v)
+			c.t.Errorf("acquisition = %+v, want a grant", v)
 		}
 	}
 	for _, regions := range [][2]string{{"east", "east"}, {"east", "west"}, {"west", "west"}} {
@@ -58,7 +58,7 @@ func (s largeSession) awaitDraining() {
 	s.t.Helper()
 	s.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
 	if s.released() {
-		s.t.Fatal("all grants were released at once")
+		s.t.Fatal("all grants were released in one entry, want several")
 	}
 }
 

@@ -237,7 +237,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 		var seen []string
 		note := func(v resp.Value) {
 			if v.Kind != resp.Array {
-				t.Fatalf("%+v", v)
+				t.Fatalf("EVENTS = %+v, want an array", v)
 			}
 			cursor = v.Elems[0].Str
 			for _, e := range v.Elems[1].Elems {
@@ -317,7 +317,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 		}
 		for name, v := range map[string]resp.Value{"SESSION.INFO": client.Do("SESSION.INFO", id), "SESSION.LIST": client.Do("SESSION.LIST").Elems[0]} {
 			if n := v.Field("losses").Int; n != 2 {
-				t.Errorf("%s shows %d losses, want those of both regions", name, n)
+				t.Errorf("%s shows %d losses, want 2 (one per region)", name, n)
 			}
 		}
 		expectMessages(lost, lost)
