@@ -126,7 +126,7 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 	signal.Notify(make(chan os.Signal, 1), forwarded()...) // ignore direct delivery: signals arrive through the pipe, and a terminal would duplicate them
 	rename(supervisorName)
 	debug.SetTraceback("crash")          // a panic then kills the supervisor with a signal, which makes the parent terminate the command
-	defer signal.Ignore(syscall.SIGTTOU) // so that the keeper can print an error from the background
+	defer signal.Ignore(syscall.SIGTTOU) // so that the supervisor can print an error from the background
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {

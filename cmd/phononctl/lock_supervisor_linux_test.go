@@ -80,15 +80,15 @@ func alive(pid int) bool {
 
 func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	t.Parallel()
-	rig := newLockHarness(t)
+	shared := newLockHarness(t)
 	for name, end := range map[string]func(*lockHarness){
 		"phononctl killed":  func(r *lockHarness) { r.kill("phononctl") },
-		"the keeper killed": func(r *lockHarness) { r.kill(supervisorName) },
+		"supervisor killed": func(r *lockHarness) { r.kill(supervisorName) },
 		"the lock taken":    func(r *lockHarness) { r.force("family") },
 	} {
 		for _, terminal := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, terminal %v", name, terminal), func(t *testing.T) {
-				r := *rig
+				r := *shared
 				r.t = t
 				start := r.shell
 				if terminal {
