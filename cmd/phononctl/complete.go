@@ -59,7 +59,7 @@ func (a *app) completer(sources []source) cobra.CompletionFunc {
 	}
 }
 
-func namesIn[T any](list []T, name func(T) string) (names []string) {
+func mapStrings[T any](list []T, name func(T) string) (names []string) {
 	for _, each := range list {
 		names = append(names, name(each))
 	}
@@ -68,12 +68,12 @@ func namesIn[T any](list []T, name func(T) string) (names []string) {
 
 func nodeNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	members, _ := a.client.Admin().Members(ctx)
-	return namesIn(members, func(m client.Member) string { return m.ID })
+	return mapStrings(members, func(m client.Member) string { return m.ID })
 }
 
 func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	groups, _ := a.client.Admin().Groups(ctx)
-	return namesIn(groups, func(g client.Group) string { return g.Group })
+	return mapStrings(groups, func(g client.Group) string { return g.Group })
 }
 
 // otherVoters returns the possible leadership transfer targets of a group.
@@ -91,12 +91,12 @@ func otherVoters(ctx context.Context, a *app, before []string, _ string) (names 
 
 func regionNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	regions, _ := a.client.Admin().Regions(ctx)
-	return namesIn(regions, func(r client.Region) string { return r.Name })
+	return mapStrings(regions, func(r client.Region) string { return r.Name })
 }
 
 func placedPrefixes(ctx context.Context, a *app, _ []string, _ string) []string {
 	placed, _ := a.client.Admin().Places(ctx)
-	return namesIn(placed.Rules, func(r client.Place) string { return r.Prefix })
+	return mapStrings(placed.Rules, func(r client.Place) string { return r.Prefix })
 }
 
 func places(ctx context.Context, a *app, before []string, typed string) []string {
@@ -110,20 +110,14 @@ func lockNames(ctx context.Context, a *app, _ []string, typed string) []string {
 }
 
 // tokens returns the tokens of a lock's holders.
-func tokens(ctx context.Context, a *app, before []string, _ string) (list []string) {
+func tokens(ctx context.Context, a *app, before []string, _ string) []string {
 	l, _ := a.client.Admin().Lock(ctx, before[0])
-	for _, h := range l.Holders {
-		list = append(list, strconv.FormatUint(h.Token, 10)+"\t"+h.Owner)
-	}
-	return list
+	return mapStrings(l.Holders, func(h client.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
 }
 
-func sessionIDs(ctx context.Context, a *app, _ []string, _ string) (list []string) {
+func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	sessions, _ := a.client.Admin().Sessions(ctx)
-	for _, s := range sessions {
-		list = append(list, s.ID+"\t"+s.Name)
-	}
-	return list
+	return mapStrings(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
 }
 
 // resourceNames scans for phonon's node list keys. REF.LIST would read every key before replying.

@@ -97,10 +97,9 @@ func (r *importRecord) do(ctx context.Context, args ...any) error {
 // importArgs returns the shell-quoted arguments that repeat the import, without the password.
 func (m *copyFlags) importArgs() string {
 	from, _ := url.Parse(m.url) // validated by redisServer
-	if user := from.User.Username(); user != "" {
+	user := from.User.Username()
+	if from.User = nil; user != "" {
 		from.User = url.User(user)
-	} else {
-		from.User = nil
 	}
 	args := []string{"--from", shellQuote(from.String())}
 	add := func(flag string, values ...string) {

@@ -47,17 +47,14 @@ func reportRows(r transfer.Report) (rows [][]string) {
 
 // size formats a number of bytes.
 func size(n int64) string {
-	f, unit := float64(n), "bytes"
-	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if f < 1024 {
-			break
-		}
-		f, unit = f/1024, u
-	}
-	if unit == "bytes" {
+	if n < 1024 {
 		return fmt.Sprintf("%d bytes", n)
 	}
-	return fmt.Sprintf("%.1f %s", f, unit)
+	f, unit := float64(n)/1024, 0
+	for ; f >= 1024 && unit < 3; unit++ {
+		f /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", f, "KMGT"[unit])
 }
 
 // reportError returns an error if any requested key or function was not copied, or differs.

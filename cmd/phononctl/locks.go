@@ -202,12 +202,7 @@ func (a *app) refs() *cobra.Command {
 				return err
 			}
 			slices.Sort(list)
-			return a.out.view(list, []string{"RESOURCE"}, func() (rows [][]string) {
-				for _, r := range list {
-					rows = append(rows, []string{r})
-				}
-				return rows
-			})
+			return a.out.view(list, []string{"RESOURCE"}, func() [][]string { return lines(list) })
 		}
 		return a.showReferences(ctx, args[0])
 	})}

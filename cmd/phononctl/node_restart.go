@@ -134,11 +134,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartRe
 	if err != nil {
 		return answer, err
 	}
-	if !slices.ContainsFunc(members, func(m client.Member) bool { return m.ID == node }) {
-		var names []string
-		for _, m := range members {
-			names = append(names, m.ID)
-		}
+	if names := mapStrings(members, func(m client.Member) string { return m.ID }); !slices.Contains(names, node) {
 		return answer, fmt.Errorf("%w %q: the nodes are %s", errNoNode, node, strings.Join(names, ", "))
 	}
 	status, err := admin.Status(ctx)

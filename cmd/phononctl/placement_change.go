@@ -72,11 +72,7 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 func (m *placementChange) changes(ctx context.Context, command ...any) ([]string, error) {
 	v, err := m.a.client.Do(ctx, command...)
 	list, _ := v.([]any)
-	changes := make([]string, len(list))
-	for i, line := range list {
-		changes[i] = fmt.Sprint(line)
-	}
-	return changes, err
+	return append([]string{}, mapStrings(list, func(line any) string { return fmt.Sprint(line) })...), err // [] rather than null in JSON
 }
 
 // lines converts texts to single-cell rows.

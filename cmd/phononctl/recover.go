@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -63,8 +62,7 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for {
-		groups, err := a.client.Admin().Groups(ctx)
-		if err == nil && slices.ContainsFunc(groups, func(g client.Group) bool { return g.Group == group && g.Leader != "" }) {
+		if a.leader(ctx, group) != "" {
 			return nil
 		}
 		select {

@@ -18,7 +18,6 @@ import (
 type Progress struct {
 	Phase       string
 	Done, Total int64 // keys
-	Bytes       int64
 }
 
 // Job runs one backup, verification or restore. Its Progress method may be called concurrently.
@@ -160,7 +159,7 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 		if err := b.Count(&s.BackupCounts); err != nil { // a restore would reject the block
 			return fmt.Errorf("region %s: %w", name, err)
 		}
-		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys, Bytes: out.n})
+		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys})
 		return out.part(partBlock, b)
 	})
 	return s, err

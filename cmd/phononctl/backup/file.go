@@ -203,14 +203,11 @@ func (r *reader) each(to parts) error {
 			if err = r.json(&g); err == nil {
 				err = to.group(g)
 			}
-		case partBlock:
+		case partBlock, partFunctions:
 			var b []byte
-			if b, err = r.string(); err == nil {
+			if b, err = r.string(); err == nil && kind == partBlock {
 				err = to.block(b)
-			}
-		case partFunctions:
-			var b []byte
-			if b, err = r.string(); err == nil {
+			} else if err == nil {
 				err = to.functions(b)
 			}
 		case partEnd:

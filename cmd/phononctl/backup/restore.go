@@ -46,7 +46,7 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 		if err := b.Count(&s.Groups[len(s.Groups)-1].BackupCounts); err != nil {
 			return fmt.Errorf("%w: corrupt near byte %d: %s", ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
 		}
-		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys(), Bytes: r.n}) // the total is not known yet
+		j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
 		return cmp.Or(ctx.Err(), visit(ctx, b))
 	}})
 	if err == nil {

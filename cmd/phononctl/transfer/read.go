@@ -2,12 +2,16 @@ package transfer
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/fsm/rdb"
 	"phonond/redisproto/upstream"
 )
 
@@ -235,4 +239,78 @@ func longest(elems []string) (n int64) {
 		n = max(n, int64(len(e)))
 	}
 	return n
+}
+
+// value is the value of a key.
+type value struct {
+	kind  string    // the reply of TYPE, otherType or noSuchKey; empty: the key does not exist
+	elems []string  // for a hash: field, value, ...; for a sorted set: member, score, ...; for a stream: the texts of its entries
+	ttl   int64     // in ms; -1: the key does not expire
+	at    time.Time // when the reply with ttl arrived
+	late  int64     // maximum age of ttl on arrival, in ms
+	// dumped is a stream's DUMP payload. Unlike elems, it includes the consumer groups.
+	dumped string
+}
+
+// rdbTypes gives the RDB type to use for each target. Every Redis version reads the redis encoding; phonond
+// reads what Redis 7.0 writes.
+var rdbTypes = map[string]struct{ redis, phonond byte }{
+	"string": {rdb.String, rdb.String},
+	"list":   {rdb.List, rdb.Quicklist},
+	"set":    {rdb.Set, rdb.Set},
+	"hash":   {rdb.Hash, rdb.Hash},
+	"zset":   {rdb.ZSetText, rdb.ZSet},
+}
+
+// dump returns the value in the format of DUMP and RESTORE.
+func (v value) dump(phonond bool) []byte {
+	if v.kind == "stream" {
+		w := rdb.Writer{B: rdb.OlderStream([]byte(v.dumped))}
+		return w.Seal(rdb.OldVersion)
+	}
+	rdbType := rdbTypes[v.kind].redis
+	if phonond {
+		rdbType = rdbTypes[v.kind].phonond
+	}
+	size := 32
+	for _, e := range v.elems {
+		size += len(e) + 10
+	}
+	w := rdb.Writer{B: append(make([]byte, 0, size), rdbType)}
+	switch n := uint64(len(v.elems)); v.kind {
+	case "list", "set":
+		w.Length(n)
+	case "hash", "zset":
+		w.Length(n / 2)
+	}
+	for i, e := range v.elems {
+		switch {
+		case v.kind == "zset" && i%2 == 1:
+			w.B = appendScore(w.B, e, phonond)
+			continue
+		case rdbType == rdb.Quicklist:
+			w.B = append(w.B, rdb.Plain)
+		}
+		w.Text(e)
+	}
+	return w.Seal(rdb.OldVersion)
+}
+
+func appendScore(b []byte, text string, asBits bool) []byte {
+	f, _ := strconv.ParseFloat(text, 64)
+	switch {
+	case asBits:
+		return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
+	case math.IsInf(f, 1):
+		return append(b, 254)
+	case math.IsInf(f, -1):
+		return append(b, 255)
+	}
+	text = strconv.FormatFloat(f, 'g', -1, 64)
+	return append(append(b, byte(len(text))), text...)
+}
+
+// equal reports whether two values are the same.
+func (v value) equal(w value) bool {
+	return v.kind == w.kind && upstream.Equal(v.kind, v.elems, w.elems)
 }

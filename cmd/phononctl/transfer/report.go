@@ -99,14 +99,13 @@ func (t Tally) clone() (c Tally) {
 type Progress struct {
 	Phase       string
 	Done, Total int64 // keys of this phase
-	Bytes       int64
 }
 
 // Progress returns the current progress. It may be called while the copier runs.
 func (c *Copier) Progress() Progress {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := Progress{Phase: c.state.Phase, Done: c.all.Keys, Total: c.total, Bytes: c.all.Bytes}
+	p := Progress{Phase: c.state.Phase, Done: c.all.Keys, Total: c.total}
 	if p.Phase == comparing {
 		p.Done = c.all.Checked
 	}
