@@ -40,10 +40,10 @@ func TestLoadReportsConfusableCharacters(t *testing.T) {
 		}
 		_, err := Load([]string{"--config", path}, nil)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Load returned %v", name, err)
 		}
 		if err != nil && (strings.Contains(err.Error(), "token") || strings.Contains(err.Error(), "mapping values") || name == "in a password" && strings.Contains(err.Error(), "ａ")) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Load returned %v", name, err)
 		}
 	}
 }

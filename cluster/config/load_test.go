@@ -165,7 +165,7 @@ witness_regions: {a: b}
 `)
 	var problems Problems
 	if !errors.As(err, &problems) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Load returned %v, want Problems", err)
 	}
 	for _, want := range []string{
 		"p.yaml:5: regions: has an empty item",
@@ -307,7 +307,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 func TestSizeParsingAndFormatting(t *testing.T) {
 	for text, want := range map[string]Size{"0": 0, "512": 512, "512b": 512, "64kb": 65536, "32MB": 32 << 20, "1 mb": 1 << 20, "2 GiB": 2 << 30, "1gb": 1 << 30, "2G": 2e9, "0.25Gi": 1 << 28} {
 		if got, err := parseSize(text); err != nil || got != want {
-			t.Errorf("%s: %d, %v", text, got, err)
+			t.Errorf("parseSize(%s) = %d, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"", "kb", "-1", "1.5", "1.024mb", "1,5gb", "1 0mb x", "1pb", "99999999999gb"} {
@@ -368,6 +368,6 @@ func TestInvalidYAMLYieldsSingleError(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Load([]string{"--config", file}, nil); err == nil || strings.Count(err.Error(), "\n") > 0 || !strings.Contains(err.Error(), "tab") {
-		t.Errorf("%v", err)
+		t.Errorf("Load returned %v, want one error about the tab", err)
 	}
 }

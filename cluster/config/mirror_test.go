@@ -135,7 +135,7 @@ func TestMirrorsSharingARedisMustNotOverlap(t *testing.T) {
 	} {
 		_, err := loadText(t, twoRegions, "--mirror", "{east: {"+tt.east+"}, west: {"+tt.west+"}}")
 		if (err != nil) != tt.clash || err != nil && !strings.Contains(err.Error(), "mirror.west.prefix: the mirror of east is in the same Redis") {
-			t.Errorf("%q and %q: %v", tt.east, tt.west, err)
+			t.Errorf("mirrors %q and %q: Load returned %v", tt.east, tt.west, err)
 		}
 	}
 }
@@ -186,7 +186,7 @@ func TestOwnMirrorLoadsTLSFiles(t *testing.T) {
 	c.Mirror = Mirrors{"east": {Addresses: []string{"h"}, TLS: MirrorTLS{Enabled: true, CA: ca.write(t), Cert: cert, Key: key, ServerName: "redis"}}}
 	_, conf, err := c.OwnMirror()
 	if err != nil || conf.ServerName != "redis" || len(conf.Certificates) != 1 || conf.RootCAs == nil {
-		t.Errorf("got %+v, %v", conf, err)
+		t.Errorf("OwnMirror TLS config = %+v, %v", conf, err)
 	}
 	for wantText, files := range map[string]MirrorTLS{
 		"mirror.east.tls.ca: " + key + " holds no certificate": {Enabled: true, CA: key},

@@ -45,11 +45,11 @@ func TestLoadNormalizesPlacementSettings(t *testing.T) {
 			continue
 		}
 		if fmt.Sprint(c.PlacementRules) != fmt.Sprint(tt.rules) || c.DefaultPlacement != tt.by {
-			t.Errorf("%s: %v, %q", tt.text, c.PlacementRules, c.DefaultPlacement)
+			t.Errorf("%s: rules = %v, default placement = %q", tt.text, c.PlacementRules, c.DefaultPlacement)
 		}
 		var again Rules
 		if err := again.Set(c.PlacementRules.String()); err != nil {
-			t.Errorf("%s: %q: %v", tt.text, c.PlacementRules.String(), err)
+			t.Errorf("%s: Set(%q): %v", tt.text, c.PlacementRules.String(), err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestLoadNormalizesPlacementSettings(t *testing.T) {
 func TestRegionNamedSpreadShadowsKeyword(t *testing.T) {
 	c, err := loadText(t, strings.ReplaceAll(threeRegions, "eu-west-1", "spread")+`placement_rules: {"eu:": spread}`)
 	if err != nil || c.PlacementRules[0].Region != "spread" {
-		t.Errorf("%v, %v", c.PlacementRules, err)
+		t.Errorf("rules = %v, %v; want the region named spread", c.PlacementRules, err)
 	}
 }
 

@@ -285,7 +285,7 @@ cluster:
 			t.Errorf("%s: exit code %d", tt.args, code)
 		}
 		if !strings.Contains(stdout.String(), tt.stdout) || !strings.Contains(stderr.String(), tt.stderr) {
-			t.Errorf("%s:\n%s\n%s", tt.args, stdout.String(), stderr.String())
+			t.Errorf("config %s: stdout:\n%s\nstderr:\n%s", tt.args, stdout.String(), stderr.String())
 		}
 	}
 }

@@ -122,7 +122,7 @@ func TestAdvertisedAddressesDefaultToListenAddresses(t *testing.T) {
 		c.RESP.Listen, c.RESP.Advertise = tt.resp, tt.respAd
 		c.Gossip.Listen, c.Gossip.Advertise = tt.gossip, tt.gossipAd
 		if got := [3]string{c.ClusterAddr(), c.RESPAddr(), c.GossipAddr()}; got != tt.want {
-			t.Errorf("%+v: %v", tt, got)
+			t.Errorf("%+v: advertised addresses = %v", tt, got)
 		}
 	}
 }
@@ -152,12 +152,12 @@ func TestRiskySettingsProduceWarnings(t *testing.T) {
 		}
 		got := slices.Concat(c.Warnings(), c.topologyWarnings())
 		if len(got) != len(tt.want) {
-			t.Errorf("%s: %q", tt.name, got)
+			t.Errorf("%s: warnings = %q", tt.name, got)
 			continue
 		}
 		for i := range got {
 			if !strings.Contains(got[i], tt.want[i]) {
-				t.Errorf("%s: %q", tt.name, got)
+				t.Errorf("%s: warnings = %q", tt.name, got)
 			}
 		}
 	}
@@ -167,6 +167,6 @@ func TestGossipKeysAreDecodedFromBase64(t *testing.T) {
 	c := valid(t, func(c *Config) { c.Gossip.Keys = Secrets{testKey, "AAAAAAAAAAAAAAAAAAAAAA=="} })
 	keys, err := c.GossipKeys()
 	if err != nil || len(keys) != 2 || len(keys[0]) != 32 || keys[0][31] != 31 || !reflect.DeepEqual(keys[1], make([]byte, 16)) {
-		t.Errorf("%v, %v", keys, err)
+		t.Errorf("GossipKeys() = %v, %v", keys, err)
 	}
 }

@@ -64,7 +64,7 @@ func TestSingleOutlierDoesNotStartOrEndSlowPeriod(t *testing.T) {
 	values := []int64{1, 9, 1, 1, 9, 8, -1, 1, 9, 1, -1, 1, 9, 9, 9}
 	want := []run{{first: 4, last: 8, most: 9}, {first: 12, last: 14, most: 9, ongoing: true}}
 	if got := runs(values, 5); !slices.Equal(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("unexpected result %+v", got)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 	})
 	got := events(all, "c").Other.Latest
 	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: fsync p99 up to 300ms (baseline 2ms)" || got[0].At != 770_000 {
-		t.Errorf("%+v", got)
+		t.Errorf("unexpected result %+v", got)
 	}
 }
 

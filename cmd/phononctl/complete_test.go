@@ -72,7 +72,7 @@ func TestShellCompletionTimesOutQuickly(t *testing.T) {
 		began := time.Now()
 		_, stdout, _ := run(append([]string{"__complete", "--addr", node.Addr}, args...)...)
 		if took := time.Since(began); took >= defaultTimeout || stdout != ":4\n" {
-			t.Errorf("%q: %q after %v", args, stdout, took)
+			t.Errorf("completing %q printed %q after %v, want no candidates and no long wait", args, stdout, took)
 		}
 	}
 }
@@ -85,6 +85,6 @@ func TestShellCompletionLimitsCandidates(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"LOCK.LIST": l{"7", list}})
 	_, stdout, _ := run("__complete", "--addr", node.Addr, "lock", "info", "j")
 	if asked := node.Received(); strings.Count(stdout, "job\n") != maxCompletions || len(asked) != 1 {
-		t.Errorf("%q after %q", stdout, asked)
+		t.Errorf("completion printed %q after the queries %q, want maxCompletions candidates from one query", stdout, asked)
 	}
 }

@@ -17,7 +17,7 @@ func TestPasswordFileUsesFirstPassword(t *testing.T) {
 		mustSucceed(t, os.WriteFile(path, []byte(text), 0o600))
 		got, err := (&connection{passwordFile: path}).findPassword()
 		if got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q, %v", text, got, err)
+			t.Errorf("password file %q: findPassword() = %q, %v", text, got, err)
 		}
 		if got, err := (&connection{passwordFile: path, password: "given"}).findPassword(); got != "given" || err != nil {
 			t.Errorf("--password is replaced by %q, %v", got, err)

@@ -77,7 +77,7 @@ func (r *lockHarness) force(name string) {
 	r.t.Helper()
 	l, err := r.client.Admin().Lock(context.Background(), name)
 	if err != nil || len(l.Holders) != 1 {
-		r.t.Fatalf("%+v, %v", l, err)
+		r.t.Fatalf("LOCK.INFO = %+v, %v; want one holder", l, err)
 	}
 	if done, err := r.client.Admin().ForceLock(context.Background(), name, l.Holders[0].Token, "test"); !done || err != nil {
 		r.t.Fatal(done, err)

@@ -247,7 +247,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		line := commandLine{command: (&app{}).commands(), positional: strings.Fields(path)}
 		line.findCommand()
 		if _, _, stderr := run(word); pathOf(line.command) != path || !strings.Contains(stderr, "did you mean "+path+"?\n") {
-			t.Errorf("%s means %s: %s", word, path, stderr)
+			t.Errorf("%s: want the suggestion %s, got %s", word, path, stderr)
 		}
 	}
 	if _, _, stderr := run("lock", "list"); !strings.Contains(stderr, `"phononctl locks" lists the locks`) {
@@ -298,7 +298,7 @@ func TestVersionNeedsNoNode(t *testing.T) {
 
 func TestPluralAddsSuffixUnlessOne(t *testing.T) {
 	if one, two := plural(1, "region"), plural(2, "region"); one != "1 region" || two != "2 regions" {
-		t.Errorf("%s, %s", one, two)
+		t.Errorf("plural gave %q and %q, want \"1 region\" and \"2 regions\"", one, two)
 	}
 }
 
@@ -318,7 +318,7 @@ func TestProgressBarFitsOnOneLine(t *testing.T) {
 		line, ok := strings.CutPrefix(w.String(), clearLine+noWrap)
 		line, ok2 := strings.CutSuffix(line, wrap)
 		if !ok || !ok2 || len(line) > columns {
-			t.Errorf("%d columns: %q", len(line), w.String())
+			t.Errorf("progress line has %d columns: %q", len(line), w.String())
 		}
 	}
 }

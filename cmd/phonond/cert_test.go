@@ -150,7 +150,7 @@ func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 		{"east/c west/a", "", 1, "phonond://prod/east/a", "c", "none"},
 		{"east/a", "password", 1, "password is missing", "a", good},
 		{"east/a", "cluster-ca.crt", 1, "cluster-ca.crt is missing", "a", good},
-		{"east/a=new.example.com", "", 0, "keeps a.example.com", "a", "phonond://prod/east/a new.example.com a.example.com localhost"},
+		{"east/a=new.example.com", "", 0, "keeps the hosts a.example.com", "a", "phonond://prod/east/a new.example.com a.example.com localhost"},
 		{"--force west/a=new.example.com", "", 0, "", "a", "phonond://prod/west/a new.example.com localhost"},
 	} {
 		move := func(from, to string) {

@@ -23,7 +23,7 @@ func TestCutHiddenFlagRemovesFlagAndValue(t *testing.T) {
 	} {
 		rest, file := cutHiddenFlag(test.args, "cpuprofile")
 		if !slices.Equal(rest, test.rest) || file != test.file {
-			t.Errorf("%q: %q and %q", test.args, rest, file)
+			t.Errorf("cutHiddenFlag(%q) = %q, %q", test.args, rest, file)
 		}
 	}
 }

@@ -36,10 +36,10 @@ planted: ## Plants known defects in the code, and counts the seeds needed to fin
 torture: tools lab ## Runs the chaos test on real processes for an hour. Some faults need root.
 	exec bin/lab torture $(TORTURE)
 
-# Example: OPERATIONS="-v -run TestOperationTable/import"
+# Example: OPERATIONS="-v -run TestLongOperationsSurviveFaults/import"
 .PHONY: operations
 operations: ## Injects every fault at every step of each admin operation, then follows phononctl's advice.
-	$(GO) test -C cmd/phononctl -count=1 -timeout 4h -run TestOperationTable -table.sample 0 $(OPERATIONS)
+	$(GO) test -C cmd/phononctl -count=1 -timeout 4h -run TestLongOperationsSurviveFaults -table.sample 0 $(OPERATIONS)
 
 FUZZTIME ?= 30s
 
@@ -80,7 +80,7 @@ IMPORT_KEYS ?= 1000000
 
 .PHONY: import
 import: tools ## Imports IMPORT_KEYS keys from Redis, interrupts and resumes the import, and compares.
-	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run TestManyKeys -keys $(IMPORT_KEYS)
+	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run TestImportOfManyKeysResumesAfterKill -keys $(IMPORT_KEYS)
 
 .PHONY: deploy
 deploy: lab ## Runs the commands of the deployment guide in network namespaces. Needs root and Debian.

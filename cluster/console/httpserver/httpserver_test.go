@@ -92,7 +92,7 @@ func TestLivenessProbesShareOneHungCheck(t *testing.T) {
 	for range 3 {
 		code, body := get(t, s, "/livez", func(r *http.Request) { *r = *r.WithContext(soon) })
 		if code != 503 || !strings.HasPrefix(body, "not alive: liveness check timed out") {
-			t.Errorf("%d %q", code, body)
+			t.Errorf("/livez = %d %q, want 503 with a timeout", code, body)
 		}
 	}
 	if len(checks) != 1 {

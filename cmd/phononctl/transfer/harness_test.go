@@ -232,7 +232,7 @@ func compare(t *testing.T, a, b string) (keys int) {
 						t.Errorf("database %d: %.80q is %.200s here, %.200s there", db, k, here[i], there[i])
 					}
 					if d := ttls[i] - ttls2[i]; ttls[i] >= 0 && (d > most+tolerance || d < least-tolerance) || (ttls[i] < 0) != (ttls2[i] < 0) {
-						t.Errorf("database %d: %.80q lives for %d ms here, %d ms there, %d to %d ms later", db, k, ttls[i], ttls2[i], least, most)
+						t.Errorf("database %d: %.80q has TTL %d ms in the source and %d ms in the target, read %d to %d ms later", db, k, ttls[i], ttls2[i], least, most)
 					}
 				}
 				if keys += len(names); t.Failed() {

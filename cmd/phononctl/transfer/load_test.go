@@ -17,7 +17,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-var manyKeys = flag.Int("keys", 20_000, "how many keys TestManyKeys imports; make import has a million")
+var manyKeys = flag.Int("keys", 20_000, "how many keys TestImportOfManyKeysResumesAfterKill imports; make import has a million")
 
 // startLatencyProbe starts a client that sets a key every 10 ms. The returned function stops it, deletes the
 // key and formats the latencies.
@@ -53,9 +53,9 @@ func startLatencyProbe(t *testing.T, addr string) (waits func() string) {
 	}
 }
 
-// TestManyKeys imports keys of all types from a Redis into two regions with two nodes each. It kills the import
+// TestImportOfManyKeysResumesAfterKill imports keys of all types from a Redis into two regions with two nodes each. It kills the import
 // half-way, starts it again, and logs how much time and memory it needs.
-func TestManyKeys(t *testing.T) {
+func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 	nodes := startCluster(t, proctest.Region{Name: "us-east-1", Nodes: 2}, proctest.Region{Name: "us-west-1", Nodes: 2}).Nodes()
 	redis, dir := proctest.RunRedis(t), t.TempDir()
 	fill(t, redis, *manyKeys, 3)
@@ -76,7 +76,7 @@ func TestManyKeys(t *testing.T) {
 	}
 	quiet := startLatencyProbe(t, nodes[1].RESP)
 	time.Sleep(time.Second)
-	t.Logf("a client that sets a key every 10 ms waits for %s", quiet())
+	t.Logf("SET latency before the import: %s", quiet())
 	resident := func(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
 
 	busy := startLatencyProbe(t, nodes[1].RESP)
@@ -90,7 +90,7 @@ func TestManyKeys(t *testing.T) {
 	cmd.Wait()
 	t.Logf("killed after %d keys and %v: %.0f keys/s, %d MiB", *manyKeys/2, took.Round(time.Millisecond), float64(*manyKeys/2)/took.Seconds(), resident(cmd))
 
-	t.Logf("the client waits for %s meanwhile", busy())
+	t.Logf("SET latency during the import: %s", busy())
 
 	cmd, out, stderr := start()
 	if err := cmd.Wait(); err != nil {
@@ -98,7 +98,7 @@ func TestManyKeys(t *testing.T) {
 	}
 	var r transfer.Report
 	must(t, json.Unmarshal([]byte(out.String()), &r))
-	t.Logf("%s\nall in %v more, with the comparison, %d MiB: %+v", stderr, time.Duration(r.TookMs)*time.Millisecond, resident(cmd), r)
+	t.Logf("%s\nfinished in %v, including the comparison, using %d MiB: %+v", stderr, time.Duration(r.TookMs)*time.Millisecond, resident(cmd), r)
 	if !strings.Contains(stderr.String(), "Resuming the interrupted copy") && *manyKeys >= 1_000_000 {
 		t.Error("the import restarted instead of resuming")
 	}
@@ -109,7 +109,7 @@ func TestManyKeys(t *testing.T) {
 	}
 	began = time.Now()
 	if keys := compare(t, redis, nodes[2].RESP); keys < *manyKeys {
-		t.Errorf("%d keys", keys)
+		t.Errorf("compared only %d keys", keys)
 	}
 	t.Logf("compared by the test in %v", time.Since(began).Round(time.Second/10))
 }

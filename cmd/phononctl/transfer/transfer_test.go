@@ -80,7 +80,7 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 			must(t, err)
 			compare(t, first, second)
 			if keys := compare(t, cluster, second); keys < 5000 {
-				t.Errorf("%d keys", keys)
+				t.Errorf("compared only %d keys", keys)
 			}
 			_, err = proctest.Call(cluster, "flushall")
 			must(t, err)
@@ -308,7 +308,7 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	watch := dial(t, nodes[3].RESP)
 	half := func() error {
 		if n := pipe(t, watch, [][]string{{"dbsize"}})[0].Int; n < keys/3 {
-			return fmt.Errorf("%d keys", n)
+			return fmt.Errorf("the target has only %d keys", n)
 		}
 		return nil
 	}
@@ -341,10 +341,10 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "phononctl-import-*.json"))
 	if err != nil || len(files) != 1 {
-		t.Fatalf("%q, %v", files, err)
+		t.Fatalf("state files = %q, %v; want one", files, err)
 	}
 	if text, err := os.ReadFile(files[0]); err != nil || strings.Contains(string(text), "secret") {
-		t.Errorf("%s, %v", text, err)
+		t.Errorf("state file is unreadable or contains the password: %s, %v", text, err)
 	}
 	if _, code, stderr = report(t, dir, addrs, "import", "--from", url); code != 0 || !strings.Contains(stderr, "the source is another server, or was restarted since") {
 		t.Errorf("exit code %d\n%s", code, stderr)

@@ -104,7 +104,7 @@ func (m *certGenerator) keepHosts(n *node, notes io.Writer) error {
 			return slices.ContainsFunc(named, func(h string) bool { return canonicalHost(h) == canonicalHost(old) })
 		})
 		if len(kept) > 0 && len(n.Hosts) > 0 {
-			fmt.Fprintf(notes, "The certificate of node %s keeps %s; --force drops hosts that are not listed.\n", n.ID, strings.Join(kept, ", "))
+			fmt.Fprintf(notes, "The certificate of node %s keeps the hosts %s; --force drops those that are not listed.\n", n.ID, strings.Join(kept, ", "))
 		}
 		n.Hosts = slices.Concat(n.Hosts, kept)
 	}

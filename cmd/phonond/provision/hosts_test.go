@@ -23,7 +23,7 @@ func TestParseNodesAcceptsAllFormats(t *testing.T) {
 		}
 		for _, arg := range args {
 			if nodes, err := parseNodes(arg); err != nil || fmt.Sprint(nodes) != want {
-				t.Errorf("%q: %v, %v", text, nodes, err)
+				t.Errorf("parseNodes(%q) = %v, %v", text, nodes, err)
 			}
 		}
 	}

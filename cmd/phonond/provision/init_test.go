@@ -144,7 +144,7 @@ func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
 		t.Errorf("the files are %v", slices.Sorted(maps.Keys(files)))
 	}
 	for _, tt := range [][2]string{
-		{"west/c=new.example.com", "Node c moves from c.example.com:6379 to new.example.com:6379.\nThe certificate of node c keeps c.example.com"},
+		{"west/c=new.example.com", "Node c moves from c.example.com:6379 to new.example.com:6379.\nThe certificate of node c keeps the hosts c.example.com"},
 		{"north=n1", "phononctl region add north"},
 		{"north=n1 west=10.0.0.4", "keep their order: east, west, north"},
 	} {
