@@ -115,7 +115,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 		if err := admin.TransferLeader(ctx, "west", "west-2"); err != nil {
 			t.Error(err)
 		}
-		c.Wait("west-2 leads west", func() bool { return c.Leader("west") == "west-2" })
+		c.Wait("west-2 to lead group west", func() bool { return c.Leader("west") == "west-2" })
 		for args, want := range map[[2]string]string{
 			{"nosuch", ""}: "no group", {"west", "nobody"}: "not a voter of group west; its voters are", {"west", "east-9"}: "not a voter of group west; its voters are",
 		} {
@@ -245,7 +245,7 @@ func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 		c.Start("west-1")
 		c.WaitReady(c.Names()...)
 		if v := cl.Do("SET", "k", "v"); v.Str != "OK" {
-			t.Errorf("SET after the start: %+v", v)
+			t.Errorf("SET after the start = %+v, want OK", v)
 		}
 		if v := cl.Do("INFO"); !strings.Contains(v.Str, "loading:0") || !strings.Contains(v.Str, fmt.Sprintf("tcp_port:%d", respPort)) {
 			t.Errorf("INFO after the start: %+v", v)
@@ -307,10 +307,10 @@ func TestNodeReportsStandaloneModeByDefault(t *testing.T) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			if v := cl.Do("CLUSTER", "NODES"); v.Str != "ERR This instance has cluster support disabled" {
-				t.Errorf("CLUSTER NODES: %+v", v)
+				t.Errorf("CLUSTER NODES = %+v, want ERR This instance has cluster support disabled", v)
 			}
 			if v := cl.Do("CLUSTER", "INFO"); v.Str != "cluster_enabled:0\r\n" {
-				t.Errorf("CLUSTER INFO: %+v", v)
+				t.Errorf("CLUSTER INFO = %+v, want cluster_enabled:0\r\n", v)
 			}
 			if text := cl.Do("INFO").Str; !strings.Contains(text, "redis_mode:standalone\r\n") || !strings.Contains(text, "cluster_enabled:0\r\n") {
 				t.Errorf("INFO: %s", text)
@@ -374,7 +374,7 @@ func TestClusterCommandsDescribeTopology(t *testing.T) {
 				}
 			}
 			if v := cl.Do("CLUSTER", "KEYSLOT", "foo"); v.Int != 12182 {
-				t.Errorf("CLUSTER KEYSLOT foo: %+v", v)
+				t.Errorf("CLUSTER KEYSLOT foo = %+v, want 12182", v)
 			}
 			cl.Close()
 		}

@@ -94,7 +94,7 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 		}
 		for key, want := range map[string]string{"key-1": "1xxx", "key-2": "mine", "key-more": "text", "other": "", "released since": ""} {
 			if v := admin.Do("GET", key); !strings.HasPrefix(v.Str, want) || (v.Str == "") != (want == "") {
-				t.Errorf("%s is %.20q", key, v.Str)
+				t.Errorf("GET %s after the restore = %.20q", key, v.Str)
 			}
 		}
 		if v := admin.Do("LOCK.CHECK", "leased", fmt.Sprint(held)); v.Int == 0 {
@@ -175,7 +175,7 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "a").IsError() })
 				keys := admin.Do("DBSIZE").Int
 				if outcomes[keys]++; keys != 3 && keys != 60 || !pending && (keys == 60) != (err == nil) {
-					t.Fatalf("%s at request %d: %d keys; pending %v, %v", fault, at, keys, pending, err)
+					t.Fatalf("%s at request %d: %d keys, pending = %v, error %v; want all old or all new keys, as reported", fault, at, keys, pending, err)
 				}
 				c.Net.HealAll()
 				if c.Node("solo-2") == nil {
@@ -272,7 +272,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
 					done()
 					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") || !strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
-						t.Fatalf("%s, dry run %v: %v", short, dry, err)
+						t.Fatalf("out of %s, dry run %v: Replace = %v, want a rejection without effect", short, dry, err)
 					}
 				}
 			}
@@ -283,7 +283,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 				reached, _, err = r.interrupted(context.Background(), at, func() { use(limit + 1<<20); time.Sleep(2 * time.Second) }, "solo-2")
 				got := admin.Do("GET", "key-1")
 				if admin.Do("DBSIZE").Int != 60 || got.IsError() || (got.Str == "damaged") != (err != nil) {
-					t.Fatalf("%s runs out at request %d: %.20q, %v", short, at, got.Str, err)
+					t.Fatalf("%s runs out at request %d: key-1 = %.20q, which contradicts the result %v", short, at, got.Str, err)
 				}
 				if reached && err == nil {
 					restored++
@@ -308,7 +308,7 @@ func TestPartialCrossGroupWriteDuringRestoreTimesOut(t *testing.T) {
 			t.Errorf("MSET: %+v", v)
 		}
 		if v := admin.Do("MGET", "key-1", "w:1"); !strings.HasPrefix(v.Str, "LOADING ") {
-			t.Errorf("MGET: %+v", v)
+			t.Errorf("MGET = %+v, want LOADING", v)
 		}
 	}, twoByTwo...)
 }
@@ -356,13 +356,13 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "w:1").IsError() })
 				got := admin.Do("GET", "w:1").Str + " " + admin.Do("GET", "w:2").Str
 				if outcomes[fmt.Sprint(err)]++; !lost.Load() || got != "damaged damaged" || err == nil {
-					t.Errorf("lags from %s, lost at %s: %s, %v", lagsFrom, lostAt, got, err)
+					t.Errorf("replica lags from %s, region lost at %s: values %s, error %v; want the old values and an error", lagsFrom, lostAt, got, err)
 				}
 			}, Region{"east", 3}, Region{"west", 2})
 		}
 	}
 	if outcomes[backup.ErrRecovered.Error()] == 0 || outcomes[backup.ErrRolledBack.Error()] == 0 {
-		t.Errorf("outcomes: %v", outcomes)
+		t.Errorf("outcomes = %v, want both ErrRecovered and ErrRolledBack", outcomes)
 	}
 }
 
@@ -416,7 +416,7 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 			file, _ := c.takeBackup("solo-1")
 			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
 			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
-				t.Errorf("level %d: %v", level, err)
+				t.Errorf("Replace at feature level %d = %v, want a version-gate error", level, err)
 			}
 		}, Region{"solo", 3})
 	}
@@ -455,7 +455,7 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 		admin.Do("FLUSHALL")
 		admin.Do("MSET", "key-1", "1", "key-new", "2", "other", "3")
 		c.Crash("solo-2")
-		c.Wait("the group has a leader", func() bool {
+		c.Wait("a leader", func() bool {
 			return !admin.Do("SET", "other", "3").IsError() && !admin.Do("PHONON.RESTORE", "STATE").IsError()
 		})
 		j, done := c.backupJob("solo-1")
@@ -463,7 +463,7 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 		for _, dry := range []bool{true, false} {
 			got, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, backup.Unsaved)
 			if keys := admin.Do("DBSIZE").Int; err != nil || fmt.Sprint(got.Places) != "[{solo 0 2 60}]" || (keys == 3) != dry {
-				t.Errorf("dry run %v: %v, %v; %d keys", dry, got.Places, err, keys)
+				t.Errorf("dry run %v: Replace = %v, %v with DBSIZE %d; want 2 deleted and 60 stored", dry, got.Places, err, keys)
 			}
 		}
 	})

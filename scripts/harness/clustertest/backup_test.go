@@ -163,7 +163,7 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 				}
 			}
 			if v := fresh.Do("PHONON.STATUS").Field("warnings"); len(v.Elems) == 0 || !strings.Contains(v.Elems[0].Str, "phononctl restore --cancel") {
-				t.Errorf("warnings: %+v", v)
+				t.Errorf("warnings = %+v, want advice to cancel the restore", v)
 			}
 		}
 		half()
@@ -180,7 +180,7 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 		}
 		to.Start("solo-2")
 		to.WaitReady("solo-2")
-		to.Wait("the backup is restored", func() bool {
+		to.Wait("the restore to succeed", func() bool {
 			r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 			return err == nil && r.Restored == s.Keys()
 		})

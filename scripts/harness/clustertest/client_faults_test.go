@@ -300,7 +300,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		}
 		mu.Lock()
 		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:14] != "jeopardy false" {
-			t.Errorf("the callbacks were called with %q", events)
+			t.Errorf("unexpected sequence of callbacks: %q", events)
 		}
 		events = nil
 		mu.Unlock()
@@ -310,7 +310,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 		}
 		<-closed
 		if len(events) != 2 || events[0][:13] != "jeopardy true" || events[1][:4] != "lost" {
-			t.Errorf("the callbacks were called with %q", events)
+			t.Errorf("unexpected sequence of callbacks: %q", events)
 		}
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrSessionLost) {
 			t.Errorf("Unlock after the session was lost = %v, want ErrSessionLost", err)

@@ -98,7 +98,7 @@ func (w *worker) do(args ...any) any {
 func (w *worker) flush() {
 	w.t.Helper()
 	if err := w.ExpireAll(context.Background()); err != nil {
-		w.t.Errorf("flush: %v", err)
+		w.t.Errorf("unexpected flush result: %v", err)
 	}
 }
 
@@ -162,7 +162,7 @@ func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 		other.waitEmpty(c)
 		for event := range want {
 			if n := s.ids[event]; n != 1 {
-				t.Errorf("%s: stored %d times", event, n)
+				t.Errorf("%s: stored %d times, want 1", event, n)
 			}
 		}
 	}, twoByTwo...)
@@ -177,7 +177,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 				w.set(fmt.Sprint(i), "event")
 			}
 			if w.do("SESSION.CLOSE", w.p.ID()); noticed {
-				c.Wait("OnError", func() bool {
+				c.Wait("OnError to report the unmerged updates", func() bool {
 					stored.mu.Lock()
 					defer stored.mu.Unlock()
 					return len(stored.errs) == 1 && strings.Contains(stored.errs[0], "100 updates")
@@ -185,7 +185,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			}
 			for _, flush := range []func(context.Context) error{w.ExpireAll, w.Close} {
 				if err := flush(context.Background()); !errors.Is(err, client.ErrSessionLost) || errors.Is(err, client.ErrUnknownOutcome) {
-					t.Errorf("flush: %v", err)
+					t.Errorf("unexpected flush result: %v", err)
 				}
 			}
 			if n := len(maps.Collect(w.All())); n != 100 {
@@ -195,7 +195,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {
-				t.Errorf("executed %.60q", got)
+				t.Errorf("executed %.60q, want nothing", got)
 			}
 			w.cl.Close()
 			next.cl.Close()
@@ -223,16 +223,16 @@ func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
 				return false
 			})
 			if err := w.ExpireAll(context.Background()); !errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
-				t.Errorf("%+v: flush: %v", tt, err)
+				t.Errorf("%+v: ExpireAll = %v, want ErrUnknownOutcome", tt, err)
 			}
 			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != 0 || unknown != 1 {
-				t.Errorf("%+v: during the outage %d are not merged, %d unknown", tt, all, unknown)
+				t.Errorf("%+v: during the outage, %d updates are unmerged and %d unknown; want 0 and 1", tt, all, unknown)
 			}
 			time.Sleep(tt.outage)
 			w.net.down.Store(false)
 			c.Wait("the client to reconnect", func() bool { return w.cl.Redis().Set(context.Background(), "k", 1, 0).Err() == nil })
 			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != tt.all || unknown != tt.unknown {
-				t.Errorf("%+v: %d are not merged, %d unknown", tt, all, unknown)
+				t.Errorf("%+v: after the outage, %d updates are unmerged and %d have an unknown outcome", tt, all, unknown)
 			}
 			w.do("FLUSHALL")
 			w.cl.Close()
@@ -249,20 +249,20 @@ func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := w.ExpireAll(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome) {
-			t.Errorf("cancelled before the flush: %v", err)
+			t.Errorf("ExpireAll cancelled before it started = %v, want Canceled and ErrNotApplied", err)
 		}
 		w.set("a", "2")
 
 		ctx, cancel = context.WithCancel(context.Background())
 		w.net.onCommit(func(send func()) bool { cancel(); time.Sleep(time.Second); send(); return true })
 		if err := w.ExpireAll(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrUnknownOutcome) {
-			t.Errorf("cancelled during the merge: %v", err)
+			t.Errorf("ExpireAll cancelled during the merge = %v, want Canceled and ErrUnknownOutcome", err)
 		}
 		w.set("a", "3") // its merge overtakes the cancelled one
 		time.Sleep(2 * time.Second)
 		w.flush()
 		if got := stored.got(); got != "a:1+2 a:3" {
-			t.Errorf("stored %q", got)
+			t.Errorf("stored %q, want a:1+2 a:3", got)
 		}
 	}, twoByTwo...)
 }
@@ -289,7 +289,7 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 		for _, w := range workers {
 			before := w.net.writes.Load()
 			if w.flush(); w.net.writes.Load()-before > entries/50 {
-				t.Errorf("%d writes for %d entries", w.net.writes.Load()-before, entries)
+				t.Errorf("the flush took %d network writes for %d entries, want them pipelined", w.net.writes.Load()-before, entries)
 			}
 		}
 		if len(s.ids) != 2*entries || len(s.stored) != entries || workers[0].do("DBSIZE") != int64(0) {
@@ -367,7 +367,7 @@ func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if got := stored.got(); got != "released:of a released Go client" {
-			t.Errorf("executed %q", got)
+			t.Errorf("executed %q, want only the older Go client's record", got)
 		}
 		if err := w.Expire(ctx, "both"); !errors.Is(err, client.ErrRecord) || w.Len() != 1 {
 			t.Errorf("merging into a record of another type: %v; %d updates are left", err, w.Len())
@@ -395,7 +395,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 		w.set("b", "2")
 		w.set("c", "3")
 		if err := w.Set(ctx, "d", record{"4"}); !errors.Is(err, client.ErrRecord) {
-			t.Errorf("evicting the large record: %v", err)
+			t.Errorf("Set that evicts the oversized record = %v, want ErrRecord", err)
 		}
 		w.set("d", "4") // evicts a different record
 	}, twoByTwo...)
@@ -455,7 +455,7 @@ func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
 				}
 			}
 			if strings.Join(payloads, "") != "012345" || !released && len(payloads) != 1 {
-				t.Errorf("released %t: the callback got %q", released, payloads)
+				t.Errorf("older server = %t: the callback got %q, want 012345", released, payloads)
 			}
 			cl.Close()
 		}
@@ -549,7 +549,7 @@ func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
 		w.do("SET", "phonon_a", "1")
 		w.set("a", "2")
 		if err := w.ExpireAll(context.Background()); !errors.Is(err, tooLong) {
-			t.Errorf("flush: %v", err)
+			t.Errorf("unexpected flush result: %v", err)
 		}
 		update, ok, err := w.Pop(context.Background(), "a")
 		if !ok || err != nil {

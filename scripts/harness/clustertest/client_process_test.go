@@ -161,13 +161,13 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 		}
 		second := <-got
 		if since := time.Since(died); since > 6*time.Second {
-			t.Errorf("the next client got the lock after %v", since)
+			t.Errorf("the next client got the lock after %v, want at most 6s", since)
 		}
 		if !knew.Before(time.Now()) {
-			t.Errorf("the dead holder learned of the loss only %v before", time.Since(knew))
+			t.Errorf("the old holder noticed the loss only %v before the next grant", time.Since(knew))
 		}
 		if second.Token() <= first.Token() || jeopardy.Load() == 0 || lost.Load() < jeopardy.Load() {
-			t.Errorf("tokens %d and %d, jeopardy %d, lost %d", first.Token(), second.Token(), jeopardy.Load(), lost.Load())
+			t.Errorf("tokens %d then %d, jeopardy at %d, lost at %d; want increasing tokens, and jeopardy before the loss", first.Token(), second.Token(), jeopardy.Load(), lost.Load())
 		}
 		if err := second.Unlock(ctx); err != nil {
 			t.Error(err)

@@ -57,7 +57,7 @@ func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 				continue
 			}
 			if took := time.Since(began); took > 30*time.Second {
-				t.Errorf("the next standby had the lock after %v", took)
+				t.Errorf("the next waiter got the lock after %v, want at most 30s", took)
 			}
 			if err := l.Unlock(ctx); err != nil {
 				t.Error(err)

@@ -72,7 +72,7 @@ func TestEveryNodeServesEveryKey(t *testing.T) {
 			w := c.Client(to)
 			key, value := fmt.Sprintf("key-%d", i), fmt.Sprintf("value-%d", i)
 			if v := w.Do("SET", key, value); v.Str != "OK" {
-				t.Fatalf("SET through %s: %+v", to, v)
+				t.Fatalf("SET through %s = %+v, want OK", to, v)
 			}
 			w.Close()
 			for _, from := range c.Names() {
@@ -100,7 +100,7 @@ func TestIncrementsSurviveLeaderCrashes(t *testing.T) {
 				for n := range increments {
 					key := fmt.Sprintf("own-%d", i)
 					if v := client.Do("INCR", key); v.Int != int64(n+1) {
-						t.Errorf("%s: increment %d through %s answered %+v", key, n+1, via, v)
+						t.Errorf("%s: increment %d through %s = %+v", key, n+1, via, v)
 					}
 					client.Do("INCR", "shared")
 					time.Sleep(250 * time.Millisecond)

@@ -24,7 +24,7 @@ func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 		}
 		check("listpack", "intset", "listpack")
 		if v := client.Do("CONFIG", "SET", "hash-max-ziplist-entries", "1", "set-max-intset-entries", "1", "zset-max-listpack-value", "1b"); v.Str != "OK" {
-			t.Fatalf("CONFIG SET: %+v", v)
+			t.Fatalf("CONFIG SET = %+v, want OK", v)
 		}
 		check("hashtable", "hashtable", "skiplist")
 		client.Close()

@@ -22,7 +22,7 @@ func awaitReply(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 	case reply := <-got:
 		return reply
 	case <-time.After(time.Second):
-		t.Fatalf("%s: still waiting a second later", what)
+		t.Fatalf("%s: no reply within a second", what)
 		return resp.Value{}
 	}
 }
@@ -35,7 +35,7 @@ func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 		list := "{" + key + "}-list"
 		hung, other := "west-1", "west-2"
 		if c.Leader("east") == hung {
-			t.Fatalf("%s leads the keys of another region", hung)
+			t.Fatalf("%s leads group east, want a leader in the east", hung)
 		}
 		holder := c.Client(c.Leader("east"))
 		defer holder.Close()

@@ -57,7 +57,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 		after := c.Client(c.Leader("east"))
 		defer after.Close()
 		if v := after.Do("SET", key, "new"); v.Str != "OK" {
-			t.Fatalf("SET at the new leader: %+v", v)
+			t.Fatalf("SET at the new leader = %+v, want OK", v)
 		}
 		// The partitioned node cannot know the value, so it must return an error.
 		if v := before.Do("GET", key); !v.IsError() {
@@ -164,7 +164,7 @@ func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 			t.Errorf("%d failed acquisitions were written to the log, want 0", n)
 		}
 		if n := appliedEntries(c) - entriesBefore; n > pollers*polls {
-			t.Errorf("%d polls cost %d entries on all replicas", pollers*polls, n)
+			t.Errorf("%d polls cost %d entries on all replicas, want at most one each", pollers*polls, n)
 		}
 	}, twoByTwo...)
 }

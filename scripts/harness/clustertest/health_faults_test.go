@@ -113,7 +113,7 @@ func TestServezAfterRegionLoss(t *testing.T) {
 			check := func(want bool) {
 				for _, node := range []string{"west-1", "west-2", "west-3"} {
 					if ok, text := r.get(node, "/servez"); ok != want {
-						t.Errorf("spread: %t: %s: %s", spread, node, text)
+						t.Errorf("spread = %t: unexpected /servez of %s: %s", spread, node, text)
 					}
 				}
 			}
@@ -155,7 +155,7 @@ func (r faultCluster) checkReports(test faultCase) {
 	works := reply == "OK"
 	expect := func(report string, got, want bool, text string) {
 		if got != want {
-			r.t.Errorf("SET gets %q, but %s is %t: %s", reply, report, got, text)
+			r.t.Errorf("SET = %q, but %s is %t: %s", reply, report, got, text)
 		}
 	}
 

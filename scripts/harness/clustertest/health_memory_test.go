@@ -21,7 +21,7 @@ func TestReplicaStatusReportsMemory(t *testing.T) {
 		for _, used := range []int64{memoryLimit + 1, memoryLimit} {
 			full := used > memoryLimit
 			c.SetMemory(leader, used)
-			c.Wait("the leader measures its memory", func() bool { return c.Node(leader).Statuses()[0].MemoryFull == full })
+			c.Wait("the leader to measure its memory", func() bool { return c.Node(leader).Statuses()[0].MemoryFull == full })
 			for _, name := range c.Names() {
 				s := c.Node(name).Statuses()[0]
 				if s.MemoryLimit != memoryLimit || (s.MemoryUsed == used) != (name == leader) || s.MemoryFull != (full && name == leader) {

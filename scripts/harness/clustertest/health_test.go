@@ -195,7 +195,7 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 			c.Start("east-2")
 			admin, done := c.admin(asked, 3)
 			defer done()
-			c.Wait("east-1 may be restarted", func() bool {
+			c.Wait("east-1 to be safe to restart", func() bool {
 				s, err := admin.Status(context.Background())
 				return err == nil && len(s.Health) > 0 && s.Needs("east-1") == nil
 			})
@@ -242,7 +242,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 					ready++
 					for _, group := range []string{"system", "east"} {
 						if voters := c.voters(group); !slices.Contains(voters, name) {
-							t.Fatalf("empty disks: %v: %s is ready, but group %s has the voters %v", wiped, name, group, voters)
+							t.Fatalf("wiped = %v: %s is ready but not a voter of group %s: %v", wiped, name, group, voters)
 						}
 					}
 				}

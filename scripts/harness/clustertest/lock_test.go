@@ -66,7 +66,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 			default:
 			}
 			if v := held.Do("LOCK.RELEASE", key, strconv.FormatInt(token, 10)); v.Kind != resp.Integer || v.Int != 0 {
-				t.Fatalf("release: %+v", v)
+				t.Fatalf("LOCK.RELEASE = %+v, want 0", v)
 			}
 			g := <-grants
 			if g.client != i || g.reply.Kind != resp.Array {

@@ -215,7 +215,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 		c.Crash("solo-3")
 		c.Add("solo-4", "solo")
 		c.Start("solo-4")
-		c.Wait("the new node serves clients", func() bool {
+		c.Wait("the new node to serve clients", func() bool {
 			other := c.Client("solo-4")
 			defer other.Close()
 			return other.Do("INCR", "n").Kind == resp.Integer

@@ -69,7 +69,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			t.Errorf("PHONON.REGION ADD DRYRUN = %q, want one line about the new group", lines)
 		}
 		c.region(client, "ADD", "north")
-		counting("the new group has a leader", func() bool { return c.Leader("north") != "" })
+		counting("a leader of the new group", func() bool { return c.Leader("north") != "" })
 		for i := range 3 {
 			name := fmt.Sprint("north-", i+1)
 			c.Add(name, "north")
@@ -175,13 +175,13 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 		c.region(client, "WITNESS", "far")
 		c.Add("far-1", "far")
 		c.Start("far-1")
-		c.Wait("the node of the witness region has joined", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
+		c.Wait("the witness node to join", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
 		c.waitBalanced(client)
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("PHONON.TRANSFER-LEADER = %+v, want \"is in a witness region and cannot lead\"", v)
 		}
 		for elected := false; !elected; { // either region may win the election
-			c.Wait("the home region leads", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
+			c.Wait("a leader in the home region", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
 			c.Net.Cut("west", "east") // after a crash instead of a partition, the non-witness would campaign first
 			c.Net.Cut("west", "far")
 			began := time.Now()

@@ -15,7 +15,7 @@ import (
 
 // waitLevel waits until the cluster reaches the highest feature level, which allows membership changes.
 func (c *Cluster) waitLevel(client *Client) {
-	c.Wait("all nodes support the newest features", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
+	c.Wait("the highest feature level", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == system.Features })
 }
 
 // TestWipedNodeRegainsReplicas checks that a node that restarts with an empty disk automatically gets new
@@ -154,7 +154,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			client = c.Client(name)
 			client.mustDo("PHONON.NODE", "LEAVE", old)
 			ended := c.expectExit(old)
-			c.Wait("node "+old+" has left", func() bool {
+			c.Wait("node "+old+" to leave", func() bool {
 				if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
 					if counted++; int(v.Int) != counted {
 						t.Errorf("the counter is %d after %d increments", v.Int, counted)
@@ -165,7 +165,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			})
 			c.Crash(old)
 			c.Forget(old)
-			c.Wait("three nodes are left", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
+			c.Wait("the cluster to shrink to three nodes", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
 		}
 		c.checkFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
@@ -264,7 +264,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 		c.Start("solo-4")
 		client = c.Client("solo-4")
 		defer client.Close()
-		c.Wait("the new node serves clients", func() bool { return client.Do("GET", "k").Str == "v" })
+		c.Wait("the new node to serve clients", func() bool { return client.Do("GET", "k").Str == "v" })
 		for range 20 {
 			if v := client.Do("SET", "k", "v"); v.IsError() {
 				t.Errorf("SET = %+v, want no error", v)
@@ -272,7 +272,7 @@ func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 		}
 		c.Crash(leader)
 		c.Wait("PHONON.NODE RESUME to succeed", func() bool { return client.Do("PHONON.NODE", "RESUME").Str == "OK" })
-		c.Wait("the node has left", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
+		c.Wait("the node to leave", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
 		c.WaitReady("solo-4")
 		c.Forget(leader)
 		c.CheckDigests()

@@ -25,7 +25,7 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 			keys := r.must("DBSIZE").Int
 			before := r.lastEntry("west")
 			r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
-			r.Wait("the target has logged the step", func() bool { return r.lastEntry("west") > before+step })
+			r.Wait("the target to log the step", func() bool { return r.lastEntry("west") > before+step })
 			r.must("PHONON.PLACE", "CANCEL")
 			r.must("PHONON.PLACE", "PAUSE")
 			r.Wait("the keys are about to return", func() bool { return r.list().Field("still").Int == 1 })
@@ -121,7 +121,7 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 			number := r.list().Field("move").Int
 			for _, args := range []string{"PREFIX eu: west DRYRUN", "PREFIX eu: west", "DEFAULT spread"} {
 				if v := r.admin.Do(strings.Fields("PHONON.PLACE " + args)...); !v.IsError() || !strings.Contains(v.Str, resource) || r.list().Field("move").Int != number {
-					t.Fatalf("%s without %s: %+v", args, resource, v)
+					t.Fatalf("%s without free %s = %+v, want a rejection", args, resource, v)
 				}
 			}
 			undo()
@@ -129,7 +129,7 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 			r.begin()
 			undo = r.limit(resource, "west-1", "west-2")
 			if w := r.warned("stalled"); !strings.Contains(w, "group west") || !strings.Contains(w, resource) || !strings.Contains(w, `"phononctl place --cancel"`) {
-				t.Errorf("without %s: %s", resource, w)
+				t.Errorf("without free %s: warning %s, want the group, the resource and how to cancel", resource, w)
 			}
 			r.must("SESSION.CLOSE", h.closing)
 			r.each(func(key string) []string { return []string{"DEL", key + ":deleted"} })
@@ -150,7 +150,7 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 	withMigrationCluster(t, "west-1", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
-		r.Wait("no key is in transit", func() bool { return r.list().Field("still").Int == 1 })
+		r.Wait("keys in transit to arrive", func() bool { return r.list().Field("still").Int == 1 })
 		moved := r.keysIn(r.admin, "west")
 		if moved == 0 || moved == migrationKeys {
 			t.Fatalf("%d keys have migrated, want some but not all", moved)

@@ -142,7 +142,7 @@ func (r *migrationCluster) rolledBack() {
 	}
 	for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":payload"} }) {
 		if v.Str != migrationPayload {
-			r.t.Errorf("payload %d has %d bytes", i, len(v.Str))
+			r.t.Errorf("payload %d changed in the rollback: it has %d bytes", i, len(v.Str))
 		}
 	}
 }

@@ -196,11 +196,11 @@ func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
 			t.Errorf("backup during a migration = %v, want advice to pause it", err)
 		}
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
-			t.Errorf("FLUSHALL: %+v", v)
+			t.Errorf("FLUSHALL = %+v, want OK", v)
 		}
 		c.waitMigrated(admin)
 		if v := admin.Do("DBSIZE"); v.Int != 0 {
-			t.Errorf("%d keys are left", v.Int)
+			t.Errorf("DBSIZE after FLUSHALL = %d, want 0", v.Int)
 		}
 	}, twoByTwo...)
 }
@@ -233,7 +233,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 		c.Wait("all keys to be served", func() bool { return client.Do("DBSIZE").Int == keys })
 		for i := range keys {
 			if v := client.Do("GETSET", fmt.Sprint("job:", i), "new"); v.Str != "old" {
-				t.Errorf("job:%d: %+v", i, v)
+				t.Errorf("job:%d = %+v, want old", i, v)
 			}
 		}
 	}, twoByTwo...)
@@ -268,6 +268,6 @@ func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
 		if v := client.Do("SET", "job:1", "new"); v.Str != "OK" {
 			t.Errorf("SET = %+v, want OK", v)
 		}
-		c.Wait("the old copies are deleted", func() bool { return c.keysIn(client, "east") == keys })
+		c.Wait("the old copies to be deleted", func() bool { return c.keysIn(client, "east") == keys })
 	}, twoByTwo...)
 }

@@ -89,7 +89,7 @@ func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
 			for i := range 20 {
 				for _, prefix := range []string{"eu:", "jobs:", "other:"} {
 					if v := cl.Do("SET", fmt.Sprint(prefix, i), name); v.Str != "OK" {
-						t.Errorf("%s: %+v", name, v)
+						t.Errorf("%s = %+v, want OK", name, v)
 					}
 				}
 			}

@@ -63,7 +63,7 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 			admin.run(sets...)
 			time.Sleep(time.Second + 50*interval + time.Duration(round)*time.Millisecond)
 			fault.inject(c, admin, c.Leader("east"))
-			c.Wait("all keys have expired", func() bool { return admin.Do("DBSIZE").Int == 0 })
+			c.Wait("all keys to expire", func() bool { return admin.Do("DBSIZE").Int == 0 })
 			time.Sleep(5 * time.Second)
 			c.CheckDigests()
 			subscriber.Close()

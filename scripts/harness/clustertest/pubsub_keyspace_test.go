@@ -13,7 +13,7 @@ func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 		key := c.keyIn("east")
 		set := c.Client("west-2")
 		if v := set.Do("CONFIG", "SET", "notify-keyspace-events", "KEA"); v.Str != "OK" {
-			t.Fatalf("CONFIG SET: %+v", v)
+			t.Fatalf("CONFIG SET = %+v, want OK", v)
 		}
 		subscribers := c.subscribeOnAllNodes("PSUBSCRIBE", "__key*")
 		var want []string
@@ -59,7 +59,7 @@ func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 				for _, value := range []string{"KEA", "", "E$", "Kg", "Eg", ""} {
 					client := c.Client(name)
 					if v := client.Do("CONFIG", "SET", "notify-keyspace-events", value); v.Str != "OK" {
-						t.Fatalf("CONFIG SET at %s: %+v", name, v)
+						t.Fatalf("CONFIG SET at %s = %+v, want OK", name, v)
 					}
 					for _, key := range keys {
 						client.Do("SET", key, "v")

@@ -61,7 +61,7 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 		}
 		c.Wait("all messages for the pattern", func() bool { return len(patterns.Got()) >= len(all) })
 		if got := patterns.Got(); !slices.Equal(got, all) {
-			t.Errorf("the pattern got %d messages", len(got))
+			t.Errorf("the pattern subscriber got %d messages, want all in order", len(got))
 		}
 		patterns.Close()
 		closeAll(subscribers)
@@ -83,7 +83,7 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 				defer client.Close()
 				for i := range each {
 					if v := client.Do("SPUBLISH", "news", fmt.Sprint(name, " ", i)); v.Int != 4 {
-						t.Errorf("message %d through %s: %+v", i, name, v)
+						t.Errorf("message %d through %s = %+v, want 4", i, name, v)
 					}
 				}
 			}()
@@ -129,7 +129,7 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 		const n = 200
 		for i := range n {
 			if v := client.Do("PUBLISH", "news", fmt.Sprint(i)); v.Int != 1 {
-				t.Errorf("message %d: %+v", i, v)
+				t.Errorf("PUBLISH %d during the partition = %+v, want 1", i, v)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -173,7 +173,7 @@ func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took > 1100*time.Millisecond {
-			t.Errorf("50 messages took %v", took)
+			t.Errorf("50 messages took %v with a node down, want at most 1.1s", took)
 		}
 		c.Start("west-2")
 		c.WaitReady("west-2")
@@ -206,7 +206,7 @@ func TestPubSubIntrospectionCoversAllNodes(t *testing.T) {
 				t.Errorf("NUMSUB at %s: %+v", name, v)
 			}
 			if v := client.Do("PUBSUB", "NUMPAT"); v.Int != 1 {
-				t.Errorf("NUMPAT at %s: %+v", name, v)
+				t.Errorf("NUMPAT at %s = %+v, want 1", name, v)
 			}
 			if v := client.Do("PUBSUB", "SHARDCHANNELS"); len(v.Elems) != 1 || v.Elems[0].Str != "shard" {
 				t.Errorf("SHARDCHANNELS at %s: %+v", name, v)

@@ -47,21 +47,21 @@ func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 			client := c.connect(c.follower())
 			blocked.Go(func() {
 				if got := client.run("BLMOVE jobs config:jobs LEFT RIGHT 0").Str; got != fmt.Sprint(i) {
-					t.Errorf("waiter %d got %q", i, got)
+					t.Errorf("waiter %d got %q, want the element with its number", i, got)
 				}
 			})
 			time.Sleep(time.Millisecond)
 		}
 		for i := range waiters + 2 {
 			if took := c.home.latency(fmt.Sprint("RPUSH jobs ", i)); took > westRTT/10 {
-				t.Errorf("push %d took %v", i, took)
+				t.Errorf("RPUSH %d took %v, want no cross-region round trip", i, took)
 			}
 			time.Sleep(westRTT / 4)
 		}
 		blocked.Wait()
 		c.waitLocal("config:jobs")
 		if moved, left := c.away.run("LLEN config:jobs").Int, c.away.run("LLEN jobs").Int; moved != waiters || left != 2 {
-			t.Errorf("%d elements were moved, and %d are left", moved, left)
+			t.Errorf("%d elements were moved and %d are left, want 5 and 2", moved, left)
 		}
 	})
 }
@@ -111,7 +111,7 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 			}
 			blocked.Wait()
 			if served := c.away.run("EXISTS " + tc.everywhereKey).Int; overtaken > 1 || served != 1 {
-				t.Errorf("%s was overtaken %d times, and served %d times", tc.wait, overtaken, served)
+				t.Errorf("%s was overtaken %d times and served %d times, want at most once and once", tc.wait, overtaken, served)
 			}
 			c.waitLocal(tc.everywhereKey)
 		}
@@ -140,7 +140,7 @@ func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 		}
 		writers.Wait()
 		if waited.Load() > 0 {
-			t.Errorf("%d ordinary writes waited", waited.Load())
+			t.Errorf("%d ordinary writes waited for the everywhere write, want 0", waited.Load())
 		}
 		c.Net.HealAll()
 	})
@@ -161,7 +161,7 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 			v := client.Do("EVAL", "redis.call('INCR', KEYS[1]) return redis.call('GET', 'eu:x')", "1", "n")
 			if strings.HasPrefix(v.Str, "TRYAGAIN") {
 				if rejected++; client.Do("GET", "n").Str != before {
-					t.Errorf("%q, but the counter has changed", v.Str)
+					t.Errorf("the script failed with %q, but its INCR was applied", v.Str)
 				}
 			}
 		})

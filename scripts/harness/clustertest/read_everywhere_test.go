@@ -66,7 +66,7 @@ func (c *everywhereCluster) follower() string {
 // waitLocal waits until the west answers reads of a key without a round trip.
 func (c *everywhereCluster) waitLocal(key string) {
 	c.t.Helper()
-	c.Wait("the west reads "+key+" locally", func() bool {
+	c.Wait("the west to read "+key+" locally", func() bool {
 		began := time.Now()
 		return !c.away.Do("EXISTS", key).IsError() && time.Since(began) < westRTT/10
 	})
@@ -167,9 +167,9 @@ func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 		c.Net.Cut("east", "west")
 		var writer sync.WaitGroup
 		writer.Go(func() { c.home.run("MULTI", "SET config:k new", "SET version new", "EXEC") })
-		c.Wait("the transaction is visible", func() bool { return reader.run("GET version").Str == "new" })
+		c.Wait("the transaction to become visible", func() bool { return reader.run("GET version").Str == "new" })
 		if v := c.away.Do("GET", "config:k"); !v.IsError() {
-			t.Errorf("version is new, then the partitioned region read %q", v.Str)
+			t.Errorf("the transaction is visible, but the partitioned region read %q", v.Str)
 		}
 		writer.Wait()
 	})
@@ -360,12 +360,12 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 				delayed = append(delayed, took)
 			}
 			if got := c.away.run("GET config:k").Str; got != fmt.Sprint(i) {
-				t.Errorf("the west read %q after %d", got, i)
+				t.Errorf("the west read %q after the write of %d", got, i)
 			}
 			time.Sleep(everywhere.LeaseDuration * 3 / 4)
 		}
 		if c.away.latency("GET config:k") < westRTT {
-			t.Error("the replica still applies entries")
+			t.Error("the replica with a full disk still serves local reads")
 		}
 		if len(delayed) > 1 {
 			t.Errorf("write delays = %v, want at most one", delayed)

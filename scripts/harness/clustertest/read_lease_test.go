@@ -31,14 +31,14 @@ func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
 				t.Errorf("GET a = %+v after SET a %d", v, i)
 			}
 			if took := time.Since(began); took > 5*time.Millisecond {
-				t.Errorf("read %d took %v", i, took)
+				t.Errorf("lease read %d took %v, want at most 5ms", i, took)
 			}
 			time.Sleep(200 * time.Millisecond)
 		}
 		began := time.Now()
 		c.Transfer("east", "east-2")
 		if took := time.Since(began); took > 2*time.Second {
-			t.Errorf("the transfer took %v", took)
+			t.Errorf("the leadership transfer took %v, want at most 2s", took)
 		}
 		client.Do("SET", "a", "after")
 		if v := client.Do("GET", "a"); v.Str != "after" {

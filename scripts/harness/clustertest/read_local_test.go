@@ -179,7 +179,7 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 			t.Errorf("%d of 20 writes took more than two round trips", slow)
 		}
 		if took, _ := timed(home, "SET", "other", "x"); took > trip/2 {
-			t.Errorf("a write of another key took %v", took)
+			t.Errorf("a write to an ordinary key took %v, want no cross-region round trip", took)
 		}
 
 		c.Net.Cut("east", "west")
@@ -190,7 +190,7 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 			t.Errorf("GET in the partitioned region = %+v, want an error", v)
 		}
 		c.Net.HealAll()
-		c.Wait("the region has the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
+		c.Wait("the west to read the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
 
 		away.mustDo("PHONON.PLACE", "PREFIX", "config:", "home")
 		c.Wait("writes to need no cross-region round trip", func() bool { took, _ := timed(home, "SET", "config:k", "home"); return took < trip/2 })
@@ -198,6 +198,6 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 			t.Error("the west still serves local reads")
 		}
 		away.mustDo("PHONON.PLACE", "PREFIX", "other", "everywhere")
-		c.Wait("other keys are read everywhere", func() bool { took, v := timed(away, "GET", "other"); return took < trip/10 && v.Str == "x" })
+		c.Wait("local reads of the new everywhere prefix", func() bool { took, v := timed(away, "GET", "other"); return took < trip/10 && v.Str == "x" })
 	}, Region{"east", 3}, Region{"west", 3})
 }

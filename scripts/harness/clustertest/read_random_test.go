@@ -61,7 +61,7 @@ func TestRandomCommandsVaryOnEveryReadPath(t *testing.T) {
 						seen[v.Str] = true
 					}
 					if len(seen) <= draws/2 {
-						t.Errorf("%s, %s of %d elements: %d distinct results in %d draws", name, command, size, len(seen), draws)
+						t.Errorf("%s, %s of %d elements: only %d distinct results in %d calls", name, command, size, len(seen), draws)
 					}
 				}
 				writes += 2

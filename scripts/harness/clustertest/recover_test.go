@@ -15,12 +15,12 @@ import (
 // recover forces a group to continue without its quorum, as an operator does with PHONON.RECOVER.
 func (c *Cluster) recover(client *Client, group string) {
 	c.t.Helper()
-	c.Wait("group "+group+" has no leader", func() bool { return client.Do("PHONON.RECOVER", group).Kind != resp.Error })
+	c.Wait("group "+group+" to be recoverable", func() bool { return client.Do("PHONON.RECOVER", group).Kind != resp.Error })
 	left := client.Do("PHONON.RECOVER", group)
 	if v := client.Do("PHONON.RECOVER", group, "FROM", left.Field("from").Str); v.Str != "OK" {
 		c.t.Fatalf("recovering %s: %+v", group, v)
 	}
-	c.Wait("group "+group+" has a leader", func() bool { return c.Leader(group) != "" })
+	c.Wait("a leader of group "+group, func() bool { return c.Leader(group) != "" })
 }
 
 // TestRecoverAfterLossOfPrimaryRegion loses the first region, and with it the quorums of its own group and the
@@ -102,7 +102,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 			return last >= written.UnixMilli() && last <= time.Now().UnixMilli() && left.Field("wall").Int == last-500
 		})
 		c.recover(client, "east")
-		c.Wait("the group serves", func() bool { return client.Do("GET", "{"+key+"}v").Str == "before" })
+		c.Wait("the recovered group to serve reads", func() bool { return client.Do("GET", "{"+key+"}v").Str == "before" })
 	}, twoByTwo...)
 }
 
@@ -135,7 +135,7 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 		west.Do("LOCK.FORCE", key, fmt.Sprint(west.Do("LOCK.INFO", key).Field("holders").Elems[0].Field("token").Int))
 		other := west.Do("LOCK.ACQUIRE", key, "other", "3600000")
 		c.Net.HealAll()
-		c.Wait("the region has the recovered state", func() bool { return east.Do("GET", "{"+key+"}n").Str == "1" })
+		c.Wait("the east to adopt the recovered state", func() bool { return east.Do("GET", "{"+key+"}n").Str == "1" })
 		for range 100 {
 			if v := east.Do("GET", "{"+key+"}n"); v.Str != "1" {
 				t.Fatalf("GET = %+v, want the recovered value 1", v)
@@ -227,7 +227,7 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 			c.WaitReady(c.Names()...)
 			c.CheckDigests()
 			if v := client.Do("GET", key); v.Str != "before" {
-				t.Errorf("after %v: %+v", after, v)
+				t.Errorf("crash %v into the recovery: GET = %+v, want before", after, v)
 			}
 		}, twoByTwo...)
 	}
@@ -258,7 +258,7 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 				operators.Go(func() {
 					time.Sleep(time.Duration(i) * after)
 					if v := with.Do("PHONON.RECOVER", groups[i], "FROM", from[i]); v.Str != "OK" {
-						t.Errorf("after %v, recovering %s: %+v", after, groups[i], v)
+						t.Errorf("after %v, recovering %s = %+v, want OK", after, groups[i], v)
 					}
 				})
 			}
@@ -286,7 +286,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 		c.recover(west, "system")
 		c.recover(west, "east")
 		c.recover(east, "west")
-		c.Wait("both sides serve", func() bool { return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4 })
+		c.Wait("both sides to accept writes", func() bool { return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4 })
 		east.Do("SET", key, "east")
 		c.Net.HealAll()
 		c.Wait("the west's state to win", func() bool { return east.Do("GET", key).Str == "west" })

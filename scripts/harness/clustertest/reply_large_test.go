@@ -32,7 +32,7 @@ func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
 					want = resp.Str(changed)
 				}
 				if v.Kind != want.Kind || v.Str != want.Str || v.Int != want.Int {
-					t.Errorf("command %d, %s: kind %d, %d bytes, %d", i, commands[i][0], v.Kind, len(v.Str), v.Int)
+					t.Errorf("command %d (%s): unexpected reply of kind %d, %d bytes, integer %d", i, commands[i][0], v.Kind, len(v.Str), v.Int)
 				}
 			}
 			client.Close()

@@ -40,7 +40,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 				for _, region := range []string{"east", "west"} {
 					key := c.keyIn(region)
 					if v := client.Do("FCALL", "put", "1", key, node); v.Str != "OK" {
-						t.Errorf("%s, key in %s: %v", node, region, v)
+						t.Errorf("%s, key in %s = %v, want OK", node, region, v)
 					}
 					if v := client.Do("FCALL", "TAKE", "1", key); v.Str != node {
 						t.Errorf("%s, key in %s: %v", node, region, v)
@@ -100,7 +100,7 @@ func TestFunctionLoadIsVersionGated(t *testing.T) {
 			t.Errorf("FCALL = %v, want ERR Function not found", v)
 		}
 		c.Net.HealAll()
-		c.Wait("the function is loaded", func() bool { return client.Do("FUNCTION", "LOAD", library("f", "return 7")).Str == "f" })
+		c.Wait("FUNCTION LOAD to succeed", func() bool { return client.Do("FUNCTION", "LOAD", library("f", "return 7")).Str == "f" })
 	}, Region{"solo", 3})
 }
 
@@ -121,7 +121,7 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 			client := c.Client(other)
 			name := fmt.Sprint("f", round)
 			c.Net.Isolate(leader)
-			c.Wait("the others load a function", func() bool { return client.Do("FUNCTION", "LOAD", "REPLACE", library(name, "return 7")).Str == name })
+			c.Wait("FUNCTION LOAD to succeed without the leader", func() bool { return client.Do("FUNCTION", "LOAD", "REPLACE", library(name, "return 7")).Str == name })
 			c.Net.HealAll()
 			c.Transfer("solo", leader)
 			if v := client.Do("FCALL", name, "1", "k"); v.Int != 7 {
@@ -150,7 +150,7 @@ func TestFunctionReplaceIsAtomic(t *testing.T) {
 				for seen < last {
 					v := client.Do("FCALL", "version", "0")
 					if v.Kind != resp.Integer || v.Int < seen {
-						t.Errorf("%s: %v after version %d", node, v, seen)
+						t.Errorf("%s: FCALL = %v after version %d, want no older version", node, v, seen)
 						break
 					}
 					seen = v.Int
@@ -165,12 +165,12 @@ func TestFunctionReplaceIsAtomic(t *testing.T) {
 		for i := 1; i <= last; i++ {
 			admin.load(t, "version", fmt.Sprint("return ", i))
 			if v := checker.Do("FCALL", "version", "0"); v.Int != int64(i) {
-				t.Errorf("%v after version %d was loaded", v, i)
+				t.Errorf("FCALL = %v after version %d was loaded", v, i)
 			}
 		}
 		for range c.Names() {
 			if calls := <-done; calls < last {
-				t.Errorf("a client has made only %d calls", calls)
+				t.Errorf("a client made only %d calls, want at least one per version", calls)
 			}
 		}
 	}, Region{"eu", 3}, Region{"us", 1})
@@ -224,7 +224,7 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 			loaded++
 		}
 		if loaded != 3 || !strings.HasPrefix(v.Str, "ERR the libraries would take 120") {
-			t.Errorf("%d libraries of 300 kB were loaded, then %v", loaded, v)
+			t.Errorf("%d libraries of 300 kB were loaded, then %v; want 3, then a size error", loaded, v)
 		}
 		if v := client.Do("FCALL", "f2", "0"); v.Str != strings.Repeat("<\xff", 150_000) {
 			t.Errorf("FCALL f2 = %.100q, want the library's string", v.Str)

@@ -111,7 +111,7 @@ func TestLargeSessionDrains(t *testing.T) {
 				}
 				for _, call := range [][]string{{"SESSION.KEEPALIVE", s.id}, {"LOCK.ACQUIRE", "big:new", "me", "0", "SESSION", s.id}} {
 					if v := s.other.Do(call...); !strings.HasPrefix(v.Str, "NOSESSION ") {
-						t.Errorf("%v: %+v", call, v)
+						t.Errorf("%v = %+v, want NOSESSION", call, v)
 					}
 				}
 				if closed != nil {
@@ -121,7 +121,7 @@ func TestLargeSessionDrains(t *testing.T) {
 				}
 				granted := <-waiter
 				if len(granted.Elems) != 3 {
-					t.Fatalf("the waiter got %+v", granted)
+					t.Fatalf("the waiter got %+v, want a grant", granted)
 				}
 				s.other.Do("LOCK.RELEASE", largeLock(largeLocks-1), fmt.Sprint(granted.Elems[0].Int))
 				s.finish()
@@ -146,7 +146,7 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 			}
 			s.other.Do("LOCK.ACQUIRE", "new", "me", "0", "SESSION", s.id)
 			if owns := s.other.Do("SESSION.INFO", s.id).Field("owns"); len(owns.Elems) != 1 {
-				s.t.Errorf("the new session holds %d keys", len(owns.Elems))
+				s.t.Errorf("the new session holds %d keys, want 1", len(owns.Elems))
 			}
 		},
 	} {
@@ -182,7 +182,7 @@ func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 			t.Error("the session is draining, want it closed in one entry")
 		}
 		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != system.FeatureChunks {
-			t.Fatalf("feature level %d", level)
+			t.Fatalf("feature level = %d, want it held", level)
 		}
 		s.finish()
 	}, twoByTwo...)

@@ -88,7 +88,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 			return strings.HasPrefix(client.Do("SESSION.KEEPALIVE", id).Str, "NOSESSION ")
 		})
 		if lockOwner(client, west) != "" {
-			t.Error("a session that has ended in the east holds a lock in the west")
+			t.Error("a session that expired in the east still holds a lock in the west")
 		}
 	}, twoByTwo...)
 }
@@ -189,7 +189,7 @@ func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 				v = second.Do("LOCK.ACQUIRE", west, "me", "0", "SESSION", id, "WAIT", "1000")
 			}
 			if v.Kind != resp.Array {
-				t.Fatalf("round %d: %+v", round, v)
+				t.Fatalf("round %d: LOCK.ACQUIRE = %+v, want a grant", round, v)
 			}
 			first.Close()
 			time.Sleep(time.Minute)
@@ -212,7 +212,7 @@ func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		for name, v := range map[string]resp.Value{"SESSION.INFO": client.Do("SESSION.INFO", id), "SESSION.LIST": client.Do("SESSION.LIST").Elems[0]} {
 			if age := v.Field("open-ms").Int; age < 19_000 || age > 22_000 {
-				t.Errorf("%s after 20 s: open-ms is %d", name, age)
+				t.Errorf("%s after 20 s: open-ms = %d, want about 20000", name, age)
 			}
 		}
 	}, twoByTwo...)
@@ -248,7 +248,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 		token := client.Do("LOCK.ACQUIRE", key, "a", "60000").Elems[0].Int
 		note(<-waiting)
 		if since := time.Since(began); since > time.Second {
-			t.Errorf("the event arrived after %v", since)
+			t.Errorf("the event arrived after %v, want at most 1s", since)
 		}
 		if down := c.Leader("east"); down != node {
 			c.Crash(down)
@@ -273,7 +273,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 			t.Errorf("EVENTS with a future cursor = %+v, want an error", v)
 		}
 		if v := reader.Do("EVENTS", "*", "FROM", "0"); len(v.Elems) != 2 || len(v.Elems[1].Elems) != 8 {
-			t.Errorf("all events: %+v", v)
+			t.Errorf("EVENTS * FROM 0 = %+v, want 8 events", v)
 		}
 		if top := reader.Do("LOCK.TOP"); len(top.Elems) != 1 {
 			t.Errorf("LOCK.TOP = %+v, want one lock", top)
@@ -301,7 +301,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 				return !slices.ContainsFunc(listening, func(s *Subscriber) bool { return len(s.Got()) < len(want) })
 			})
 			if since := time.Since(began); since > 200*time.Millisecond {
-				t.Errorf("notified only after %v", since)
+				t.Errorf("subscribers were notified after %v, want at most 200ms", since)
 			}
 			for i, s := range listening {
 				if got := strings.Join(s.Got(), ","); got != strings.Join(want, ",") {

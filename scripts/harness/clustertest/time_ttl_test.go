@@ -134,7 +134,7 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 		}
 		time.Sleep(51 * time.Second)
 		if v := client.Do("GET", "k"); v.Kind != resp.Nil {
-			t.Errorf("GET after the time to live: %+v", v)
+			t.Errorf("GET after the time to live = %+v, want nil", v)
 		}
 	}, twoByTwo...)
 }
@@ -191,7 +191,7 @@ func TestClusterWallTimeAdvancesWithoutLeader(t *testing.T) {
 			client.Do("SET", key, "x", "PX", "100000")
 			at := client.Do("PEXPIRETIME", key)
 			if off := time.Until(time.UnixMilli(at.Int)) - 100*time.Second; off.Abs() > 200*time.Millisecond {
-				t.Errorf("after the loss of a leader a deadline is reported %v too late", off)
+				t.Errorf("after a leader crash, PEXPIRETIME is off by %v", off)
 			}
 			client.Close()
 			c.Start(leader)

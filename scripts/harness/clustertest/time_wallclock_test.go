@@ -61,11 +61,11 @@ func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 				})
 				time.Sleep(time.Until(end) - time.Second)
 				if v := client.Do("GET", "k"); v.Str != "v" {
-					t.Errorf("%s is %v ahead: a second before its deadline the key is %+v", wrong, by, v)
+					t.Errorf("clock of %s off by %v: GET a second before the deadline = %+v, want v", wrong, by, v)
 				}
 				time.Sleep(2 * time.Second)
 				if v := client.Do("GET", "k"); v.Kind != resp.Nil {
-					t.Errorf("%s is %v ahead: a second after its deadline the key is %+v", wrong, by, v)
+					t.Errorf("clock of %s off by %v: GET a second after the deadline = %+v, want nil", wrong, by, v)
 				}
 				client.Close()
 				c.SetWall(wrong, 0)
