@@ -10,9 +10,9 @@ import (
 	"phonond/fsm"
 )
 
-// The size of transactions. It is halved after one that took longer than slowTransaction, and
-// doubled after a large one that took less than fastTransaction: during a transaction the cursor
-// stands still, and after takeoverTimeout another node would take over.
+// Transaction size limits. The limit halves after a transaction slower than slowTransaction, and doubles after
+// a large one faster than fastTransaction. The cursor does not advance during a transaction, so a slow one
+// risks a takeover after takeoverTimeout.
 const (
 	startByteLimit  = 1 << 20
 	minByteLimit    = 64 << 10
@@ -21,15 +21,15 @@ const (
 	fastTransaction = 100 * time.Millisecond
 )
 
-// enough reports whether a draft has to be committed before more is added. With a rate limit, a
-// draft is full once it has the commands of one second, so that the pause after it is short.
+// enough reports whether the batch must be committed before more is added. With a rate limit, a batch holds at
+// most one second's worth of commands, which keeps the following pause short.
 func (c *copier) enough(d *draft) bool {
 	limit := c.mirror.cfg.Target.RateLimit
 	return d.bytes >= c.byteLimit || limit > 0 && len(d.commands) >= limit
 }
 
-// commit executes a draft in a transaction that also updates the cursor, and empties the draft.
-// Then it pauses if there is a rate limit.
+// commit executes the batch in a transaction that also updates the cursor, resets the batch, and then pauses
+// for the rate limit, if any.
 func (c *copier) commit(ctx context.Context, d *draft) error {
 	commands := d.all()
 	began := time.Now()
@@ -55,8 +55,8 @@ func (c *copier) commit(ctx context.Context, d *draft) error {
 	return c.throttle(ctx, len(commands))
 }
 
-// throttle waits for as long as the rate limit demands after so many commands. It keeps updating
-// the cursor, or another node would take over.
+// throttle pauses as long as the rate limit requires after the given number of commands. It keeps sending
+// cursor heartbeats, or another node would take over.
 func (c *copier) throttle(ctx context.Context, commands int) error {
 	limit := c.mirror.cfg.Target.RateLimit
 	if limit == 0 {
@@ -79,14 +79,14 @@ func (c *copier) throttle(ctx context.Context, commands int) error {
 func (c *copier) transact(send func(next cursor) error) error {
 	next := c.nextCursor()
 	err := send(next)
-	if c.conn.cursor == next { // also if a command of the transaction failed
+	if c.conn.cursor == next { // even if a command in the transaction failed
 		c.written = next
 	}
 	return err
 }
 
-// nextCursor returns the cursor that the next transaction writes. Its position is the one that was
-// reached before that transaction: see advance.
+// nextCursor returns the cursor for the next transaction to write. It holds the position reached before that
+// transaction: see advance.
 func (c *copier) nextCursor() cursor {
 	at, offset := c.reached, c.offset
 	for _, s := range c.sweeps {
@@ -95,13 +95,12 @@ func (c *copier) nextCursor() cursor {
 			at = s.from
 		}
 	}
-	// The cursor's fields epoch and seen tell the standby nodes that the writer's replica is up to
-	// date. So both are read from the replica for each transaction, also while a large value is being
-	// copied.
+	// Standby nodes use epoch and seen to judge whether the writer's replica is current, so reread both for
+	// every transaction, even in the middle of a large value.
 	var epoch, seen uint64
 	c.source.View(func(m *fsm.Machine) { epoch, seen = m.Epoch(), m.StateVersion() })
 	if epoch != c.epoch {
-		at = position{} // the data that is being sent is from the previous epoch
+		at = position{} // the data being sent is from the previous epoch
 	}
 	last := c.conn.cursor
 	next := cursor{
@@ -115,8 +114,8 @@ func (c *copier) nextCursor() cursor {
 	return next
 }
 
-// deleteByScript deletes keys from a target without free memory, and updates the cursor, even if
-// there are no keys.
+// deleteByScript deletes keys from a target that is out of memory. It updates the cursor even if there are no
+// keys.
 func (c *copier) deleteByScript(ctx context.Context, gone []place) error {
 	send := func(db int, keys []any) error {
 		return c.transact(func(next cursor) error { return c.conn.deleteByScript(ctx, db, keys, next) })

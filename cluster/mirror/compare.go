@@ -11,18 +11,18 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// difference says how a key of the target differs from the cluster's.
+// difference describes how a key in the target differs from the cluster's.
 type difference string
 
 const (
 	same      difference = ""
-	missing   difference = "the target lacks it"
-	extra     difference = "the target should not have it"
+	missing   difference = "missing from the target"
+	extra     difference = "should not be in the target"
 	different difference = "the value differs"
 	ttl       difference = "the time to live differs"
 )
 
-// ttlTolerance is the difference between two times to live, in ms, that still counts as equal.
+// ttlTolerance is the largest difference between two TTLs that counts as equal, in ms.
 const ttlTolerance = 1000
 
 // item is a key with its value.
@@ -31,7 +31,7 @@ type item struct {
 	image fsm.Image
 }
 
-// differing compares keys with those in a database of the target, and returns the ones that differ.
+// differing compares keys against a target database and returns those that differ.
 func (v *verifier) differing(ctx context.Context, to int, list []item) (map[string]difference, error) {
 	found := map[string]difference{}
 	for len(list) > 0 {
@@ -93,8 +93,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 	return nil
 }
 
-// compareKey compares one key. If it must not be copied, compareKey checks that the target does not
-// have it.
+// compareKey compares one key. If toCopy is false, it checks that the key is absent from the target.
 func (v *verifier) compareKey(ctx context.Context, to int, key string, i fsm.Image, toCopy bool) (difference, error) {
 	if toCopy {
 		found := map[string]difference{}

@@ -20,53 +20,50 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// Timeouts of the target. After a timeout the copier connects again.
+// Timeouts for the target. The copier reconnects after a timeout.
 const (
 	dialTimeout  = 2 * time.Second
 	replyTimeout = 10 * time.Second
-	// othersTimeout is how long dial waits for the other addresses after one has answered as a
-	// master.
+	// othersTimeout is how long dial waits for the remaining addresses once it has found a master.
 	othersTimeout = time.Second
 )
 
-// Errors of a transaction. They say whether it was executed:
+// Transaction errors. They indicate whether the transaction was executed:
 //
-//   - errPartly: it was, except for some commands. The error may also wrap errFull or errRefused,
-//     as the reason why a command failed.
-//   - errMoved, errFull or errRefused without errPartly: it was not. But if somebody else changes the
-//     cursor right after a transaction, the error can be errMoved or errRefused although the
-//     transaction was executed.
-//   - any other error: that is unknown, and the connection must be closed.
+//   - errPartly: executed, but some commands failed. It may wrap errFull or errRefused as the cause.
+//   - errMoved, errFull or errRefused without errPartly: not executed. However, if another client
+//     changes the cursor right after the transaction, errMoved or errRefused is possible even though
+//     it was executed.
+//   - any other error: the outcome is unknown, and the connection must be closed.
 var (
 	// errPartly is returned when a command of the transaction failed; the others were executed, and
 	// the cursor was updated.
-	errPartly = errors.New("some commands of a transaction failed")
-	// errMoved is returned when somebody else has changed the cursor.
+	errPartly = errors.New("some commands in a transaction failed")
+	// errMoved is returned when another client has changed the cursor.
 	errMoved = errors.New("another node has written to the target")
-	// errFull is returned when the target has no free memory.
-	errFull = errors.New("the target has no free memory")
-	// errRefused is returned when the target does not accept writes, or must not be written to. A
-	// retry helps only after somebody has changed the target or the configuration.
+	// errFull is returned when the target is out of memory.
+	errFull = errors.New("the target is out of memory")
+	// errRefused is returned when the target rejects writes or is unsafe to write to. Retrying helps only after
+	// an operator has changed the target or the configuration.
 	errRefused = errors.New("the mirror cannot write to this Redis")
 )
 
-// connection is a connection to the target. A copier writes only over its connection, in
-// transactions that have no effect unless the cursor is as this connection read it last.
+// connection is a connection to the target. Every write on it is fenced: it takes effect only if the cursor is
+// unchanged since this connection last read it.
 type connection struct {
 	client     *redis.Client
 	redis      *redis.Conn
 	addr       string
-	key        string // the key of the cursor
-	home       int    // the database of the cursor; it is selected between transactions
-	cursor     cursor // as it was read last
-	missingDBs []int  // databases that keys should be copied to, but that the target does not have
+	key        string // the cursor's key
+	home       int    // the cursor's database, selected between transactions
+	cursor     cursor // as last read
+	missingDBs []int  // configured databases that the target does not have
 	choice     string // see [Target.choice]
 	stop       func() bool
 }
 
-// dial connects to the address that answers as a master. If several do, it takes the one with the
-// newest cursor, and the first in the list if they are equal: after a fail-over the old master may
-// come back as a master, with old data.
+// dial connects to the address that responds as a master. If several do, it picks the one with the newest
+// cursor, or the first on a tie: after a failover, the old master may come back as a master with stale data.
 func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
 	type answer struct {
 		at   int
@@ -121,16 +118,16 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 	o := &redis.Options{
 		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.home,
 		Protocol: 2, DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		// No automatic retries: a command without a reply may have been executed. The copier finds
-		// out by the cursor.
+		// Disable retries: a command without a reply may have been executed. The copier resolves that by
+		// reading the cursor.
 		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
 		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
 	}
 	o.Dialer = upstream.WithCloseReason(redis.NewDialer(o))
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
-	// Cancelling ctx does not end the wait for a reply, closing the connection does. It stays open
-	// for a while, so that resign can write.
+	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
+	// resign can still write.
 	conn.stop = context.AfterFunc(ctx, func() { time.AfterFunc(resignTimeout, func() { _ = conn.client.Close() }) })
 	err := conn.checkServer(ctx)
 	if err == nil {
@@ -149,7 +146,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 	return conn, nil
 }
 
-// explain adds a hint to the error of a new connection if the reason may be a wrong setting of TLS.
+// explain adds a hint to a connection error that may be caused by wrong TLS settings.
 func (t *Target) explain(err error) error {
 	var op *net.OpError
 	var why *upstream.Error
@@ -177,7 +174,7 @@ func (conn *connection) close() {
 func (conn *connection) checkServer(ctx context.Context) error {
 	text, err := conn.redis.Info(ctx).Result()
 	if err != nil && redis.HasErrorPrefix(err, "NOPERM") {
-		return nil // INFO is not permitted, but writing may be
+		return nil // the user may be allowed to write without being allowed INFO
 	}
 	if err != nil {
 		return classify(err)
@@ -185,7 +182,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	info := upstream.Info(text)
 	switch {
 	case info["phonond_version"] != "":
-		return fmt.Errorf("%w: it is a node of phonond", errRefused)
+		return fmt.Errorf("%w: it is a phonond node", errRefused)
 	case info["redis_mode"] == "cluster":
 		return fmt.Errorf("%w: it is part of a Redis Cluster, whose transactions cannot span two slots", errRefused)
 	case info["role"] == "slave":
@@ -194,8 +191,8 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	return nil
 }
 
-// checkTransactions returns an error if the server refuses MULTI. The commands after a refused
-// MULTI would be executed at once, whatever the cursor is.
+// checkTransactions returns an error if the server rejects MULTI. The commands after a rejected MULTI would
+// execute immediately, unfenced.
 func (conn *connection) checkTransactions(ctx context.Context) error {
 	p := conn.redis.Pipeline()
 	p.Do(ctx, "MULTI")
@@ -204,7 +201,7 @@ func (conn *connection) checkTransactions(ctx context.Context) error {
 	return classify(err)
 }
 
-// watch reads the cursor. The next transaction fails if the cursor changes after that.
+// watch WATCHes and reads the cursor, so that the next transaction fails if the cursor changes.
 func (conn *connection) watch(ctx context.Context) error {
 	p := conn.redis.Pipeline()
 	noteCursor := conn.addWatch(ctx, p)
@@ -212,10 +209,10 @@ func (conn *connection) watch(ctx context.Context) error {
 	return noteCursor()
 }
 
-// addWatch adds the commands of watch to a pipeline. When the pipeline was executed, noteCursor
-// stores the cursor that was read.
+// addWatch queues the commands of watch on a pipeline. Call noteCursor after executing the pipeline to store
+// the cursor.
 func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCursor func() error) {
-	p.Do(ctx, "UNWATCH") // else an earlier change of the cursor would make the next transaction fail
+	p.Do(ctx, "UNWATCH") // otherwise an earlier cursor change would abort the next transaction
 	watch := p.Do(ctx, "WATCH", conn.key)
 	at := p.Do(ctx, readCursor(conn.key)...)
 	return func() error {
@@ -231,12 +228,11 @@ func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCu
 	}
 }
 
-// commit executes a transaction that also updates the cursor, and reads the cursor afterwards. Even
-// if it returns an error, the transaction may have been executed: see the errors above.
+// commit executes a transaction that also updates the cursor, and then rereads the cursor. The transaction may
+// have been executed despite an error: see errPartly.
 //
-// A target that hangs may execute the transaction much later. The parameter until is a unix time in
-// ms, 0 for none. If this time has passed when the transaction is executed, the transaction deletes
-// the cursor, so that a full resync follows.
+// A hung target may execute the transaction much later. If it does so after until (Unix ms, 0 for no limit),
+// the transaction deletes the cursor, which forces a full resync.
 func (conn *connection) commit(ctx context.Context, commands [][]any, next cursor, until int64) error {
 	p := conn.redis.Pipeline()
 	p.Do(ctx, "MULTI")
@@ -252,9 +248,9 @@ func (conn *connection) commit(ctx context.Context, commands [][]any, next curso
 	return conn.exec(ctx, p, next)
 }
 
-// deleteByScript deletes keys of one database and updates the cursor. It replaces commit when the
-// target has no free memory: such a target refuses every transaction that may need memory, but a
-// script may write there after it has called DEL.
+// deleteByScript deletes keys from one database and updates the cursor. It replaces commit when the target is
+// out of memory: Redis then rejects any transaction that may allocate, but lets a script write once it has
+// called DEL.
 func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, next cursor) error {
 	args := []any{"EVAL", deleteScript, 1, conn.key, db, conn.home, len(cursorFields)}
 	for i, v := range conn.cursor.values() {
@@ -273,9 +269,8 @@ func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, 
 	return conn.outcome(done.Err(), next)
 }
 
-// outcome returns errMoved if a transaction had no effect because the cursor had changed. It does
-// so, too, if the cursor that was read after the transaction is not the one that it wrote: then
-// another node has written since.
+// outcome returns errMoved if the transaction was aborted by a cursor change, or if the cursor read afterwards
+// is not next, which means that another node has written since.
 func (conn *connection) outcome(err error, next cursor) error {
 	if errors.Is(err, redis.Nil) || err == nil && conn.cursor != next {
 		return errMoved
@@ -283,10 +278,9 @@ func (conn *connection) outcome(err error, next cursor) error {
 	return classify(err)
 }
 
-// deleteScript deletes keys of database ARGV[1] and updates the cursor, which is KEYS[1] in
-// database ARGV[2], if the cursor is as expected. ARGV[3] is the number of the cursor's fields. For
-// each field three arguments follow: its name, the expected value and the new value. After them
-// come the keys to delete.
+// deleteScript deletes keys from database ARGV[1] and updates the cursor (KEYS[1] in database ARGV[2]),
+// provided that the cursor has the expected value. ARGV[3] is the number of cursor fields. A name, expected
+// value and new value follow for each field, and then the keys to delete.
 const deleteScript = `
 local n, move = tonumber(ARGV[3]), {}
 for i = 1, n do
@@ -309,7 +303,7 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 		return err
 	}
 	if err := done.Err(); err != nil && !errors.Is(err, redis.Nil) {
-		return classify(first) // the first error says more than that of EXEC
+		return classify(first) // the first error is more specific than EXECABORT
 	}
 	replies, _ := done.Val().([]any)
 	for i, r := range replies {
@@ -320,8 +314,8 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 	return conn.outcome(done.Err(), next)
 }
 
-// findDatabases finds out which databases the target lacks. If a SELECT failed within a
-// transaction, the commands after it would change another database.
+// findDatabases records which databases the target does not have. If a SELECT failed inside a transaction, the
+// following commands would modify the wrong database.
 func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 	p := conn.redis.Pipeline()
 	found := map[int]*redis.Cmd{}
@@ -354,7 +348,7 @@ func (conn *connection) ask(ctx context.Context, db int, args ...any) (reply *re
 	return reply, classify(err)
 }
 
-// length returns the number of elements of a key, or the bytes of a string.
+// length returns a key's element count, or its size in bytes for a string.
 func (conn *connection) length(ctx context.Context, db int, key, kind string) (int, error) {
 	n, err := conn.ask(ctx, db, upstream.Types[kind].Length, key)
 	if err != nil {
@@ -363,8 +357,8 @@ func (conn *connection) length(ctx context.Context, db int, key, kind string) (i
 	return n.Int()
 }
 
-// scan returns a page of the keys of a database that have the prefix. from and next are cursors of
-// SCAN; next is "0" at the end.
+// scan returns one page of a database's keys with the prefix. from and next are SCAN cursors; next is "0" at
+// the end.
 func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (keys []string, next string, err error) {
 	found, err := conn.ask(ctx, db, "SCAN", from, "MATCH", glob.Quote(prefix)+"*", "COUNT", scanCount)
 	if err != nil {
@@ -372,16 +366,16 @@ func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (
 	}
 	reply, _ := found.Val().([]any)
 	if len(reply) != 2 {
-		return nil, "", errors.New("the reply of the target to SCAN is invalid")
+		return nil, "", errors.New("invalid SCAN reply from the target")
 	}
 	next, _ = reply[0].(string)
 	return upstream.Texts(nil, reply[1]), next, nil
 }
 
-// scanCount is how many keys the target examines for one SCAN.
+// scanCount is the COUNT argument of SCAN.
 const scanCount = 1000
 
-// classify wraps an error reply in errFull or errRefused if it means one of them.
+// classify wraps an error reply in errFull or errRefused where one applies.
 func classify(err error) error {
 	if err == nil || !upstream.IsReply(err) {
 		return err

@@ -13,20 +13,18 @@ import (
 	"phonond/fsm"
 )
 
-// The timing of a copier.
+// Copier timing.
 const (
-	// gather is how long the writer waits for more changes after the first one, so that one
-	// transaction has many.
+	// gather is how long the writer waits after the first change, to batch more changes into one transaction.
 	gather = 5 * time.Millisecond
-	// beatEvery is how often the writer updates the cursor while there is nothing to copy, and how
-	// often a standby node reads it.
+	// beatEvery is how often an idle writer updates the cursor, and how often a standby node reads it.
 	beatEvery = time.Second
-	// takeoverTimeout is how long the cursor may stand still before another node takes over.
+	// takeoverTimeout is how long the cursor may go without an update before another node takes over.
 	takeoverTimeout = 3 * time.Second
-	// maxTakeoverTimeout is the upper limit of copier.takeoverTimeout. That timeout doubles each time
-	// this node loses the role of the writer before it has made progress.
+	// maxTakeoverTimeout caps copier.takeoverTimeout, which doubles each time this node loses the writer role
+	// without having made progress.
 	maxTakeoverTimeout = time.Minute
-	// maxRetryDelay is the longest pause after an error.
+	// maxRetryDelay is the maximum backoff after an error.
 	maxRetryDelay = 2 * time.Second
 )
 
@@ -37,39 +35,39 @@ type copier struct {
 	source  Source
 	changes *fsm.Changes
 	log     *slog.Logger
-	stop    context.CancelFunc // ends run, set by [Mirror.Add]
+	stop    context.CancelFunc // cancels run; set by [Mirror.Add]
 	stopped chan struct{}      // closed when run has returned
 
-	resync atomic.Bool   // a full resync was requested, and has not begun
-	woken  chan struct{} // receives a value when a resync is requested
+	resync atomic.Bool   // a full resync was requested and has not started
+	woken  chan struct{} // signalled when a resync is requested
 
-	// Only the goroutine of run uses the fields between here and mu.
+	// The fields from here to mu are owned by the run goroutine.
 
 	conn            *connection
-	known           cursor // the last cursor found in the target; if the target loses writes, epoch and seen keep their newer values
-	byteLimit       int    // the largest size of a transaction, in bytes; see startByteLimit
+	known           cursor // the last cursor seen in the target; epoch and seen do not regress if the target loses writes
+	byteLimit       int    // the current transaction size limit; see startByteLimit
 	takeoverTimeout time.Duration
-	mayReplace      bool // a resync was requested, so keys from before the first copy may be replaced
+	mayReplace      bool // a resync was requested, so pre-existing keys in the target may be overwritten
 	outage          outage
 
-	// The next seven fields describe what the target has. They are valid only while the target's
-	// cursor is equal to c.written: see resume.
+	// The next seven fields describe the target's contents. They are valid only while the target's cursor
+	// equals c.written: see resume.
 
-	written cursor   // the cursor as this node wrote it last
-	life    string   // the group's life that the fields below belong to
-	epoch   uint64   // and its epoch
-	reached position // all changes up to here are copied, except for what the sweeps have yet to do
-	sweeps  []*sweep // those that are not finished
-	offset  int64    // unix time minus cluster clock, in ms, with which the deadlines in the target were computed
+	written cursor   // the last cursor that this node wrote
+	life    string   // the recovery generation that the fields below refer to
+	epoch   uint64   // the group's epoch in that generation
+	reached position // all changes up to here are copied, except those left to pending sweeps
+	sweeps  []*sweep // pending sweeps
+	offset  int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 
 	ownership ownership
 
-	lastBeat   time.Time // when copyAll last sent a transaction; after beatEvery it sends an empty one
-	incomplete bool      // some keys are not copied because the target lacks their database
+	lastBeat   time.Time // when copyAll last sent a transaction; it sends an empty one after beatEvery
+	incomplete bool      // some keys are skipped because their database is missing from the target
 
 	mu         sync.Mutex // guards the fields below, which other goroutines read
 	condition  condition
-	comparison Comparison // the last one, see [Mirror.Verified]
+	comparison Comparison // the latest; see [Mirror.Verified]
 }
 
 func newCopier(m *Mirror, s Source, changes *fsm.Changes) *copier {
@@ -79,7 +77,7 @@ func newCopier(m *Mirror, s Source, changes *fsm.Changes) *copier {
 	}
 }
 
-// run copies or stands by until the context ends. After an error it connects again.
+// run copies or stands by until ctx is cancelled, reconnecting after errors.
 func (c *copier) run(ctx context.Context) {
 	pause := maxRetryDelay / 16
 	for ctx.Err() == nil {
@@ -109,7 +107,7 @@ func (c *copier) serve(ctx context.Context) error {
 		c.resign(ctx)
 		c.conn.close()
 	}()
-	for { // check the cursor each time: takeOver may have connected to another address
+	for { // recheck the cursor on every pass: takeOver may have switched to another address
 		if err := c.checkCluster(); err != nil {
 			return err
 		}
@@ -124,8 +122,8 @@ func (c *copier) serve(ctx context.Context) error {
 	}
 }
 
-// database returns the target's database for one of the cluster, and false if it is not copied or
-// the target lacks it.
+// database maps a cluster database to the target's. It returns false if the database is not copied or is
+// missing from the target.
 func (c *copier) database(db int) (int, bool) {
 	to, ok := c.mirror.cfg.Target.database(db)
 	return to, ok && !slices.Contains(c.conn.missingDBs, to)
@@ -140,14 +138,14 @@ func (c *copier) checkCluster() error {
 		c.mirror.ours.Store(true)
 	}
 	if at.exists() && at.cluster != c.mirror.cfg.Cluster {
-		return fmt.Errorf("%w: cluster %s copies to it, as the key %s in database %d says: choose another prefix, or delete that key", errRefused,
+		return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): choose another prefix, or delete that key", errRefused,
 			at.cluster, c.cursorKey(), c.conn.home)
 	}
 	return nil
 }
 
-// standBy waits until the cursor names this node as the writer, or this node can take over. It
-// returns nil when the caller has to look at the cursor again.
+// standBy waits until the cursor names this node as the writer or this node can take over. A nil result means
+// that the caller must check the cursor again.
 func (c *copier) standBy(ctx context.Context) error {
 	c.changes.KeepOldValues(false)
 	conn := c.conn
@@ -156,9 +154,8 @@ func (c *copier) standBy(ctx context.Context) error {
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
-		// A writer that updates the cursor is alive. But its replica may be cut off from the group.
-		// So if this node's replica is ahead, the timeout starts again only when the writer's
-		// replica has advanced, too.
+		// A writer that updates the cursor is alive, but its replica may be partitioned from the group. So if
+		// our replica is ahead, reset the timeout only when the writer's replica has advanced too.
 		if conn.cursor.beat != last.beat && (conn.cursor.seen != last.seen || !ahead) {
 			last, since = conn.cursor, time.Now()
 		}
@@ -168,9 +165,9 @@ func (c *copier) standBy(ctx context.Context) error {
 				n.unattended = since
 			}
 		})
-		// If the cursor names no writer, this node may take over at once. If somebody has deleted
-		// the cursor, only the last writer may do so. The other nodes wait for the timeout: they may
-		// have missed the cursor's last updates, so their replicas may be older than the target.
+		// If the cursor names no writer, take over immediately. If the cursor was deleted, only the last writer
+		// may do that. Other nodes wait for the timeout: they may have missed the last cursor updates, so their
+		// replicas may be older than the target.
 		free := conn.cursor.writer == "" && (conn.cursor.exists() || c.known.writer == "" || c.known.writer == c.mirror.cfg.Node)
 		switch {
 		case behind:
@@ -179,7 +176,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		case free, time.Since(since) >= c.takeoverTimeout:
 			return c.takeOver(ctx)
 		case conn.cursor.version > first:
-			c.takeoverTimeout = takeoverTimeout // the writer makes progress
+			c.takeoverTimeout = takeoverTimeout // the writer is making progress
 		}
 		if err := c.wait(ctx, beatEvery, nil); err != nil {
 			return err
@@ -196,7 +193,7 @@ func (c *copier) standBy(ctx context.Context) error {
 // takeOver makes this node the writer.
 func (c *copier) takeOver(ctx context.Context) error {
 	conn, last := c.conn, c.conn.cursor
-	// A writer that seems dead may have moved to a new master after a fail-over.
+	// A writer that seems dead may have switched to a new master after a failover.
 	if last.writer != "" && len(c.mirror.cfg.Target.Addresses) > 1 {
 		now, err := c.mirror.target().dial(ctx, c.cursorKey())
 		if err != nil {
@@ -222,14 +219,13 @@ func (c *copier) takeOver(ctx context.Context) error {
 		err = conn.deleteByScript(ctx, conn.home, nil, next)
 	}
 	if err == nil {
-		c.log.Info("this node is now the writer of the mirror", "target", conn.addr, "previous_writer", last.writer)
+		c.log.Info("became the mirror's writer", "target", conn.addr, "previous_writer", last.writer)
 	}
 	return err
 }
 
-// resign removes this node from the cursor if it is the writer and is shutting down, so that
-// another node can take over at once. If this node is not shutting down, the cursor stays as it is:
-// run tries again.
+// resign clears the cursor's writer field when this node is the writer and is shutting down, so that another
+// node can take over immediately. After other errors it leaves the cursor alone, and run retries.
 func (c *copier) resign(ctx context.Context) {
 	if conn := c.conn; ctx.Err() != nil && conn.cursor.writer == c.mirror.cfg.Node {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
@@ -241,11 +237,11 @@ func (c *copier) resign(ctx context.Context) {
 	}
 }
 
-// resignTimeout is how long a node that shuts down waits for the target.
+// resignTimeout is how long shutdown waits for the target.
 const resignTimeout = 300 * time.Millisecond
 
-// copy copies until an error: errMoved when another node has taken over. It returns nil when the node
-// has learnt of another life of the group.
+// copy copies changes until an error, which is errMoved if another node has taken over. It returns nil when the
+// replica's recovery generation changes.
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
@@ -262,7 +258,7 @@ func (c *copier) copy(ctx context.Context) error {
 		more, err := c.step(ctx)
 		if err != nil {
 			if at := c.conn.cursor; errors.Is(err, errMoved) && at.exists() && at.writer != c.mirror.cfg.Node && c.written.version <= first {
-				// Two nodes that keep taking over from each other would get nothing done.
+				// Back off: two nodes that keep taking over from each other would make no progress.
 				c.takeoverTimeout = min(2*c.takeoverTimeout, maxTakeoverTimeout)
 			}
 			return err
@@ -307,9 +303,9 @@ func (c *copier) wake() {
 	}
 }
 
-// checkKeys returns an error if the target has keys that the mirror does not seem to have written.
-// It is called when the target has no cursor for this group, and looks at the keys of all groups.
-// If the target has a cursor for another group of this cluster, the mirror has written the keys.
+// checkKeys returns an error if the target holds keys that the mirror does not seem to have written. It is
+// called when this group has no cursor, and inspects the keys of all groups. A cursor of any other group of
+// this cluster proves that the keys are the mirror's.
 func (c *copier) checkKeys(ctx context.Context) error {
 	if c.mayReplace || c.mirror.ours.Load() || c.resync.Load() {
 		return nil
@@ -325,7 +321,7 @@ func (c *copier) checkKeys(ctx context.Context) error {
 				if ours, err := c.readCursors(ctx, c.conn); len(ours) > 0 || err != nil {
 					return err
 				}
-				return fmt.Errorf("%w: database %d has keys that this mirror has not written, such as %q: give the mirror a prefix of its own, empty the Redis, "+
+				return fmt.Errorf("%w: database %d has keys that this mirror has not written, such as %q: give the mirror its own prefix, empty the Redis, "+
 					"or run \"phononctl mirror resync\", which deletes or replaces them", errRefused, to, keys[0])
 			}
 			from = next

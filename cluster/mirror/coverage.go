@@ -8,11 +8,11 @@ import (
 	"phonond/fsm"
 )
 
-// maxUncovered limits the examples from each database, so that one database does not hide the others.
+// maxUncovered caps the examples per database, so that one database does not crowd out the others.
 const maxUncovered = 5
 
-// findUncovered counts the payloads in a database that are not copied. A payload is the string
-// under the name of a resource that has a node list.
+// findUncovered counts the payloads in a database that the settings do not copy. A payload is the string key
+// named after a resource that has a node list.
 func (v *verifier) findUncovered(ctx context.Context, db int) error {
 	var count uint64
 	var examples []string
@@ -45,7 +45,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 	return nil
 }
 
-// howToCover says what has to change for a key to be copied that is neither wanted nor excluded.
+// howToCover returns advice on how to get a key copied that is neither included nor explicitly excluded.
 func (m *Mirror) howToCover(db int, key string) string {
 	if bookkeeping(key) {
 		return "keys with such a name are never copied: rename the resource"

@@ -9,14 +9,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// verified runs a comparison that must find no differences.
+// verified runs a comparison and fails the test if it finds differences.
 func verified(t *testing.T, m *Mirror) Comparison {
 	t.Helper()
 	m.Verify()
 	await(t, "the comparison", func() bool { list := m.Verified(); return len(list) == 1 && !list[0].Running })
 	c := m.Verified()[0]
 	if !c.Equal() {
-		t.Fatalf("the comparison: %+v", c)
+		t.Fatalf("comparison = %+v, want no differences", c)
 	}
 	return c
 }
@@ -54,11 +54,11 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 		`database 4, "legacy": add a pattern such as "legacy*" to include`,
 	}
 	if got.Uncovered != uint64(len(want)+3*page) || len(got.UncoveredExamples) != len(want)+maxUncovered || !slices.Equal(got.UncoveredExamples[:len(want)], want) {
-		t.Errorf("%d are uncovered: %q", got.Uncovered, got.UncoveredExamples)
+		t.Errorf("Uncovered = %d with examples %q, want %d starting with %q", got.Uncovered, got.UncoveredExamples, len(want)+3*page, want)
 	}
 }
 
-// TestOnlyPayloadsAreCopiedWithStar covers both the initial sweep and later changes.
+// Covers both the initial sweep and later changes.
 func TestOnlyPayloadsAreCopiedWithStar(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -86,7 +86,7 @@ func TestOnlyPayloadsAreCopiedWithStar(t *testing.T) {
 	}
 }
 
-// TestUpgradeResyncsOnlyIfMoreKeysAreCopied: a different checksum in the cursor causes a full resync.
+// A cursor with a different settings checksum triggers a full resync.
 func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -98,7 +98,7 @@ func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
 	} {
 		target := Target{Include: []string{tt.include}}
 		if got := target.choice(nil); (got != tt.released) != tt.resync {
-			t.Errorf("include %s: the checksum is %s, and was %s", tt.include, got, tt.released)
+			t.Errorf("include %s: checksum = %s, released %s, want changed = %v", tt.include, got, tt.released, tt.resync)
 		}
 	}
 }

@@ -7,44 +7,43 @@ import (
 	"strconv"
 )
 
-// cursor says how far the copy of a group's keys is, and who the writer is. It is stored in the
-// target: see "How a copy works" at the top of this package.
+// cursor records the progress of a group's copy and its current writer. It is stored in the target: see the
+// package comment.
 type cursor struct {
 	cluster string // the cluster's id
 	epoch   uint64 // the group's epoch
 	version uint64 // all changes up to this version of the group's state are in the target
-	index   uint64 // the log entry of that version
-	seen    uint64 // the version that the writer's replica had at its last transaction; it may be newer than version
-	offset  int64  // unix time minus cluster clock, in ms, with which the deadlines in the target were computed
-	writer  string // the id of the writer, "" for none
-	beat    uint64 // grows by one with each update of the cursor
-	choice  string // a checksum of what is copied: see [Target.choice]
+	index   uint64 // the log index of that version
+	seen    uint64 // the writer's replica version at its last transaction; may be newer than version
+	offset  int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
+	writer  string // the writer's node id, "" for none
+	beat    uint64 // heartbeat counter, incremented by every update
+	choice  string // checksum of the key selection: see [Target.choice]
 
-	// The fields below are "" until a release newer than b77a793 has written the cursor. See ownership.go.
+	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
 
-	life      string // the life of the writer's replica, in decimal
-	ownership string // which keys the writer takes to be the group's
-	changed   string // the beat with which life or ownership last changed, "" if neither ever has
-	basis     string // what all cursors published when the last resync began
+	life      string // the recovery generation of the writer's replica, in decimal
+	ownership string // the keys that the group owns, according to the writer
+	changed   string // the heartbeat count when the generation or ownership last changed, "" if never
+	basis     string // checksum of what all cursors published when the last resync started
 }
 
-// firstLife is the life of a group that was never recovered.
+// firstLife is the recovery generation of a group that was never recovered.
 const firstLife = "0"
 
-// cursorKey is the middle part of a cursor's key: before it is the target's prefix, after it the
-// group's name.
+// cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
 
 var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis"}
 
 // errCursor is returned for a hash that is not a valid cursor.
-var errCursor = errors.New("is not a cursor of the mirror")
+var errCursor = errors.New("is not a mirror cursor")
 
 // exists reports whether the target has a cursor.
 func (c cursor) exists() bool { return c.cluster != "" }
 
-// compare returns -1, 0 or 1 as [cmp.Compare] does. c and o are the cursors found at two addresses:
-// the result is 1 if the server with c was written to later.
+// compare orders the cursors found at two addresses, like [cmp.Compare]. It returns 1 if c's server was written
+// to more recently.
 func (c cursor) compare(o cursor) int {
 	return cmp.Or(cmp.Compare(c.epoch, o.epoch), cmp.Compare(c.seen, o.seen), cmp.Compare(c.beat, o.beat))
 }

@@ -7,8 +7,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestMissingDatabase: if the target lacks a database, only the keys of that database are not
-// copied. They are copied when it has the database.
+// If the target is missing a database, only that database's keys are skipped. They are copied once it exists.
 func TestMissingDatabase(t *testing.T) {
 	t.Parallel()
 	kept := []string{"--appendonly", "yes", "--appendfsync", "always"}
@@ -27,12 +26,12 @@ func TestMissingDatabase(t *testing.T) {
 	}
 	c.do(1, "SET", "n.1", "2")
 	r.follow(0)
-	await(t, "the rest", func() bool { s := m.Status()[0]; return s.State == Incomplete && s.LagEntries == 0 })
+	await(t, "the other databases to be copied", func() bool { s := m.Status()[0]; return s.State == Incomplete && s.LagEntries == 0 })
 	if s := m.Status()[0]; !strings.Contains(s.Error, "database 5") {
-		t.Errorf("the status says %q", s.Error)
+		t.Errorf("status error = %q, want it to name database 5", s.Error)
 	}
 	if v, err := proctest.Call(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key and the cursor
-		t.Errorf("there are %v keys: %v", v, err)
+		t.Errorf("DBSIZE = %v, %v; want 2", v, err)
 	}
 
 	if err := target.Kill(); err != nil {

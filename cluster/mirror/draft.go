@@ -10,20 +10,20 @@ import (
 	"phonond/fsm"
 )
 
-// draft is what the next transaction will do.
+// draft accumulates the commands of the next transaction.
 type draft struct {
 	commands  [][]any
 	db        int // the database of the last command, -1 for none
 	deletions []place
 	bytes     int // approximate size
 	copied    int // how many keys the commands copy
-	// until is the unix time in ms before which the commands must be executed, 0 for no limit. Some
-	// commands send only the difference to a key's old value. If the old value has expired in the
-	// target before they are executed, they create a value that has only the difference.
+	// until is the deadline for executing the commands, in Unix ms, or 0 for none. Some commands send only a
+	// delta against a key's old value; if that value expired in the target first, they would create a key that
+	// holds only the delta.
 	until int64
 }
 
-// place is a key in a database, of the target or of the cluster.
+// place identifies a key in a database of the target or the cluster.
 type place struct {
 	db  int
 	key string
@@ -56,7 +56,7 @@ func (d *draft) remove(db int, key string) {
 	d.bytes += 16 + len(key)
 }
 
-// maxDeletions is how many keys one DEL deletes at most.
+// maxDeletions is the maximum number of keys per DEL.
 const maxDeletions = 512
 
 // batches groups keys by database, and yields up to maxDeletions of one database at a time.
@@ -85,13 +85,13 @@ func (d *draft) all() [][]any {
 		del.do(db, append([]any{"DEL"}, keys...)...)
 	}
 	if len(d.commands) > 0 && len(del.commands) > 0 && d.commands[0][0] != "SELECT" {
-		panic("mirror: the first command of a draft does not select a database")
+		panic("mirror: batch does not start with SELECT")
 	}
 	return append(del.commands, d.commands...)
 }
 
-// put adds the commands that make a key of the target equal to an image. If change is not nil and
-// the value before it is known, only the difference is sent, otherwise the whole value.
+// put adds the commands that set a target key to an image. It sends only a delta if change is non-nil and the
+// previous value is known, and the whole value otherwise.
 func (c *copier) put(ctx context.Context, d *draft, db int, key string, i fsm.Image, change *fsm.Change) error {
 	to, ok := c.database(db)
 	if !ok {
@@ -102,7 +102,7 @@ func (c *copier) put(ctx context.Context, d *draft, db int, key string, i fsm.Im
 	d.copied++
 	if change != nil {
 		if commands, ok := i.Patch(change, key); ok {
-			d.do(db, "RENAME", key, key) // has no effect, but fails if somebody has deleted the key
+			d.do(db, "RENAME", key, key) // a no-op that fails if another client has deleted the key
 			for _, args := range commands {
 				d.do(db, args...)
 			}
@@ -129,9 +129,8 @@ func (c *copier) put(ctx context.Context, d *draft, db int, key string, i fsm.Im
 	return nil
 }
 
-// putLarge builds a value under a temporary key in several transactions, then renames it. So
-// readers see the old value or the new one, never a part. The temporary key expires if the copy is
-// given up.
+// putLarge builds a value under a temporary key over several transactions and then renames it, so readers never
+// see a partial value. The temporary key expires if the copy is abandoned.
 func (c *copier) putLarge(ctx context.Context, d *draft, db int, key string, i fsm.Image) error {
 	part := c.cursorKey() + ":part"
 	if !d.empty() {
@@ -155,8 +154,7 @@ func (c *copier) putLarge(ctx context.Context, d *draft, db int, key string, i f
 	if err := send(); err != nil {
 		return err
 	}
-	// If the temporary key was evicted or deleted meanwhile, it has only the elements that were
-	// added later.
+	// If the temporary key was evicted or deleted meanwhile, it holds only the elements added since.
 	if n, err := c.conn.length(ctx, db, part, i.Type()); err != nil {
 		return err
 	} else if n != i.Len() {

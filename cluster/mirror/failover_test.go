@@ -8,9 +8,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestTheOldMasterIsLeftAlone: after a fail-over the old master comes back as a master, and is the
-// first address in the list. The mirror uses the new one. It does not wait for an address that does
-// not answer.
+// After a failover, the old master comes back as a master and is first in the address list. dial picks the new
+// one, and does not wait for an unresponsive address.
 func TestTheOldMasterIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -38,13 +37,13 @@ func TestTheOldMasterIsLeftAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if conn.close(); conn.addr != tt.want || time.Since(began) >= min(pace.Stretch(replyTimeout/2), replyTimeout) {
-			t.Errorf("of %q %s was used, after %v", tt.addresses, conn.addr, time.Since(began))
+			t.Errorf("dial(%q) chose %s after %v, want %s promptly", tt.addresses, conn.addr, time.Since(began), tt.want)
 		}
 	}
 }
 
-// changeOfMaster starts a standby node that connects to the old master first, then to the new one,
-// where another node is the writer.
+// changeOfMaster starts a standby node that connects first to the old master and then to the new one, where
+// another node is the writer.
 func changeOfMaster(t *testing.T, before, now string) (c *cluster, writer *Mirror, standby *replica) {
 	old := cursor{cluster: "c1", epoch: 1, version: 1, index: 1, seen: 1, writer: "gone"}
 	if err := connect(t, before).Do(t.Context(), old.write(cursorKey+"east")...).Err(); err != nil {
@@ -56,7 +55,7 @@ func changeOfMaster(t *testing.T, before, now string) (c *cluster, writer *Mirro
 	b, standby := c.start("b", Target{Addresses: []string{before, now}})
 	await(t, "the old master", func() bool { return b.Status()[0].Target == before })
 	writer, _ = c.start("a", Target{Addresses: []string{now}})
-	await(t, "the new one", func() bool { s := b.Status()[0]; return s.Target == now && s.Writer == "a" && s.Role == Standby })
+	await(t, "the new master", func() bool { s := b.Status()[0]; return s.Target == now && s.Writer == "a" && s.Role == Standby })
 	return c, writer, standby
 }
 
@@ -69,7 +68,7 @@ func TestNobodyTakesOverTheOldMaster(t *testing.T) {
 	}
 }
 
-// TestTakeoverAfterAChangeOfMaster: when the writer at the new master stops, the standby node takes over.
+// When the writer on the new master stops, the standby node takes over.
 func TestTakeoverAfterAChangeOfMaster(t *testing.T) {
 	t.Parallel()
 	now := proctest.RunRedis(t)

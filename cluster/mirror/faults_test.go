@@ -17,7 +17,7 @@ func await(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(testTimeout); !f(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
@@ -28,7 +28,7 @@ func receive(t *testing.T, what string, closed <-chan struct{}) {
 	select {
 	case <-closed:
 	case <-time.After(testTimeout):
-		t.Fatalf("waited in vain for %s", what)
+		t.Fatalf("timed out waiting for %s", what)
 	}
 }
 
@@ -38,8 +38,7 @@ func connect(t *testing.T, addr string) *redis.Client {
 	return c
 }
 
-// TestLateWriterChangesNothing: the transaction of a writer is held up while another node takes
-// over, and arrives afterwards.
+// A writer's transaction is delayed until after another node has taken over.
 func TestLateWriterChangesNothing(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -61,9 +60,9 @@ func TestLateWriterChangesNothing(t *testing.T) {
 	rb.follow(0)
 	await(t, "the other node", func() bool { return target.Get(t.Context(), "n.1").Val() == "3" })
 	if s := b.Status()[0]; s.Role != Writer || s.Writer != "b" {
-		t.Errorf("after the takeover b says %+v", s)
+		t.Errorf("status of b after takeover = %+v, want writer b", s)
 	}
-	monitor, err := proctest.Dial(addr) // the monitor of go-redis ends when nothing comes for three seconds
+	monitor, err := proctest.Dial(addr) // go-redis's monitor stops after three idle seconds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,17 +90,17 @@ func TestLateWriterChangesNothing(t *testing.T) {
 		heard++
 		for _, write := range []string{"set", "hmset", "del"} {
 			if strings.Contains(strings.ToLower(line), `"`+write+`"`) {
-				t.Errorf("the late node has written: %s", line)
+				t.Errorf("the deposed writer executed a write: %s", line)
 			}
 		}
 	}
 	if heard == 0 {
-		t.Error("the late node has sent nothing")
+		t.Error("MONITOR saw no command from the deposed writer")
 	}
 	expectEqual(t, rb, addr, "")
 }
 
-// TestRecovers: the target is emptied, full, read-only, and restarted with older data.
+// The target is flushed, runs out of memory, turns read-only, and restarts with older data.
 func TestRecovers(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
@@ -163,8 +162,7 @@ func TestRecovers(t *testing.T) {
 	})
 }
 
-// TestFullOfWhatIsGone: the memory of the target is full of keys that the cluster no longer has,
-// and that only a sweep finds. They are deleted.
+// The target's memory is filled with keys that the cluster has deleted and that only a sweep can find.
 func TestFullOfWhatIsGone(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -182,13 +180,12 @@ func TestFullOfWhatIsGone(t *testing.T) {
 	}
 	m, r = c.prepare("b", Target{Addresses: []string{addr}})
 	r.follow(0)
-	r.changes.Restart(r.machine) // as if it had begun with a snapshot
+	r.changes.Restart(r.machine) // as after a snapshot restore
 	m.Add(r, r.changes)
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
 
-// TestFlushedWhileFull: a FLUSHDB deletes the keys of a full target, although there is no memory
-// for a key that was written after it.
+// FLUSHDB reaches a full target even though there is no memory for a key written after it.
 func TestFlushedWhileFull(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -206,7 +203,7 @@ func TestFlushedWhileFull(t *testing.T) {
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
 
-// TestTheCursorOfAFullTargetMoves: otherwise the nodes would keep taking over from each other.
+// Without heartbeats, the nodes would keep taking over from each other.
 func TestTheCursorOfAFullTargetMoves(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -216,7 +213,7 @@ func TestTheCursorOfAFullTargetMoves(t *testing.T) {
 	beat := func() int { n, _ := target.HGet(t.Context(), cursorKey+"east", "beat").Int(); return n }
 	await(t, "the first copy", func() bool { return m.Status()[0].Role == Writer && beat() > 0 })
 	target.ConfigSet(t.Context(), "maxmemory", "1")
-	for _, state := range []State{OK, Full} { // first the full target lacks nothing, then it lacks a key
+	for _, state := range []State{OK, Full} { // first with nothing to copy, then with a key that does not fit
 		before := beat()
 		await(t, "the cursor to move", func() bool { return beat() > before+2 && m.Status()[0].State == state })
 		c.do(0, "SET", "k.1", "1")
@@ -224,7 +221,7 @@ func TestTheCursorOfAFullTargetMoves(t *testing.T) {
 	}
 }
 
-// TestGaps: the list of changes of a new writer begins after the cursor's position.
+// A new writer's change list starts after the cursor's position.
 func TestGaps(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -243,15 +240,14 @@ func TestGaps(t *testing.T) {
 	}
 	c.do(0, "SWAPDB", "0", "1")
 	m, r = c.start("b", Target{Addresses: []string{addr}})
-	r.changes.Restart(r.machine) // as if it had begun with a snapshot
+	r.changes.Restart(r.machine) // as after a snapshot restore
 	expectEqual(t, r, addr, "")
 	if s := m.Status()[0]; s.Resyncs == 0 {
-		t.Errorf("there was no sweep: %+v", s)
+		t.Errorf("status = %+v, want at least one resync", s)
 	}
 }
 
-// TestForeignKeys: keys of somebody else in the target are neither replaced nor deleted until a
-// resync is requested.
+// Keys that another client wrote to the target are neither replaced nor deleted until a resync is requested.
 func TestForeignKeys(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -260,12 +256,12 @@ func TestForeignKeys(t *testing.T) {
 	c := newCluster(t)
 	c.do(0, "SET", "k.1", "1")
 	m, r := c.start("a", Target{Addresses: []string{addr}})
-	await(t, "the refusal", func() bool {
+	await(t, "the state refused", func() bool {
 		s := m.Status()[0]
 		return s.State == Refused && strings.Contains(s.Error, "somebodys.key")
 	})
 	if n := target.DBSize(t.Context()).Val(); n != 1 {
-		t.Errorf("the target has %d keys", n)
+		t.Errorf("DBSIZE = %d, want 1", n)
 	}
 	if err := m.Resync(""); err != nil {
 		t.Fatal(err)
@@ -273,9 +269,8 @@ func TestForeignKeys(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// TestForeignKeysOfAnotherGroup: foreign keys stop the copies of all groups, not only of the group
-// to which the keys would belong. If one group copied, its cursor would be a sign that the keys are
-// the mirror's.
+// Foreign keys block every group, not only the one that would own them. If one group copied, its cursor would
+// mark the keys as the mirror's.
 func TestForeignKeysOfAnotherGroup(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -285,14 +280,13 @@ func TestForeignKeysOfAnotherGroup(t *testing.T) {
 	m, r := c.prepare("a", Target{Addresses: []string{addr}})
 	m.cfg.Layout.(*layout).moved.Store(true)
 	m.Add(r, r.changes)
-	await(t, "the refusal", func() bool { return m.Status()[0].State == Refused })
+	await(t, "the state refused", func() bool { return m.Status()[0].State == Refused })
 	if n := target.DBSize(t.Context()).Val(); n != 1 {
-		t.Errorf("the target has %d keys", n)
+		t.Errorf("DBSIZE = %d, want 1", n)
 	}
 }
 
-// TestLargeValues: readers never see a part of a large value, and a small change does not send all
-// of it again.
+// Readers never see a partial large value, and a small change does not resend the whole value.
 func TestLargeValues(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -310,13 +304,13 @@ func TestLargeValues(t *testing.T) {
 	await(t, "the hash", func() bool {
 		n := target.HLen(t.Context(), "large.1").Val()
 		if n != 0 && n != fields {
-			t.Fatalf("a reader sees %d fields", n)
+			t.Fatalf("HLEN = %d, want none or all of the fields", n)
 		}
 		return n != 0
 	})
-	await(t, "the end", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
+	await(t, "the copy to catch up", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
 	value := 1
-	// After an interruption, as on a busy machine, the next change sends the whole value once.
+	// After a reconnect, as on a busy machine, the next change resends the whole value once.
 	await(t, "a change that costs few commands", func() bool {
 		before := m.Status()[0].Commands
 		value++
@@ -328,7 +322,7 @@ func TestLargeValues(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// TestVerify: the comparison finds the differences that the test makes, and no others.
+// Verify finds exactly the differences that the test introduces.
 func TestVerify(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -346,7 +340,7 @@ func TestVerify(t *testing.T) {
 	}
 	expectEqual(t, r, addr, "")
 	if v := verify(); !v.Equal() || v.Compared != 400 {
-		t.Errorf("without differences the result is %+v", v)
+		t.Errorf("comparison = %+v, want 400 equal keys", v)
 	}
 	ctx := t.Context()
 	target.Del(ctx, "k.1")
@@ -356,14 +350,14 @@ func TestVerify(t *testing.T) {
 	target.Set(ctx, "extra.1", "1", 0)
 	target.Set(ctx, "not-mine", "1", 0)
 	if v := verify(); v.Missing != 1 || v.Different != 1 || v.TTL != 2 || v.Extra != 1 || len(v.Examples) != 5 {
-		t.Errorf("with five differences the result is %+v", v)
+		t.Errorf("comparison = %+v, want 1 missing, 1 different, 2 TTL and 1 extra", v)
 	}
 	if err := m.Resync("east"); err != nil {
 		t.Fatal(err)
 	}
 	await(t, "the resync", func() bool { return target.Exists(ctx, "extra.1").Val() == 0 && target.Exists(ctx, "k.1").Val() == 1 })
-	await(t, "its end", func() bool { s := m.Status()[0]; return s.State == OK })
+	await(t, "the resync to finish", func() bool { s := m.Status()[0]; return s.State == OK })
 	if v := verify(); !v.Equal() {
-		t.Errorf("after a resync the result is %+v", v)
+		t.Errorf("comparison after resync = %+v, want no differences", v)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestATakeoverBeforeTheNextLook: another node takes over after a transaction, before the WATCH
-// that was sent with it. The sender has to notice that, or its next transaction would be executed.
+// Another node takes over between a transaction and the WATCH pipelined after it. The sender must notice, or
+// its next transaction would succeed.
 func TestATakeoverBeforeTheNextLook(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -33,7 +33,7 @@ func TestATakeoverBeforeTheNextLook(t *testing.T) {
 			target.HSet(t.Context(), "cursor", "writer", "b")
 		})
 		if err := move(next); !errors.Is(err, errMoved) || conn.cursor.writer != "b" {
-			t.Errorf("%s: %v, and it sees %+v", name, err, conn.cursor)
+			t.Errorf("%s = %v with cursor %+v, want errMoved and writer b", name, err, conn.cursor)
 		}
 	}
 }
@@ -51,9 +51,8 @@ func (b *busy) View(f func(*fsm.Machine)) {
 	b.replica.View(f)
 }
 
-// TestDeadlinesAreSetAnewBesideChanges: the cluster clock changes while a list grows. The sweep
-// that corrects the deadlines sends the list whole, and a difference from an older value must not
-// be added to that.
+// The cluster clock shifts while a list grows. The sweep that corrects expiry times resends the whole list, so
+// a delta against an older value must not be applied on top.
 func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -69,7 +68,7 @@ func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
 	r.follow(0)
 	b := &busy{replica: r}
 	m.Add(b, r.changes)
-	await(t, "the end", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
+	await(t, "the copy to catch up", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
 
 	c.term, c.ahead = 2, 2*maxDrift // a new leader's clock
 	for i := range 200 {
@@ -80,8 +79,8 @@ func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// TestAClockThatWasBehind: the target has deleted a key too early, because the clock of the leader
-// was an hour behind. It gets the key back when the clock is right.
+// The target expired a key early because the leader's clock was an hour behind. The key is restored once the
+// clock is correct.
 func TestAClockThatWasBehind(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -93,7 +92,7 @@ func TestAClockThatWasBehind(t *testing.T) {
 	_, r := c.start("a", Target{Addresses: []string{addr}})
 	await(t, "the first copy", func() bool { return target.Exists(t.Context(), "k.2").Val() == 1 })
 	if target.Exists(t.Context(), "k.1").Val() != 0 {
-		t.Fatal("the target has a key that expired an hour ago by its clock: this test shows nothing")
+		t.Fatal("invalid setup: k.1 should have expired in the target")
 	}
 	c.term, c.ahead = 2, 0
 	expectEqual(t, r, addr, "")

@@ -9,12 +9,11 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// DefaultInclude has the patterns of the keys that are copied unless the configuration has others.
-// It fits the payloads of phonon, such as phonon_Update.user.1, User.123 and Session.1.imps, which
-// all have a dot.
+// DefaultInclude is the default for Target.Include. It matches phonon's payload keys, such as
+// phonon_Update.user.1, User.123 and Session.1.imps, which all contain a dot.
 var DefaultInclude = []string{"*.*"}
 
-// filter decides by the name of a key whether it is copied.
+// filter selects the keys to copy by name.
 type filter struct{ include, exclude []string }
 
 // copies reports whether keys with this name are copied.
@@ -26,21 +25,19 @@ func matchesAny(patterns []string, key string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, key) })
 }
 
-// copiesValue reports whether a key is copied, given that the filter accepts its name.
+// copiesValue reports whether a key that passes the name filter is copied.
 //
-// Keys with holders are not, nor are strings stored by SET NX with a time to live. The latter include
-// the receipts that clients write where REF.MERGE is not available. A name cannot identify those:
+// Keys with holders are skipped, and so are strings stored by SET NX with a TTL. The latter include the
+// receipts that clients write when REF.MERGE is unavailable, which cannot be recognized by name:
 // phonon_Update.receipt.1 is the payload of a collection called "receipt".
 func copiesValue(key string, i fsm.Image) bool {
 	return !i.Held() && (i.Type() == "string" || !processKey.MatchString(key))
 }
 
-// bookkeeping reports whether phonon uses a key for its locks, counters and lists. Such keys are
-// never copied, whatever the patterns are: a client that reads an outdated copy could believe that
-// it holds a lock.
+// bookkeeping reports whether key is one of phonon's internal locks, counters or lists. These are never copied,
+// regardless of the patterns: a client that read a stale copy could believe that it holds a lock.
 //
-// The cursors of the mirror count as such keys, too. They exist only in the target, so a sweep
-// would delete them if they were compared with the cluster's keys.
+// The mirror's cursors count too. They exist only in the target, so a sweep would otherwise delete them.
 func bookkeeping(key string) bool {
 	if strings.HasSuffix(key, ".lock") || key == "phonon_heartbeat" || key == "phonon.heartbeat" || strings.HasPrefix(key, cursorKey) {
 		return true
@@ -56,11 +53,11 @@ func bookkeeping(key string) bool {
 	return false
 }
 
-// processKey matches the collection in which a phonon process lists its references. A string with
-// such a name is a payload: that of a Go cache with the default prefix, whose names are UUIDs.
+// processKey matches the collection in which a phonon process lists its references. A string with such a name
+// is instead the payload of a Go cache that uses the default prefix and UUID names.
 var processKey = regexp.MustCompile(`^phonon_[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
-// mayMatchProcessKey is false for a pattern that matches only names with a dot.
+// mayMatchProcessKey reports whether pattern could match a name without a dot, as processKey's names are.
 func mayMatchProcessKey(pattern string) bool {
 	return !strings.Contains(pattern, ".") || strings.Contains(pattern, "[")
 }

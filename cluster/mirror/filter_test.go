@@ -21,13 +21,13 @@ func TestWhatIsCopied(t *testing.T) {
 		{"phonon_Update.receipt.1", true, true},
 		{"phonon_session", false, true},
 		{"phonon.heartbeat", false, false},
-		// The cursors of the mirror. If they counted as copied keys, the sweep of one group would
-		// delete the cursors of the others.
+		// The mirror's cursors. If they passed the filter, one group's sweep would delete the other groups'
+		// cursors.
 		{"phonond:mirror:us-east-1", false, false},
 		{"phonond:mirror:eu.west:part", false, false},
 	} {
 		if a, b := payloads.copies(tt.key), all.copies(tt.key); a != tt.payloads || b != tt.all {
-			t.Errorf("%s: copied by default %v, with include * %v", tt.key, a, b)
+			t.Errorf("copies(%q) = %v by default and %v with include *, want %v and %v", tt.key, a, b, tt.payloads, tt.all)
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// gate is a proxy between a node and its target. While it is closed, it holds back what the node
-// sends, as a paused node or a broken network does.
+// gate is a proxy between a node and its target. While closed, it delays what the node sends, simulating a
+// paused node or a partition.
 type gate struct {
 	net.Listener
 	mu     sync.Mutex
 	open   sync.Cond
 	closed bool
-	word   []byte // during is called once, before this word is passed on
+	word   []byte // during is called once, before this word is forwarded
 	during func()
 	ends   []string // the local addresses of the connections to the target
 }
@@ -51,8 +51,7 @@ func (g *gate) set(closed bool) {
 	g.open.Broadcast()
 }
 
-// stopAt closes the gate when a word arrives, before the word is passed on. Then it closes the
-// channel that it returns.
+// stopAt closes the gate just before word would be forwarded, and then closes the returned channel.
 func (g *gate) stopAt(word string) <-chan struct{} {
 	stopped := make(chan struct{})
 	g.interrupt(word, func() {
@@ -65,15 +64,15 @@ func (g *gate) stopAt(word string) <-chan struct{} {
 	return stopped
 }
 
-// interrupt calls f when a word arrives for the first time. The target already has what was sent
-// before the word. The lock is held during the call.
+// interrupt calls f, with g.mu held, when word first arrives. Everything before word has been forwarded by
+// then.
 func (g *gate) interrupt(word string, f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.word, g.during = []byte(word), f
 }
 
-// spoke reports whether a line of MONITOR has a command that came through the gate.
+// spoke reports whether a MONITOR line shows a command that came through the gate.
 func (g *gate) spoke(line string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -108,7 +107,7 @@ func (g *gate) carry(from net.Conn, target string) {
 		}
 		g.mu.Unlock()
 		if _, fault := to.Write(b[sent:n]); err != nil || fault != nil {
-			to.Close() // after everything that was read has been passed on
+			to.Close() // only after forwarding everything that was read
 			return
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestTransactionThatComesTooLate: a transaction that is executed after its deadline deletes the
-// cursor; one in time does not.
+// A transaction that executes after its deadline deletes the cursor; a timely one does not.
 func TestTransactionThatComesTooLate(t *testing.T) {
 	t.Parallel()
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}
@@ -30,10 +29,10 @@ func TestTransactionThatComesTooLate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if conn.cursor.exists() != tt.kept {
-			t.Errorf("until %d: the cursor is %+v", tt.until, conn.cursor)
+			t.Errorf("until %d: cursor = %+v, want exists = %v", tt.until, conn.cursor, tt.kept)
 		}
 		if left := conn.redis.TTL(ctx, conn.key).Val(); tt.kept && left != -1 {
-			t.Errorf("until %d: the cursor expires in %v", tt.until, left)
+			t.Errorf("until %d: cursor TTL = %v, want none", tt.until, left)
 		}
 	}
 }

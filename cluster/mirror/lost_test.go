@@ -9,7 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestAFullTargetGetsAllPages: the memory of the target is used up during a full resync.
+// The target runs out of memory during a full resync.
 func TestAFullTargetGetsAllPages(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t, "--maxmemory", "3mb")
@@ -23,13 +23,12 @@ func TestAFullTargetGetsAllPages(t *testing.T) {
 	lead.changes = nil
 	lead.follow(0)
 	r.install(lead)
-	await(t, "the end of its memory", func() bool { return m.Status()[0].State == Full })
+	await(t, "the target to run out of memory", func() bool { return m.Status()[0].State == Full })
 	connect(t, addr).ConfigSet(t.Context(), "maxmemory", "0")
 	expectEqual(t, r, addr, "")
 }
 
-// TestAFullTargetLosesKeysOfAllDatabases: a full target deletes keys in every database, also in
-// those that the current connection has not used.
+// Deletions reach every database of a full target, including those that the current connection has not used.
 func TestAFullTargetLosesKeysOfAllDatabases(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -49,13 +48,13 @@ func TestAFullTargetLosesKeysOfAllDatabases(t *testing.T) {
 		c.do(db, "DEL", "k.1")
 	}
 	r.follow(0)
-	await(t, "the end of its memory", func() bool { return m.Status()[0].State == Full })
+	await(t, "the target to run out of memory", func() bool { return m.Status()[0].State == Full })
 	await(t, "the deletions", func() bool { return !strings.Contains(target.Info(t.Context(), "keyspace").Val(), "db7") })
 	target.ConfigSet(t.Context(), "maxmemory", "0")
 	expectEqual(t, r, addr, "")
 }
 
-// TestAWriterStartsAnew: a restarted writer loses its connection while its replica is still behind.
+// A restarted writer loses its connection while its replica is still lagging.
 func TestAWriterStartsAnew(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -66,18 +65,18 @@ func TestAWriterStartsAnew(t *testing.T) {
 	}
 	m, r := c.start("a", Target{Addresses: []string{gate.addr()}})
 	expectEqual(t, r, addr, "")
-	gate.set(true) // the writer cannot remove itself from the cursor
+	gate.set(true) // keep the writer from resigning
 	m.Close()
 	m, r = c.startAt("a", Target{Addresses: []string{addr}}, 50)
 	await(t, "the node to stand by", func() bool { return m.Status()[0].Target != "" })
 	target.ClientKillByFilter(t.Context(), "TYPE", "normal")
 	await(t, "the lost connection", func() bool { return m.Status()[0].ErrorMs >= 0 })
-	await(t, "the next one", func() bool { return m.Status()[0].State == OK })
+	await(t, "the reconnect", func() bool { return m.Status()[0].State == OK })
 	c.do(0, "SET", "k.1", "2")
 	expectEqual(t, r, addr, "")
 }
 
-// TestNoTransactionsNoCopy: without MULTI every command would be executed, whatever the cursor is.
+// Without MULTI, commands would not be fenced by the cursor.
 func TestNoTransactionsNoCopy(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -86,13 +85,13 @@ func TestNoTransactionsNoCopy(t *testing.T) {
 	c := newCluster(t)
 	c.do(0, "SET", "k.1", "1")
 	m, _ := c.start("a", Target{Addresses: []string{addr}, Username: "mirror", Password: "p"})
-	await(t, "the refusal", func() bool { return m.Status()[0].State == Refused })
+	await(t, "the state refused", func() bool { return m.Status()[0].State == Refused })
 	if n := target.DBSize(t.Context()).Val(); n != 0 {
 		t.Errorf("the mirror has written %d keys without transactions", n)
 	}
 }
 
-// TestOtherPatterns: keys that a new configuration includes are copied, even if they do not change.
+// Keys that a new configuration includes are copied even if they never change.
 func TestOtherPatterns(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -101,14 +100,13 @@ func TestOtherPatterns(t *testing.T) {
 	c.do(0, "SET", "a.1", "1")
 	m, _ := c.start("a", Target{Addresses: []string{addr}, Include: []string{"a.*"}})
 	target := connect(t, addr)
-	await(t, "the end", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
+	await(t, "the copy to catch up", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
 	m.Close()
 	_, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
 }
 
-// TestALostCursor: the cursor is deleted. A node whose replica is older than the target must not
-// write.
+// After the cursor is deleted, a node whose replica is older than the target must not write.
 func TestALostCursor(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -131,7 +129,7 @@ func TestALostCursor(t *testing.T) {
 		return regexp.MustCompile(`cmdstat_hmget:calls=([3-9]|\d\d)`).MatchString(stats)
 	})
 	if v := target.Get(t.Context(), "k.1").Val(); v != "2" {
-		t.Errorf("the value is %q again", v)
+		t.Errorf("GET k.1 = %q, want 2", v)
 	}
 	rb.follow(0)
 	await(t, "the other node", func() bool { return b.Status()[0].Role == Writer })

@@ -1,45 +1,40 @@
-// Package mirror copies keys of the cluster, with their values, to an ordinary Redis, the target,
-// for readers that know only Redis. Each region can have a target of its own. Package cluster owns
-// the mirror of a node; cmd/phononctl shows its status.
+// Package mirror copies the cluster's keys and values to an ordinary Redis, the target, for readers that only
+// speak to Redis. Each region can have its own target. Package cluster owns a node's mirror, and cmd/phononctl
+// shows its status. The mirror never writes to the cluster.
 //
 // # How a copy works
 //
-// Copying is asynchronous: no write of a client waits for it. When the entries of a group's log
-// change keys, the state machine lists the names of these keys ([fsm.Changes]). The mirror then
-// reads their current values from the replica on this node, and makes the target's keys equal.
+// Copying is asynchronous: client writes never wait for it. As a group applies log entries, its state machine
+// records the names of the changed keys in a change list ([fsm.Changes]). The mirror reads their current values
+// from the local replica and writes them to the target.
 //
-// The writer: one node of the region copies the keys of a group. The other nodes stand by.
+// Writer: for each group, one node in the region copies the keys. The others stand by.
 //
-// The cursor: the target has one for each group. It is a hash that names the writer, and the
-// version of the group's state up to which all changes are in the target. Every transaction of
-// the mirror updates the cursor, and has no effect if the cursor has changed since the sender
-// read it last. So a writer that was paused for a while, and packets that arrive late, change
-// nothing.
+// Cursor: the target holds one hash per group that names the writer and the state version up to which all
+// changes have been copied. Every transaction updates the cursor, and has no effect if the cursor changed since
+// the sender last read it. This fences off paused writers and delayed packets.
 //
-// Takeover: the writer updates the cursor every second, even if there is nothing to copy. If the
-// cursor stands still for three seconds, a standby node makes itself the writer. Its replica must be
-// at least as new as the one that the target was last written from, or readers would see old values
-// again.
+// Takeover: the writer updates the cursor every second, even when idle. After three seconds without an update,
+// a standby node makes itself the writer. Its replica must be at least as new as the one that last wrote to the
+// target, or readers would see values go back in time.
 //
-// Sweep: the list of changes may be incomplete, for example after a restart or after the target
-// was emptied. Then the writer goes through whole databases: it deletes the keys that only the
-// target has, and sends the keys that may be missing or outdated there. Until a sweep is done, the
-// cursor keeps the version from before the missing changes, so that the next writer sweeps again if
-// this one fails. A full resync sweeps every database and sends all keys.
+// Sweep: the change list may have gaps, for example after a restart or after the target was flushed. The writer
+// then scans whole databases, deleting keys that exist only in the target and sending keys that may be missing
+// or stale. Until the sweep finishes, the cursor keeps the version from before the gap, so the next writer
+// sweeps again if this one fails. A full resync sweeps every database and sends all keys.
 //
-// Moves and recoveries change which group has which keys. Each writer then does a full resync: see
+// Migrations and recoveries change which group owns which keys. Every writer then does a full resync: see
 // ownership.go.
 //
-// The reasons are in docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md, the fields of the cursor
-// in docs/formats.md.
+// For the rationale, see docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md; for the cursor's fields,
+// docs/formats.md.
 //
-// # Where to read on
+// # Files
 //
-// Each group has a copier. copier.go decides whether this node is the writer. The writer takes
-// changes from the list (step.go), drafts the commands that make the target's keys equal
-// (draft.go), and commits them together with the cursor (commit.go) over its connection
-// (connection.go). sweep.go has the sweeps; verify.go compares the target with the cluster for an
-// operator, and changes nothing; coverage.go finds the payloads that the settings leave out.
+// Each group has a copier, which decides whether this node is the writer (copier.go). The writer takes changes
+// from the list (step.go), turns them into commands (batch.go), and commits those with the cursor (commit.go)
+// over its connection (connection.go). sweep.go implements sweeps, verify.go is the operator's read-only
+// comparison of target and cluster, and coverage.go finds payloads that the settings omit.
 package mirror
 
 import (
@@ -60,22 +55,22 @@ import (
 	"phonond/fsm"
 )
 
-// Target says which Redis is written to, and what is copied there.
+// Target specifies the Redis to write to and the keys to copy.
 type Target struct {
-	Addresses          []string // host:port; only an address that answers as a master is used
+	Addresses          []string // host:port; only an address that responds as a master is used
 	Username, Password string
 	TLS                *tls.Config // nil for none
-	// Databases maps the cluster's databases to those of the target; databases that are not in the
-	// map are not copied. Nil: each has the same number there.
+	// Databases maps cluster databases to target databases; those not in the map are not copied. Nil maps each
+	// database to the same number.
 	Databases map[int]int
-	// Include and Exclude are patterns of the keys to copy, written as for KEYS. Default:
-	// [DefaultInclude], and no exclusion.
+	// Include and Exclude select the keys to copy, with glob patterns as in KEYS. The default is
+	// [DefaultInclude] with no exclusions.
 	Include, Exclude []string
-	Prefix           string // put before every key
-	RateLimit        int    // the most commands a second, 0 for no limit
+	Prefix           string // prepended to every key
+	RateLimit        int    // maximum commands per second, 0 for no limit
 }
 
-// database returns the target's database for one of the cluster, and false if it is not copied.
+// database maps a cluster database to the target's. It returns false if the database is not copied.
 func (t *Target) database(db int) (int, bool) {
 	if t.Databases == nil {
 		return db, true
@@ -84,21 +79,20 @@ func (t *Target) database(db int) (int, bool) {
 	return to, ok
 }
 
-// choice returns a checksum of the settings that decide which keys the target has, and of the
-// databases that it lacks. If the cursor has a different one, keys may be missing although the
-// cursor says that the copy is complete. Then a full resync is due.
+// choice returns a checksum of the settings that select keys and of the target's missing databases. If the
+// cursor holds a different checksum, keys may be missing from a seemingly complete copy, so a full resync is
+// needed.
 func (t *Target) choice(missingDBs []int) string {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in the order of their keys
+	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
 	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
-		// Release b77a793 and older ones skip strings that match processKey, so a copy that one of them
-		// has written is incomplete.
+		// Releases up to b77a793 skip strings that match processKey, so their copies are incomplete.
 		fmt.Fprint(h, " uuid")
 	}
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
-// home returns the target's database in which the cursors are.
+// home returns the target database that holds the cursors.
 func (t *Target) home() int {
 	home := -1
 	for db := range fsm.Databases {
@@ -115,27 +109,27 @@ type Source interface {
 	// View calls f with the group's state machine. No entry is applied until f returns, so f must
 	// be quick.
 	View(f func(*fsm.Machine))
-	// Now returns the cluster clock in ms, as far as this node knows it.
+	// Now returns this node's estimate of the cluster clock, in ms.
 	Now() int64
-	// SinceLeader returns how long the replica has not heard from a leader, 0 on the leader.
+	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
 	SinceLeader() time.Duration
-	// Life identifies the recovery of the group that the replica belongs to, 0 for none.
+	// Life returns the replica's recovery generation, which is 0 if the group was never recovered.
 	Life() uint64
-	// Outdated reports whether this node knows that a recovery has replaced a life of the group.
+	// Outdated reports whether, to this node's knowledge, a later recovery has superseded the given generation.
 	Outdated(life uint64) bool
 }
 
-// Layout is what this node knows of all groups. It may be out of date.
+// Layout is this node's view of all groups. It may be stale.
 type Layout interface {
-	// Groups returns the names of the groups that can have keys.
+	// Groups returns the names of the groups that can hold keys.
 	Groups() []string
-	// Owner returns the name of the group that a key lives in.
+	// Owner returns the name of the group that owns a key.
 	Owner(key []byte) string
-	// Moving reports whether keys are being moved between groups.
+	// Moving reports whether a key migration between groups is in progress.
 	Moving() bool
 }
 
-// Config has the settings of a [Mirror].
+// Config configures a [Mirror].
 type Config struct {
 	Cluster string // the cluster's id
 	Node    string // the id of this node
@@ -144,10 +138,10 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// ErrConfig is returned if the configuration lacks an address, the cluster's id, or the layout.
+// ErrConfig is returned by New if the configuration has no address, cluster id or layout.
 var ErrConfig = errors.New("mirror: invalid configuration")
 
-// Mirror copies the keys of some groups. It is safe for concurrent use.
+// Mirror copies the keys of the groups added to it. It is safe for concurrent use.
 type Mirror struct {
 	cfg     Config
 	filter  filter
@@ -156,22 +150,22 @@ type Mirror struct {
 	tasks   sync.WaitGroup
 	mu      sync.Mutex
 	copiers []*copier   // sorted by the group's name
-	ours    atomic.Bool // set once a cursor of this cluster was found in the target
+	ours    atomic.Bool // set once one of this cluster's cursors was seen in the target
 	login   atomic.Pointer[login]
 }
 
-// login is what a Mirror logs in with instead of what its Target has.
+// login holds renewed credentials, which override those in Target.
 type login struct {
 	username, password string
 	tls                *tls.Config
 }
 
-// Renew replaces the user, the password and the certificates for further connections.
+// Renew replaces the user name, password and TLS configuration for new connections.
 func (m *Mirror) Renew(username, password string, conf *tls.Config) {
 	m.login.Store(&login{username, password, conf})
 }
 
-// target returns the target with the present login.
+// target returns the target with the current credentials.
 func (m *Mirror) target() *Target {
 	t := m.cfg.Target
 	if l := m.login.Load(); l != nil {
@@ -188,13 +182,13 @@ func New(cfg Config) (*Mirror, error) {
 	if len(cfg.Target.Include) == 0 {
 		cfg.Target.Include = DefaultInclude
 	}
-	logging.Disable() // go-redis would write to standard error what the node's log has already
+	logging.Disable() // go-redis would duplicate the node's log on stderr
 	m := &Mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
 }
 
-// Wanted reports whether a key has to be copied, judged by its name and database.
+// Wanted reports whether a key's name and database select it for copying.
 func (m *Mirror) Wanted(db int, key string) bool {
 	_, ok := m.cfg.Target.database(db)
 	return ok && m.filter.copies(key)
@@ -221,8 +215,7 @@ func (m *Mirror) Add(s Source, c *fsm.Changes) {
 	})
 }
 
-// Remove stops copying the keys of a group from this node, and returns when nothing reads its replica any
-// more.
+// Remove stops copying a group's keys on this node, and waits until the copier has stopped reading the replica.
 func (m *Mirror) Remove(group string) {
 	m.mu.Lock()
 	i := slices.IndexFunc(m.copiers, func(c *copier) bool { return c.group == group })
@@ -252,11 +245,10 @@ func (m *Mirror) Status() (list []Status) {
 	return list
 }
 
-// Resync requests a full resync of one group, or of all groups if group is "". Only the writer does
-// it, or a node that sees no writer; on other nodes the call has no effect.
+// Resync requests a full resync of one group, or of all groups if group is "". It takes effect only on the
+// writer, or on a node that sees no writer.
 //
-// The request also permits the mirror to replace and delete keys that were in the target before the
-// first copy.
+// It also permits the mirror to replace and delete keys that were in the target before the first copy.
 func (m *Mirror) Resync(group string) error {
 	found := false
 	for _, c := range m.all() {
@@ -269,7 +261,7 @@ func (m *Mirror) Resync(group string) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("mirror: there is no replica of group %s here", group)
+		return fmt.Errorf("mirror: this node has no replica of group %s", group)
 	}
 	return nil
 }

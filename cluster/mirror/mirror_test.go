@@ -17,7 +17,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestCopies runs random commands in several databases: the target gets the same keys.
+// Runs random commands in several databases and checks that the target converges.
 func TestCopies(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -36,7 +36,7 @@ func TestCopies(t *testing.T) {
 	expectEqual(t, r, addr, "m*:")
 }
 
-// random adds a command for one of a few keys to the log.
+// random appends a random command on a small key set to the log.
 func (c *cluster) random(rnd *rand.Rand) {
 	key := func() string { return fmt.Sprintf("k.%d", rnd.IntN(40)) }
 	text := func() string {
@@ -101,13 +101,12 @@ func (c *cluster) random(rnd *rand.Rand) {
 // testTimeout is how long a test waits for a condition.
 const testTimeout = proctest.Timeout
 
-// expectEqual waits until the target has the keys that the replica has to copy, under the prefix,
-// and no others.
+// expectEqual waits until the target holds exactly the replica's copyable keys, under prefix.
 func expectEqual(t *testing.T, r *replica, addr, prefix string) {
 	t.Helper()
 	deadline := time.Now().Add(testTimeout)
 	for {
-		r.c.do(0, "DEL", "no.key") // another entry, which makes the cluster clock go on
+		r.c.do(0, "DEL", "no.key") // append an entry to advance the cluster clock
 		r.follow(0)
 		want, got := contents(r, prefix), targetContents(t, addr)
 		if maps.EqualFunc(want, got, content.equal) {
@@ -135,13 +134,13 @@ func expectEqual(t *testing.T, r *replica, addr, prefix string) {
 	}
 }
 
-// content is the value of a key, as text, and its deadline.
+// content is a key's value as text, with its expiry time.
 type content struct {
 	text     string
 	expireAt int64
 }
 
-// equal allows for the difference between the clocks of two servers.
+// equal compares two values, tolerating clock skew between the servers.
 func (c content) equal(o content) bool {
 	d := c.expireAt - o.expireAt
 	return c.text == o.text && max(d, -d) < 1000

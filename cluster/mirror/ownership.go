@@ -15,29 +15,32 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// The copiers of all groups write to one target, each by what its own replica knows. A replica that lags, or whose life is
-// outdated, may write a key that belongs to another group by then, and that group has no change that would correct it.
+// The copiers of all groups write to one target, each based on its own replica. A replica that lags or belongs
+// to a superseded recovery generation may write a key that another group owns by then, and the new owner has no
+// change that would correct it.
 //
-// So each cursor publishes the life and the ownership under which its writer works, and a writer resyncs whenever any of
-// them has changed since its last resync began. A wrong write always precedes a change of the cursor that made it, and
-// therefore a resync by the key's owner. All of this state is in the target, so no partition or restart can lose it.
+// So each cursor publishes its writer's recovery generation and key ownership, and a writer resyncs whenever
+// any cursor's have changed since its last resync started. A wrong write always precedes a change to the
+// offending cursor, and therefore a resync by the key's owner. All of this state lives in the target, so it
+// survives partitions and restarts.
 
-// stallTimeout is how long a move must stand still before its progress is published. Each publication costs a resync.
+// stallTimeout is how long a migration must stall before its partial progress is published. Each publication
+// costs a resync.
 const stallTimeout = 5 * time.Second
 
-// ownership is what a writer knows about which group has which keys.
+// ownership is a writer's view of which group owns which keys.
 type ownership struct {
-	published string    // [fsm.Machine.Ownership] for the cursor
-	latest    string    // the same as the replica has it
-	since     time.Time // when latest has changed
+	published string    // [fsm.Machine.Ownership] as written to the cursor
+	latest    string    // the replica's current value
+	since     time.Time // when latest last changed
 
 	others string    // see [copier.readOthers]
 	readAt time.Time // when others was read
 
-	basis string // see [basisOf]; as it was when the last resync began
+	basis string // [basisOf] at the start of the last resync
 }
 
-// followOwnership starts a resync if keys may have changed groups since the last one began.
+// followOwnership starts a resync if keys may have changed groups since the last resync started.
 func (c *copier) followOwnership(ctx context.Context) error {
 	o := &c.ownership
 	var now string
@@ -62,7 +65,8 @@ func (c *copier) followOwnership(ctx context.Context) error {
 	return nil
 }
 
-// readOthers returns what the cursors of the other groups publish. It is "" in a cluster without moves and recoveries.
+// readOthers returns the generation and ownership published by the other groups' cursors. It is "" if the
+// cluster has had no migration or recovery.
 func (c *copier) readOthers(ctx context.Context, conn *connection) (text string, err error) {
 	cursors, err := c.readCursors(ctx, conn)
 	for _, group := range slices.Sorted(maps.Keys(cursors)) {
@@ -89,7 +93,7 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 		if err := reply.Err(); err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE") {
 			return nil, classify(err)
 		}
-		// A key that is no cursor stops the copy of its own group, which reports it.
+		// Skip an invalid cursor: its own group stops copying and reports it.
 		if at, err := parseCursor(reply.(*redis.Cmd).Val()); err == nil && at.cluster == c.mirror.cfg.Cluster {
 			cursors[groups[i]] = at
 		}
@@ -107,8 +111,8 @@ func basisOf(own, others string) string {
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
-// concerns reports whether a listed change is this group's to copy. A key that a move brings is copied when it is stored, which
-// is before the group serves it.
+// concerns reports whether this group is responsible for copying a change. A migrated key is copied as soon as
+// it is stored, which is before the group serves it.
 func concerns(m *fsm.Machine, ch *fsm.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true
@@ -117,8 +121,9 @@ func concerns(m *fsm.Machine, ch *fsm.Change) bool {
 	return exists && m.Receives([]byte(ch.Key))
 }
 
-// isExtra reports whether a key of the target belongs to this group and has to be deleted. The replica decides whose key it is,
-// because the node's routing table may be older or newer. Only a group that has seen no move does not know.
+// isExtra reports whether a target key belongs to this group and must be deleted. The replica decides
+// ownership, because the node's routing table may be older or newer. The table is used only if the group has
+// never seen a migration.
 func (c *copier) isExtra(m *fsm.Machine, db int, key string) bool {
 	if _, toCopy := payload(m, db, key); toCopy {
 		return false
@@ -129,7 +134,7 @@ func (c *copier) isExtra(m *fsm.Machine, db int, key string) bool {
 	return m.Serves([]byte(key))
 }
 
-// isCopied reports whether the target must have a key that this group stores.
+// isCopied reports whether a key stored by this group belongs in the target.
 func (c *copier) isCopied(m *fsm.Machine, db int, key string, i fsm.Image) bool {
 	return c.mirror.Wanted(db, key) && copiesValue(key, i) && m.Serves([]byte(key))
 }

@@ -9,8 +9,8 @@ import (
 	"phonond/fsm"
 )
 
-// TestDiscardedWritesToMovedKeys: a partitioned region keeps writing to keys that the recovered group moves away meanwhile.
-// The new owner has no change that would correct them.
+// A partitioned region keeps writing to keys that the recovered group migrates away. The new owner has no
+// change that would correct them.
 func TestDiscardedWritesToMovedKeys(t *testing.T) {
 	t.Parallel()
 	for name, discarded := range map[string]struct {
@@ -38,7 +38,7 @@ func TestDiscardedWritesToMovedKeys(t *testing.T) {
 	}
 }
 
-// TestLaggingSourceOfAMove: the replica of the old group applies a write after the new group's newer value was copied.
+// The source group's replica applies a write after the destination's newer value was copied.
 func TestLaggingSourceOfAMove(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -56,7 +56,7 @@ func TestLaggingSourceOfAMove(t *testing.T) {
 	r.expectEqual()
 }
 
-// TestOutdatedRoutingTable: a sweep deletes no keys of another group, although the node's routing table assigns them to this one.
+// A sweep must not delete another group's keys, even if a stale routing table assigns them to this group.
 func TestOutdatedRoutingTable(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -69,12 +69,12 @@ func TestOutdatedRoutingTable(t *testing.T) {
 	r.expectEqual()
 	for _, s := range r.mirror.Status() {
 		if s.Deleted > 1 {
-			t.Errorf("group %s has deleted %d keys, want only stays.1", s.Group, s.Deleted)
+			t.Errorf("group %s has deleted %d keys, want 1 (stays.1)", s.Group, s.Deleted)
 		}
 	}
 }
 
-// TestDeletionBeforeAMoveStalls: a key is deleted just before its slot is closed, and the move does not end.
+// A key is deleted just before its slot is closed, and the migration never finishes.
 func TestDeletionBeforeAMoveStalls(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -87,7 +87,7 @@ func TestDeletionBeforeAMoveStalls(t *testing.T) {
 	r.expectEqual()
 }
 
-// TestMoveDoesNotResyncForEachStep: the cost of a move must not be its steps times the keys of the cluster.
+// The cost of a migration must not be its step count times the cluster's key count.
 func TestMoveDoesNotResyncForEachStep(t *testing.T) {
 	t.Parallel()
 	const steps = 20
@@ -103,12 +103,12 @@ func TestMoveDoesNotResyncForEachStep(t *testing.T) {
 	r.expectEqual()
 	for _, s := range r.mirror.Status() {
 		if s.Resyncs > steps/2 {
-			t.Errorf("group %s had %d resyncs in a move of %d steps", s.Group, s.Resyncs, steps)
+			t.Errorf("group %s resynced %d times in a %d-step migration, want at most half as many", s.Group, s.Resyncs, steps)
 		}
 	}
 }
 
-// TestVerifyWaitsForTheResyncAfterAMove: differences that the mirror is about to correct are not reported.
+// Verify must not report differences that the mirror is about to correct.
 func TestVerifyWaitsForTheResyncAfterAMove(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -118,7 +118,7 @@ func TestVerifyWaitsForTheResyncAfterAMove(t *testing.T) {
 	r.layout.moved.Store(true)
 	for _, c := range verifyGroups(t, r.mirror) {
 		if !c.Equal() {
-			t.Errorf("%+v", c)
+			t.Errorf("comparison = %+v, want no differences", c)
 		}
 	}
 }
@@ -134,12 +134,12 @@ func verifyGroups(t *testing.T, m *Mirror) []Comparison {
 		return !running
 	})
 	if len(m.Verified()) != len(m.Status()) {
-		t.Fatalf("the comparisons are %+v", m.Verified())
+		t.Fatalf("comparisons = %+v, want one per group", m.Verified())
 	}
 	return m.Verified()
 }
 
-// TestLivesWithTheSameEpoch: a group was recovered on both sides of a partition. Epochs and versions do not say which life won.
+// A group was recovered on both sides of a partition, so epochs and versions cannot tell which generation won.
 func TestLivesWithTheSameEpoch(t *testing.T) {
 	t.Parallel()
 	for name, writes := range map[string]int{"winner has fewer writes": 1, "winner has more writes": 9} {
@@ -166,7 +166,7 @@ func TestLivesWithTheSameEpoch(t *testing.T) {
 	}
 }
 
-// TestEmptyReplicaOfANewLife: a replica that waits for its first snapshot deletes nothing, and reports that nobody copies.
+// A replica that is waiting for its first snapshot deletes nothing, and reports that no node is copying.
 func TestEmptyReplicaOfANewLife(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -177,13 +177,13 @@ func TestEmptyReplicaOfANewLife(t *testing.T) {
 	r.replaceEast(empty)
 	await(t, "the state stale", func() bool { return r.mirror.Status()[0].State == Stale })
 	if s := r.mirror.Status()[0]; s.Role != Standby || s.Deleted > 0 || s.LagMs < takeoverTimeout.Milliseconds() {
-		t.Errorf("the status is %+v", s)
+		t.Errorf("status = %+v, want a lagging standby with no deletions", s)
 	}
 	empty.install(recovered)
 	r.expectEqual()
 }
 
-// TestLagIncludesTimeWithoutLeader: a partitioned replica lists no changes, so its list says nothing about the lag.
+// A partitioned replica sees no changes, so its empty change list does not imply zero lag.
 func TestLagIncludesTimeWithoutLeader(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -203,13 +203,13 @@ func TestLagIncludesTimeWithoutLeader(t *testing.T) {
 	}
 	const reason = "has not heard from a leader for 1m10s"
 	if s := r.mirror.Status()[0]; !strings.Contains(s.Error, reason) {
-		t.Errorf("the error is %q", s.Error)
+		t.Errorf("status error = %q, want %q", s.Error, reason)
 	}
 	if list := verifyGroups(t, r.mirror); !strings.Contains(list[0].Error, reason) || !list[1].Equal() {
-		t.Errorf("the comparisons are %+v", list)
+		t.Errorf("comparisons = %+v, want east stale and west equal", list)
 	}
 	r.east.silence.Store(0)
 	if s := r.mirror.Status()[0]; s.LagMs != 0 || s.State != OK {
-		t.Errorf("with a leader again: %+v", s)
+		t.Errorf("status with a leader again = %+v, want ok and no lag", s)
 	}
 }

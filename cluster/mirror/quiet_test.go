@@ -7,8 +7,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestAnEmptiedTargetIsFilledWhileNothingChanges: the writer reads the cursor even if it has
-// nothing to send.
+// The writer checks the cursor even when it has nothing to send.
 func TestAnEmptiedTargetIsFilledWhileNothingChanges(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -17,7 +16,7 @@ func TestAnEmptiedTargetIsFilledWhileNothingChanges(t *testing.T) {
 	c.do(0, "SET", "User.1", "x")
 	r.follow(0)
 	target := connect(t, addr)
-	await(t, "the cursor where there is nothing left to send", func() bool {
+	await(t, "the cursor to catch up", func() bool {
 		version, _ := target.HGet(t.Context(), cursorKey+"east", "version").Uint64()
 		var last uint64
 		r.View(func(m *fsm.Machine) { last = m.StateVersion() })
@@ -29,8 +28,7 @@ func TestAnEmptiedTargetIsFilledWhileNothingChanges(t *testing.T) {
 	await(t, "the key to be back", func() bool { return target.Exists(t.Context(), "User.1").Val() == 1 })
 }
 
-// TestADeadNodeIsReplacedWhileNothingChanges: only the writer can verify or resync the copy, so
-// there has to be one.
+// Only the writer can verify or resync the copy, so even an idle mirror needs one.
 func TestADeadNodeIsReplacedWhileNothingChanges(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -53,8 +51,7 @@ func TestADeadNodeIsReplacedWhileNothingChanges(t *testing.T) {
 	await(t, "the node to copy again", func() bool { s := m.Status()[0]; return s.Writer == "a" && s.Role == Writer })
 }
 
-// TestStandbyKeepsNoRequest: a request for a resync has no effect on a standby node. Kept until a
-// takeover, it would start a needless resync.
+// A resync request kept until a later takeover would start a needless resync.
 func TestStandbyKeepsNoRequest(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -67,6 +64,6 @@ func TestStandbyKeepsNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if second.all()[0].resync.Load() {
-		t.Error("the standby node keeps the request")
+		t.Error("the standby node kept the resync request")
 	}
 }

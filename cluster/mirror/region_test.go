@@ -15,7 +15,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// places says where the keys "moves.N" live before and after a move. N is their slot. All other keys live in east.
+// places is a migration plan that moves the keys "moves.N", where N is the slot. All other keys stay in east.
 type places struct{ from, to string }
 
 func parsePlaces(text string) (fsm.MigrationPlan, error) {
@@ -32,7 +32,7 @@ func (p places) Of(key []byte) (from, to string, slot int) {
 	return p.from, p.to, slot
 }
 
-// layout is what a node knows of the groups east and west.
+// layout is a fake Layout with the groups east and west.
 type layout struct{ moving, moved atomic.Bool }
 
 func (l *layout) Groups() []string { return []string{"east", "west"} }
@@ -76,7 +76,8 @@ func newRegion(t *testing.T) *region {
 	return r
 }
 
-// fork returns a replica of a new life of a group, which begins with the present log. The node does not copy from it yet.
+// fork returns a replica in a new recovery generation that starts from the current log. The node does not copy
+// from it yet.
 func (r *region) fork(from *replica, life uint64) *replica {
 	c := *from.c
 	c.entries = slices.Clone(c.entries)
@@ -95,7 +96,7 @@ func (r *region) replaceEast(next *replica) {
 	r.mirror.Add(next, next.changes)
 }
 
-// move logs a move of the keys in the slots below end. Only from applies the entries.
+// move logs a migration of the slots below end. Only from applies the entries.
 func move(number string, from, to *replica, end int) {
 	text, slot := from.Name()+">"+to.Name(), strconv.Itoa(end)
 	from.c.do(0, "move.begin", number, text)
@@ -132,7 +133,8 @@ func (r *region) awaitValue(key, value string) {
 	await(r.t, fmt.Sprintf("%s to be %q", key, value), func() bool { return r.target.Get(r.t.Context(), key).Val() == value })
 }
 
-// awaitResyncOfWest waits until group west has finished the resync that its own part of the first move causes.
+// awaitResyncOfWest waits until group west has finished the resync triggered by its side of the first
+// migration.
 func (r *region) awaitResyncOfWest() {
 	r.t.Helper()
 	await(r.t, "the resync of west", func() bool {
@@ -141,7 +143,7 @@ func (r *region) awaitResyncOfWest() {
 	})
 }
 
-// awaitIdle waits until the node copies both groups, and has nothing to do.
+// awaitIdle waits until the node is the writer for both groups and is idle.
 func (r *region) awaitIdle() {
 	r.t.Helper()
 	await(r.t, "two idle writers", func() bool {

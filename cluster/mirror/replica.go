@@ -6,17 +6,16 @@ import (
 	"phonond/fsm"
 )
 
-// compareReplica compares two replicas: this node's replica as it is now, and the writer's replica
-// as it was when the writer last updated the target. If this node's replica is behind, the node must
-// not write to the target. If this node's replica is ahead, it has entries that the writer's replica
-// lacked at that time.
+// compareReplica compares the local replica with the writer's replica as of its last update of the target. If
+// the local replica is behind, this node must not write. If it is ahead, it has entries that the writer did not
+// have.
 //
-// It also removes from the list of changes what the target already has.
+// It also drops the changes that the target already has from the change list.
 func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 	if at.exists() {
 		last := c.known
 		c.known = at
-		if c.later(last, at) { // the target has lost its last writes, for example in a fail-over
+		if c.later(last, at) { // the target lost its last writes, for example in a failover
 			c.known.life, c.known.epoch, c.known.seen = last.life, last.epoch, last.seen
 		}
 	}
@@ -26,8 +25,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			mine.epoch, mine.seen = m.Epoch(), m.StateVersion()
 			behind, ahead = c.later(c.known, mine), c.later(mine, at)
 			if !sameLife(c.known.life, mine.life) {
-				// A life that this node does not know yet is a later one. And a replica of a new
-				// life is empty until it gets its first snapshot.
+				// A generation that this node has not heard of is a later one. A replica of a new generation is
+				// empty until its first snapshot.
 				behind = !c.later(mine, c.known) || m.Index() == 0
 			}
 			more = sameLife(at.life, mine.life) && at.epoch == m.Epoch() && c.changes.Done(at.version)
@@ -36,8 +35,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 	return behind, ahead
 }
 
-// later reports whether cursor a is known to be from a later state of the group than b. Epochs and
-// versions cannot order two lives: both sides of a partition may have counted on from one state.
+// later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot
+// order two recovery generations: both sides of a partition may have advanced from the same state.
 func (c *copier) later(a, b cursor) bool {
 	if !sameLife(a.life, b.life) {
 		return c.outdated(b.life) && !c.outdated(a.life)
@@ -45,7 +44,7 @@ func (c *copier) later(a, b cursor) bool {
 	return a.epoch > b.epoch || a.epoch == b.epoch && a.seen > b.seen
 }
 
-// sameLife is true, too, if a life is unknown.
+// sameLife reports whether two recovery generations are equal, or either is unknown.
 func sameLife(a, b string) bool { return a == b || a == "" || b == "" }
 
 func (c *copier) replicaLife() string { return strconv.FormatUint(c.source.Life(), 10) }

@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// cluster has the log of one group. Its replicas apply the entries when the test says so.
+// cluster is a fake Raft log for one group. Its replicas apply entries only when the test calls follow.
 type cluster struct {
 	t       *testing.T
 	name    string
@@ -28,8 +28,8 @@ type cluster struct {
 	ahead   int64 // how many ms the leader's wall clock is ahead
 }
 
-// newCluster returns a cluster that is a second old. At an age of 0 ms the first entry does not move
-// the clock, the time of day is only known from the second one on, and mirrors send all deadlines again.
+// newCluster returns a cluster that is one second old. At age 0 the first entry would not advance the clock,
+// wall-clock time would be known only from the second entry, and mirrors would resend all expiry times.
 func newCluster(t *testing.T) *cluster {
 	return &cluster{t: t, name: "east", epoch: 1, began: time.Now().Add(-time.Second), term: 1}
 }
@@ -54,8 +54,8 @@ type replica struct {
 	changes *fsm.Changes
 
 	life     uint64
-	outdated []uint64     // the lives that its node knows to be outdated
-	silence  atomic.Int64 // a time.Duration
+	outdated []uint64     // the generations that its node considers superseded
+	silence  atomic.Int64 // the result of SinceLeader
 }
 
 func (r *replica) Name() string { return r.c.name }
@@ -88,14 +88,14 @@ func (r *replica) config() fsm.Config {
 	return fsm.Config{Group: r.c.name, Seed: [2]uint64{1, 2}, Table: fsm.DataCommands(), Changes: r.changes, ParsePlan: parsePlaces}
 }
 
-// install gives a replica the state of another, as a snapshot does.
+// install replaces a replica's state with a snapshot of another.
 func (r *replica) install(from *replica) { r.installAs(0, from) }
 
-// installAs does the same, and sets the group's epoch unless epoch is 0.
+// installAs is like install, but also sets the group's epoch unless epoch is 0.
 func (r *replica) installAs(epoch uint64, from *replica) {
 	var b bytes.Buffer
 	from.View(func(m *fsm.Machine) { _, _ = m.Snapshot().WriteTo(&b) })
-	if epoch != 0 { // no command raises the epoch yet, so change it in the snapshot: see docs/formats.md
+	if epoch != 0 { // no command raises the epoch, so patch the snapshot: see docs/formats.md
 		text := b.Bytes()
 		at, end := len("PHSN\x01\x04east")+3*8, len(text)-8
 		binary.BigEndian.PutUint64(text[at:], epoch)
@@ -140,7 +140,7 @@ func (c *cluster) start(node string, target Target) (*Mirror, *replica) {
 	return c.startAt(node, target, 0)
 }
 
-// startAt does the same with a replica that has applied the entries up to an index, or all for 0.
+// startAt is like start, but the replica has applied only the entries up to upTo, or all if it is 0.
 func (c *cluster) startAt(node string, target Target, upTo int) (*Mirror, *replica) {
 	c.t.Helper()
 	m, r := c.prepare(node, target)
@@ -149,7 +149,7 @@ func (c *cluster) startAt(node string, target Target, upTo int) (*Mirror, *repli
 	return m, r
 }
 
-// prepare makes a mirror that copies nothing yet, and a replica for it that has applied nothing.
+// prepare creates a mirror with no groups, and an empty replica for it.
 func (c *cluster) prepare(node string, target Target) (*Mirror, *replica) {
 	c.t.Helper()
 	m, err := New(Config{

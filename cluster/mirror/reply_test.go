@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestErrorWithinATransaction: one command of a transaction fails with an error for which the client library has a type of its
-// own. The replies behind it still belong to their commands.
+// A command in a transaction fails with an error that go-redis maps to a special type. The following replies
+// must stay matched to their commands.
 func TestErrorWithinATransaction(t *testing.T) {
 	for fault, want := range map[string]error{
 		"ERR wrong": nil, "NOPERM no permissions": errRefused, "OOM command not allowed": errFull, "READONLY a replica": errRefused, "MOVED 1 a:1": errRefused, "LOADING wait": nil,
@@ -20,10 +20,10 @@ func TestErrorWithinATransaction(t *testing.T) {
 		next := cursor{}
 		err := conn.commit(t.Context(), [][]any{{"SET", "a", "1"}, {"SET", "b", "1"}}, next, 0)
 		if !errors.Is(err, errPartly) || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), fault) {
-			t.Errorf("%s: %v", fault, err)
+			t.Errorf("commit with error reply %q = %v, want errPartly wrapping %v", fault, err, want)
 		}
 		if pong, err := conn.redis.Ping(t.Context()).Result(); pong != "PONG" {
-			t.Errorf("%s: afterwards, PING gets %q, %v", fault, pong, err)
+			t.Errorf("PING after %q = %q, %v; want PONG", fault, pong, err)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func dialFake(t *testing.T, fault string) *connection {
 
 func serveFake(c net.Conn, fault string) {
 	r := bufio.NewReader(c)
-	queued := -1 // how many commands a transaction has so far
+	queued := -1 // commands queued in the open transaction, -1 outside one
 	for {
 		args, err := readArgs(r)
 		if err != nil {

@@ -10,9 +10,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestRestartedWriterDoesNotGoBack: a writer was killed and restarted. The cursor still names it,
-// but its replica has applied only a part of the log again. Until it has applied the rest, it must
-// not write old values.
+// After a crash and restart, the cursor still names the writer, but its replica has replayed only part of the
+// log. It must not write old values while it catches up.
 func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -31,7 +30,7 @@ func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 	m, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
 	m.Close()
-	target("HSET", cursorKey+"east", "writer", "a") // a killed node does not remove itself from the cursor
+	target("HSET", cursorKey+"east", "writer", "a") // a killed node does not resign
 
 	m, r = c.prepare("a", Target{Addresses: []string{addr}})
 	r.follow(last / 2)
@@ -40,7 +39,7 @@ func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 	defer cancel()
 	if err := proctest.Until(ctx, func() error {
 		if m.Status()[0].Writer != "a" {
-			return errors.New("the cursor was not looked at")
+			return errors.New("the node has not read the cursor yet")
 		}
 		return nil
 	}); err != nil {
@@ -49,15 +48,14 @@ func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 	for i := last / 2; i <= last; i++ {
 		r.follow(i)
 		if got := target("GET", "n.1").Str; got != fmt.Sprint(last) {
-			t.Fatalf("after entry %d the target is back at %s", i, got)
+			t.Fatalf("after entry %d, the target reverted to %s", i, got)
 		}
 	}
 	c.do(0, "SET", "n.1", "new")
 	expectEqual(t, r, addr, "")
 }
 
-// TestAnotherEpoch: while this node is the writer, the group is restored with an older state and a
-// new epoch.
+// While this node is the writer, the group is restored to an older state with a new epoch.
 func TestAnotherEpoch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

@@ -9,8 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLargeValueTakesLongerThanTakeoverTimeout: a standby node must not take over meanwhile, or no
-// writer would ever finish the value.
+// A standby node must not take over during a slow copy, or no writer would ever finish the value.
 func TestLargeValueTakesLongerThanTakeoverTimeout(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -33,17 +32,16 @@ func TestLargeValueTakesLongerThanTakeoverTimeout(t *testing.T) {
 			t.Fatalf("b has taken over after %v", time.Since(began))
 		}
 		if s := a.Status()[0]; time.Since(began) > takeoverTimeout && target.Exists(t.Context(), "large.1").Val() == 0 && s.LagMs < takeoverTimeout.Milliseconds()/2 {
-			t.Fatalf("while the value is being copied, the status of a is %+v", s)
+			t.Fatalf("status of a during the copy = %+v, want it to show lag", s)
 		}
 		return target.Exists(t.Context(), "large.1").Val() == 1
 	})
 	if took := time.Since(began); took < takeoverTimeout {
-		t.Errorf("the copy took only %v: this test shows nothing", took)
+		t.Errorf("invalid setup: the copy took only %v, less than the takeover timeout", took)
 	}
 }
 
-// TestRateLimitAndTakeoverTimeout: the pause after a transaction may be longer than the takeover
-// timeout.
+// The rate-limit pause after a transaction may exceed the takeover timeout.
 func TestRateLimitAndTakeoverTimeout(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -66,8 +64,8 @@ func TestRateLimitAndTakeoverTimeout(t *testing.T) {
 	})
 }
 
-// TestALostConnectionInAPause: the connection is lost in the pause that the rate limit demands. No
-// sweep follows, because the transaction before the pause was executed.
+// The connection drops during a rate-limit pause. No sweep is needed, because the preceding transaction was
+// executed.
 func TestALostConnectionInAPause(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -78,7 +76,7 @@ func TestALostConnectionInAPause(t *testing.T) {
 	m, r := c.start("a", Target{Addresses: []string{addr}, RateLimit: 10})
 	await(t, "the first comparison", func() bool { s := m.Status()[0]; return s.State == OK && s.Resyncs == 1 })
 	members := []string{"SADD", "set.1"}
-	for i := range 12_000 { // which take 24 commands, and more than two seconds
+	for i := range 12_000 { // 24 commands, which take more than two seconds
 		members = append(members, fmt.Sprint(i))
 	}
 	c.do(0, members...)
@@ -86,8 +84,8 @@ func TestALostConnectionInAPause(t *testing.T) {
 	await(t, "the set", func() bool { return target.Exists(t.Context(), "set.1").Val() == 1 })
 	target.ClientKillByFilter(t.Context(), "TYPE", "normal")
 	await(t, "the lost connection", func() bool { return m.Status()[0].ErrorMs >= 0 })
-	await(t, "the next one", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
+	await(t, "the reconnect", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
 	if s := m.Status()[0]; s.Resyncs != 1 {
-		t.Errorf("there was another sweep: %+v", s)
+		t.Errorf("status = %+v, want exactly one resync", s)
 	}
 }

@@ -10,29 +10,29 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// Status is the state of the copy of one group's keys, as one node sees it.
+// Status is one node's view of the copy of one group's keys.
 type Status struct {
 	Group  string `json:"group"`
-	Node   string `json:"node"`   // the node that reports this
-	Target string `json:"target"` // the address of the target, "" if there is no connection yet
-	Role   Role   `json:"role"`   // what the node does for this copy
+	Node   string `json:"node"`   // the reporting node
+	Target string `json:"target"` // the target's address, "" before the first connection
+	Role   Role   `json:"role"`   // the reporting node's role
 	State  State  `json:"state"`
 	Writer string `json:"writer"` // the writer according to the cursor, "" if there is none
 
-	LagEntries uint64 `json:"lag_entries"` // the number of log entries since the oldest change that the target lacks
-	LagMs      int64  `json:"lag_ms"`      // the greatest of: the age of that change, of the oldest unfinished sweep, and of the replica
-	Waiting    int    `json:"waiting"`     // changed keys that are not copied yet, and keys that the sweeps have not reached
+	LagEntries uint64 `json:"lag_entries"` // log entries since the oldest change not yet copied
+	LagMs      int64  `json:"lag_ms"`      // the maximum of that change's age, the oldest pending sweep's age, and the replica's staleness
+	Waiting    int    `json:"waiting"`     // changed keys not yet copied, plus keys that sweeps have not reached
 
 	Copied   uint64 `json:"copied"`  // keys copied since the node started
-	Deleted  uint64 `json:"deleted"` // keys deleted since then
+	Deleted  uint64 `json:"deleted"` // keys deleted since the node started
 	Commands uint64 `json:"commands"`
-	Resyncs  uint64 `json:"resyncs"` // how many times all sweeps, full or partial, were finished since the node started
+	Resyncs  uint64 `json:"resyncs"` // how often all pending sweeps, full or partial, have finished since the node started
 
-	Error   string `json:"error"`    // the last one
-	ErrorMs int64  `json:"error_ms"` // its age, -1 if there was none
+	Error   string `json:"error"`    // the last error
+	ErrorMs int64  `json:"error_ms"` // the age of the last error, -1 if there was none
 }
 
-// Role is what a node does for the copy of a group.
+// Role is a node's role in copying a group: writer or standby.
 type Role string
 
 // The roles.
@@ -41,22 +41,22 @@ const (
 	Standby Role = "standby" // takes over when the writer fails
 )
 
-// State says whether a copy works, or why it does not.
+// State is the health of a group's copy.
 type State string
 
 // The states.
 const (
 	OK          State = "ok"
 	Resync      State = "resync"      // a sweep is running
-	Stale       State = "stale"       // the replica is not up to date, so changes may be missing that this node does not know
-	Unreachable State = "unreachable" // the target does not answer
-	Incomplete  State = "incomplete"  // the target lacks a database; its keys are not copied
-	Full        State = "full"        // the target has no free memory; keys are still deleted
-	Refused     State = "refused"     // the target does not accept writes, or must not be written to
+	Stale       State = "stale"       // the local replica is stale, so the target may be missing changes that this node has not seen
+	Unreachable State = "unreachable" // the target does not respond
+	Incomplete  State = "incomplete"  // a database is missing from the target; its keys are not copied
+	Full        State = "full"        // the target is out of memory; deletions still go through
+	Refused     State = "refused"     // the target rejects writes or is unsafe to write to
 	Failed      State = "error"       // any other error
 )
 
-// condition is the part of [Status] that the copier stores. The rest is computed by status.
+// condition is the stored part of [Status]. copier.status computes the rest.
 type condition struct {
 	role    Role
 	state   State
@@ -70,12 +70,13 @@ type condition struct {
 	resyncs uint64
 
 	copying int    // changes that step has taken from the list and is copying
-	index   uint64 // the log entry of the first of them
+	index   uint64 // the log index of the first such change
 	clock   int64  // the cluster clock of that entry
 
 	sweeps []sweep // copied from the copier by noteSuccess
 
-	// unattended is when the cursor last moved, while this node's replica is too old to take over.
+	// unattended is the time of the last cursor update. It is set only while the local replica is too old to
+	// take over.
 	unattended time.Time
 }
 
@@ -84,21 +85,21 @@ type Comparison struct {
 	Group    string `json:"group"`
 	Node     string `json:"node"`
 	Running  bool   `json:"running"`
-	Keys     uint64 `json:"keys"`     // about how many there are to compare; in the end how many were compared
+	Keys     uint64 `json:"keys"`     // the estimated total; when finished, the number compared
 	Compared uint64 `json:"compared"` // keys compared so far
 
-	Missing   uint64 `json:"missing"`   // keys that the target lacks
+	Missing   uint64 `json:"missing"`   // keys missing from the target
 	Extra     uint64 `json:"extra"`     // keys that only the target has
-	Different uint64 `json:"different"` // keys with another type or value
-	TTL       uint64 `json:"ttl"`       // keys with the same value, but a time to live that differs by more than a second
+	Different uint64 `json:"different"` // keys with a different type or value
+	TTL       uint64 `json:"ttl"`       // keys with equal values whose TTLs differ by more than a second
 
 	Examples []string `json:"examples"` // some of the keys that differ, at most maxExamples
-	Error    string   `json:"error"`    // why the comparison was given up, "" if it was not
+	Error    string   `json:"error"`    // why the comparison was aborted, "" if it was not
 	TookMs   int64    `json:"took_ms"`
 
-	// Uncovered counts the payloads that the settings leave out. They are not differences.
+	// Uncovered counts the payloads that the settings omit. They do not count as differences.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // at most maxUncovered for each database, with what to do
+	UncoveredExamples []string `json:"uncovered_examples"` // at most maxUncovered per database, each with advice
 }
 
 // Equal reports whether the comparison is finished and has found no difference.
@@ -144,13 +145,15 @@ func (c *copier) status() Status {
 }
 
 const (
-	// heartbeatSlack is the silence of a leader that does not count as lag, so that a copy that has caught up reports 0.
+	// heartbeatSlack is how long the leader may be silent before that counts as lag, so that a caught-up copy
+	// reports 0.
 	heartbeatSlack = time.Second
-	// staleAfter is the age from which a replica is stale. An ordinary election or takeover is over by then.
+	// staleAfter is the age at which a replica counts as stale. A normal election or takeover finishes sooner.
 	staleAfter = takeoverTimeout + beatEvery
 )
 
-// replicaAge returns for how long the group may have had changes that the target lacks and this node does not know, and why.
+// replicaAge returns how long the group may have had changes that neither this node nor the target has seen,
+// and the reason.
 func (c *copier) replicaAge() (age time.Duration, reason string) {
 	c.mu.Lock()
 	unattended := c.condition.unattended
@@ -162,25 +165,25 @@ func (c *copier) replicaAge() (age time.Duration, reason string) {
 	return age, fmt.Sprintf(reason, age.Round(time.Second))
 }
 
-// outage remembers which errors were logged since the target began to fail. The copier tries again
-// every few seconds, and logs each error only once.
+// outage deduplicates log lines while the target is failing. The copier retries every few seconds, but logs
+// each distinct error once.
 type outage struct {
 	logged map[string]bool
 	last   time.Time // the time of the last error
 }
 
 const (
-	// maxLogged is how many different errors are logged in one outage.
+	// maxLogged is the maximum number of distinct errors logged per outage.
 	maxLogged = 10
-	// recoveredAfter is the time without errors after which an outage has ended. It is longer than
-	// takeoverTimeout, because some errors occur only when a node takes over.
+	// recoveredAfter is the error-free time after which an outage is over. It exceeds takeoverTimeout, because
+	// some errors occur only during a takeover.
 	recoveredAfter = takeoverTimeout + maxRetryDelay
 )
 
-// isNew remembers an error, and reports whether it has to be logged.
+// isNew records an error and reports whether to log it.
 func (o *outage) isNew(err error) bool {
 	o.last = time.Now()
-	reason := strings.Map(func(r rune) rune { // numbers such as ports differ each time
+	reason := strings.Map(func(r rune) rune { // ignore digits: port numbers differ on every attempt
 		if r >= '0' && r <= '9' {
 			return -1
 		}
@@ -196,7 +199,7 @@ func (o *outage) isNew(err error) bool {
 	return true
 }
 
-// ended returns true once, when the outage has ended.
+// ended reports whether the outage is over. It returns true only once per outage.
 func (o *outage) ended() bool {
 	if o.logged == nil || time.Since(o.last) < recoveredAfter {
 		return false
@@ -222,9 +225,8 @@ func (c *copier) noteError(err error) {
 	}
 }
 
-// noteMissingDatabase stores and logs that keys are not copied because the target lacks their
-// database. When the target has it at a later connection, a full resync follows: see
-// [Target.choice].
+// noteMissingDatabase records and logs that keys are skipped because their database is missing from the target.
+// If a later connection finds the database, a full resync follows: see [Target.choice].
 func (c *copier) noteMissingDatabase(db int) {
 	if c.incomplete {
 		return
@@ -236,7 +238,7 @@ func (c *copier) noteMissingDatabase(db int) {
 	c.log.Warn("the mirror is incomplete", "error", text)
 }
 
-// noteSuccess stores that the target answers, and logs the end of an outage.
+// noteSuccess records that the target is responding, and logs the end of an outage.
 func (c *copier) noteSuccess(role Role) {
 	state, sweeps := OK, []sweep(nil)
 	switch {
@@ -264,7 +266,7 @@ func (c *copier) responsible() bool {
 	return c.condition.role == Writer || c.condition.writer == ""
 }
 
-// update changes the condition under its lock.
+// update calls f on c.condition with c.mu held.
 func (c *copier) update(f func(*condition)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// logged is a log that can be read while it is written.
+// logged is a log buffer that is safe for concurrent use.
 type logged struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -32,8 +32,7 @@ func (l *logged) count(s string) int {
 	return strings.Count(l.text.String(), s)
 }
 
-// TestAnOutageIsLoggedOnce: the target can be reached each time, and refuses only the writes that
-// follow.
+// Every reconnect succeeds, and only the following takeover is rejected.
 func TestAnOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -51,7 +50,7 @@ func TestAnOutageIsLoggedOnce(t *testing.T) {
 		return n >= 4
 	})
 	if told, over := log.count("cannot write to the mirror's target"), log.count("the mirror works again"); told != 1 || over != 0 {
-		t.Errorf("the outage was logged %d times, and its end %d times:\n%s", told, over, log.text.String())
+		t.Errorf("the outage was logged %d times, and its end %d times, want 1 and 0:\n%s", told, over, log.text.String())
 	}
 	target.Del(t.Context(), "somebodys.key")
 	await(t, "the end of the outage", func() bool { return log.count("the mirror works again") == 1 })
@@ -78,10 +77,10 @@ func closingServer(t *testing.T, talk func(net.Conn)) string {
 	return ln.Addr().String()
 }
 
-// TestErrorsOfTLSAreExplained: only one side uses TLS, or a certificate is missing.
+// Only one side uses TLS, or a client certificate is missing.
 func TestErrorsOfTLSAreExplained(t *testing.T) {
 	t.Parallel()
-	// A Redis that expects TLS closes the connection after other data.
+	// A Redis that expects TLS closes the connection on plaintext.
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) })
 	plain := proctest.RunRedis(t)
 	for _, tt := range []struct {
@@ -95,26 +94,26 @@ func TestErrorsOfTLSAreExplained(t *testing.T) {
 	} {
 		target := Target{Addresses: []string{tt.addr}, TLS: tt.tls}
 		if _, err := target.dial(context.Background(), "k"); err == nil || !strings.HasSuffix(err.Error(), tt.want) {
-			t.Errorf("%v, want %s", err, tt.want)
+			t.Errorf("dial error = %v, want suffix %q", err, tt.want)
 		}
 	}
 }
 
-// TestReasonOfAClosedConnection: the target says why it closes a connection, before it has read a
-// command. The error has that reason.
+// The target sends an error and closes the connection before reading any command. The dial error must include
+// that text.
 func TestReasonOfAClosedConnection(t *testing.T) {
 	t.Parallel()
 	const says = "DENIED Redis is running in protected mode"
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Write([]byte("-" + says + "\r\n")) })
 	target := Target{Addresses: []string{closing}}
-	for range 50 { // the client may be faster or slower than the server
+	for range 50 { // the client races with the server's close
 		if _, err := target.dial(context.Background(), "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
-			t.Fatalf("%v", err)
+			t.Fatalf("dial error = %v, want suffix %q", err, says)
 		}
 	}
 }
 
-// TestASweepCountsAsLag: until the sweep of a new target has ended, the status shows a lag.
+// The status shows lag until the initial sweep of a new target has finished.
 func TestASweepCountsAsLag(t *testing.T) {
 	t.Parallel()
 	const keys = 2000
@@ -130,7 +129,7 @@ func TestASweepCountsAsLag(t *testing.T) {
 		s := m.Status()[0]
 		return s.State == Resync && s.Waiting > 0 && s.Waiting < keys && s.LagEntries == keys && s.LagMs > 0
 	})
-	await(t, "the end", func() bool {
+	await(t, "the copy to catch up", func() bool {
 		s := m.Status()[0]
 		return s.State == OK && s.Waiting == 0 && s.LagEntries == 0 && s.LagMs == 0
 	})

@@ -9,33 +9,31 @@ import (
 	"phonond/fsm"
 )
 
-// page is how many keys are read in one call of [Source.View]. No entry is applied during the call,
-// so it must be short.
+// page is the number of keys read per call of [Source.View]. It is small because View blocks the apply loop.
 const page = 128
 
-// position is a place in the order of changes: a version of the group's state, and the log entry
-// that made it.
+// position is a point in the change history: a state version and the index of the log entry that produced it.
 type position struct{ version, index uint64 }
 
 // positionBefore returns the position just before a change.
 func positionBefore(ch *fsm.Change) position { return position{ch.Version - 1, ch.Index - 1} }
 
-// taken is a change that was removed from the list, with the key's value at that moment.
+// taken is a change taken from the change list, with the key's value at that moment.
 type taken struct {
 	change fsm.Change
 	image  fsm.Image
 	toCopy bool // false if the key must be deleted from the target
 }
 
-// payload returns a key's value and whether it has to be copied. Keys that do not exist, and keys
-// that somebody holds, such as locks, must not be in the target.
+// payload returns a key's value and whether to copy it. Missing keys and held keys, such as locks, must not be
+// in the target.
 func payload(m *fsm.Machine, db int, key string) (i fsm.Image, toCopy bool) {
 	i, ok := m.Image(db, key)
 	return i, ok && copiesValue(key, i)
 }
 
-// step copies up to a page of changes, and does one page of the sweeps. It reports whether more
-// work is due at once.
+// step copies up to a page of changes and runs one page of the pending sweeps. It reports whether more work is
+// ready.
 func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var list []taken
 	var end position
@@ -58,7 +56,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		end = c.endPosition(m)
 	})
 	if newEpoch {
-		c.written = cursor{} // the target has nothing of this epoch: start anew
+		c.written = cursor{} // the target has nothing from this epoch: start over
 		c.resume()
 		return true, nil
 	}
@@ -74,8 +72,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		for _, s := range list[done:] {
 			back = append(back, s.change)
 		}
-		// Drop the old values from which differences are computed: the target may not have them any
-		// more.
+		// Drop the old values that deltas are based on: the target may not have them.
 		c.changes.KeepOldValues(false)
 		c.changes.Return(back)
 		if errors.Is(err, errFull) {
@@ -89,8 +86,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	return len(list) == page, nil
 }
 
-// endPosition returns the position that the copy has reached when all changes that were taken are
-// copied.
+// endPosition returns the position reached once all taken changes are copied.
 func (c *copier) endPosition(m *fsm.Machine) position {
 	if first, ok := c.changes.Oldest(); ok {
 		return positionBefore(&first)
@@ -98,7 +94,7 @@ func (c *copier) endPosition(m *fsm.Machine) position {
 	return position{m.StateVersion(), m.Index()}
 }
 
-// copyAll copies changes, and returns how many of them are in the target for sure.
+// copyAll copies changes and returns how many have certainly reached the target.
 func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done int, err error) {
 	d := newDraft()
 	for n := range list {
@@ -133,23 +129,23 @@ func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done 
 	return len(list), nil
 }
 
-// advance commits a draft, and then sets c.reached to the position that the copy has reached with
-// it. The cursor gets this position only with the next transaction: a single command of a
-// transaction can fail, while the others are executed and the cursor is updated.
+// advance commits a batch and then sets c.reached to the given position. The cursor receives that position only
+// with the next transaction, because one command of a transaction can fail while the others, including the
+// cursor update, succeed.
 func (c *copier) advance(ctx context.Context, d *draft, to position) error {
 	err := c.commit(ctx, d)
-	// An empty draft has nothing left to send, even after an error. For example, commit may have
-	// executed the transaction and failed in the pause for the rate limit.
+	// An empty batch has nothing left to send, even after an error: commit may have executed the transaction
+	// and then failed in the rate-limit pause.
 	if err == nil || d.empty() {
 		c.reached = to
 	}
 	return err
 }
 
-// freeMemory is called when the target has no free memory. It deletes the keys that the target must
-// no longer have. Changes that need more than a deletion stay in the list.
+// freeMemory applies pending deletions to a target that is out of memory. All other changes stay in the change
+// list.
 func (c *copier) freeMemory(ctx context.Context) error {
-	// Update the cursor first: otherwise a standby node would take this one for dead and take over.
+	// Update the cursor first, or a standby node would consider this one dead and take over.
 	err := c.deleteByScript(ctx, nil)
 	var rest [][]fsm.Change
 	for left := c.changes.Len(); left > 0 && err == nil; left -= page {

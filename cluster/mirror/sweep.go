@@ -9,29 +9,29 @@ import (
 	"phonond/fsm"
 )
 
-// sweep makes a database of the target equal to the cluster's where the list of changes is not
-// enough. The writer does one page of it after each batch of changes.
+// sweep reconciles one target database with the cluster when the change list is insufficient. The writer runs
+// one page of it after each batch of changes.
 type sweep struct {
 	db           int
-	from         position // the position of the cursor until the sweep is done
+	from         position // the cursor stays at this position until the sweep is done
 	newerThan    uint64   // only keys with a newer version are sent; 0 for all
-	withDeadline bool     // only keys with a deadline are sent: the target may have deleted them too early, because of a wrong offset
-	readFrom     uint64   // where the next page of the cluster's keys begins
-	read         int      // keys on the pages so far, whether they were sent or not
+	withDeadline bool     // send only keys with a TTL, which the target may have expired early because of a wrong offset
+	readFrom     uint64   // the scan position in the cluster's keys
+	read         int      // keys scanned so far, whether sent or not
 	began        time.Time
-	// findExtra is true while the target may have keys that it should not have. scanFrom is the
-	// cursor of the SCAN that looks for them.
+	// findExtra is true while the target may hold keys that it should not. scanFrom is the SCAN cursor of the
+	// search for them.
 	findExtra bool
 	scanFrom  string
 }
 
-// resume finds out what the target lacks. It is called each time this node begins to copy, also
-// after an error, and when the group has a new epoch.
+// resume determines what the target is missing. It is called whenever this node starts copying, including after
+// an error, and when the group's epoch changes.
 func (c *copier) resume() {
 	at, life := c.conn.cursor, c.replicaLife()
-	if at == c.written && at.choice == c.conn.choice && life == c.life { // nobody else has written to the target, and the settings are the same
+	if at == c.written && at.choice == c.conn.choice && life == c.life { // no other node has written, and the settings are unchanged
 		for _, s := range c.sweeps {
-			s.scanFrom = "0" // the server may have restarted, which makes its SCAN cursors invalid
+			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
 		}
 		c.changes.KeepOldValues(len(c.sweeps) == 0)
 		return
@@ -51,9 +51,8 @@ func (c *copier) resume() {
 	})
 }
 
-// findGaps adds sweeps for changes that are missing from the list. It also does so if the offset
-// between unix time and cluster clock has changed, because the deadlines in the target are wrong
-// then.
+// findGaps adds sweeps for changes missing from the change list. It also adds them when the offset between Unix
+// time and the cluster clock has changed, which invalidates the expiry times in the target.
 func (c *copier) findGaps(m *fsm.Machine) {
 	if known := c.changes.Since(); known > c.reached.version {
 		since := c.reached.version
@@ -74,11 +73,11 @@ func (c *copier) findGaps(m *fsm.Machine) {
 	}
 }
 
-// maxDrift is how wrong the deadlines in the target may be, in ms, before they are sent again.
+// maxDrift is how far the target's expiry times may drift before they are resent, in ms.
 const maxDrift = 300
 
-// startResync adds a full sweep of every database. The cursor goes back to version 0, so that the
-// next writer starts again if this one does not finish.
+// startResync adds a full sweep of every database. It resets the cursor to version 0, so that the next writer
+// starts over if this one does not finish.
 func (c *copier) startResync() {
 	c.sweeps, c.reached = nil, position{version: c.changes.Since()}
 	for db := range fsm.Databases {
@@ -86,9 +85,8 @@ func (c *copier) startResync() {
 	}
 }
 
-// addSweep adds a sweep, or merges it into an earlier one of the same database. An earlier sweep
-// that has sent a page of keys, or is in the middle of its SCAN, stays as it is: it would not go
-// back to the keys that it has passed.
+// addSweep adds a sweep, or merges it into a pending sweep of the same database. It does not merge into one
+// that has sent a page or is in the middle of its SCAN, which would not revisit the keys it has passed.
 func (c *copier) addSweep(s sweep) {
 	if _, ok := c.mirror.cfg.Target.database(s.db); !ok {
 		return
@@ -104,8 +102,7 @@ func (c *copier) addSweep(s sweep) {
 	c.sweeps = append(c.sweeps, &s)
 }
 
-// sweep does one page of the sweeps. Deletions come first, because they may make room for the other
-// keys.
+// sweep runs one page of the pending sweeps. Deletions come first, because they may free memory for other keys.
 func (c *copier) sweep(ctx context.Context) error {
 	for _, s := range c.sweeps {
 		if s.findExtra {
@@ -127,7 +124,7 @@ func (c *copier) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sendPage sends a page of the cluster's keys, and returns where the next one begins, 0 at the end.
+// sendPage sends a page of the cluster's keys and returns the next scan position, or 0 at the end.
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
 	var list []item
 	c.source.View(func(m *fsm.Machine) {
@@ -155,8 +152,8 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	return next, err
 }
 
-// deleteExtra deletes keys from the target that the cluster does not have, or that must not be
-// copied. It does one page of the SCAN.
+// deleteExtra scans one page of the target's keys, and deletes those that the cluster does not have or that
+// must not be copied.
 func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	to, _ := c.database(s.db)
 	keys, next, err := c.scan(ctx, c.conn, to, s.scanFrom)
@@ -184,8 +181,8 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	return nil
 }
 
-// scan returns a page of the target's keys that match the filter, without the prefix. from and next
-// are cursors of SCAN; next is "0" at the end.
+// scan returns one page of the target's keys that match the filter, without the prefix. from and next are SCAN
+// cursors; next is "0" at the end.
 func (c *copier) scan(ctx context.Context, conn *connection, db int, from string) (keys []string, next string, err error) {
 	if slices.Contains(conn.missingDBs, db) {
 		return nil, "0", nil

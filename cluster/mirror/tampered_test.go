@@ -7,8 +7,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// makeLarge makes the hash large.1. It is so large that only the difference is sent when a field
-// changes.
+// makeLarge creates the hash large.1, which is large enough that changes to it are sent as deltas.
 func (c *cluster) makeLarge() {
 	args := []string{"HSET", "large.1"}
 	for i := range 2000 {
@@ -17,9 +16,8 @@ func (c *cluster) makeLarge() {
 	c.do(0, args...)
 }
 
-// TestValueThatSomebodyChanged: somebody has replaced or deleted a value in the target, so a
-// difference cannot be applied to it. The target reports that after it has executed the rest of the
-// transaction.
+// Another client replaces or deletes a value in the target, so a delta cannot be applied. The target reports
+// the error only after executing the rest of the transaction.
 func TestValueThatSomebodyChanged(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -27,7 +25,7 @@ func TestValueThatSomebodyChanged(t *testing.T) {
 	c.makeLarge()
 	m, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
-	await(t, "the end", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
+	await(t, "the copy to catch up", func() bool { s := m.Status()[0]; return s.State == OK && s.Waiting == 0 })
 
 	for _, tampering := range [][]string{{"SET", "large.1", "somebody's"}, {"DEL", "large.1"}} {
 		if _, err := proctest.Call(addr, tampering...); err != nil {
@@ -38,8 +36,7 @@ func TestValueThatSomebodyChanged(t *testing.T) {
 	}
 }
 
-// TestValueThatSomebodyChangedBeforeACrash: the writer fails before it receives the error, so the
-// next writer has to send the value again.
+// The writer crashes before it sees the failed delta, so the next writer must resend the value.
 func TestValueThatSomebodyChangedBeforeACrash(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -48,7 +45,7 @@ func TestValueThatSomebodyChangedBeforeACrash(t *testing.T) {
 	c.makeLarge()
 	a, ra := c.start("a", Target{Addresses: []string{gate.addr()}})
 	expectEqual(t, ra, addr, "")
-	await(t, "the end", func() bool { s := a.Status()[0]; return s.State == OK && s.Waiting == 0 })
+	await(t, "the copy to catch up", func() bool { s := a.Status()[0]; return s.State == OK && s.Waiting == 0 })
 	b, rb := c.start("b", Target{Addresses: []string{addr}})
 	await(t, "the other node", func() bool { return b.Status()[0].Writer == "a" })
 	if _, err := proctest.Call(addr, "DEL", "large.1"); err != nil {
@@ -59,6 +56,6 @@ func TestValueThatSomebodyChangedBeforeACrash(t *testing.T) {
 	c.do(0, "HINCRBY", "large.1", "field7", "1")
 	rb.follow(0)
 	ra.follow(0)
-	receive(t, "the difference, which begins with RENAME", sent)
+	receive(t, "the delta, which starts with RENAME", sent)
 	expectEqual(t, rb, addr, "")
 }

@@ -19,13 +19,12 @@ import (
 )
 
 var (
-	tortureFor  = flag.Duration("torture", 4*time.Second, "how long TestTorture goes on with new seeds")
+	tortureFor  = flag.Duration("torture", 4*time.Second, "how long TestTorture keeps trying new seeds")
 	tortureSeed = flag.Uint64("seed", 1, "the first seed of TestTorture")
 )
 
-// TestTorture has three nodes copy to one Redis. Their replicas are at different entries of the
-// log, and nodes and Redis fail in many ways. No key in the target may ever go back to an older
-// value, and in the end the target must be equal to the cluster.
+// Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
+// in the target may ever revert to an older value, and the target must converge in the end.
 func TestTorture(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
@@ -36,7 +35,7 @@ func TestTorture(t *testing.T) {
 	}
 }
 
-// torture is a run with one seed.
+// torture is one stress test run with one seed.
 type torture struct {
 	*rand.Rand
 	t       *testing.T
@@ -48,16 +47,16 @@ type torture struct {
 	nodes   []*tortured
 	lead    *replica // has applied all entries
 	watcher *watcher
-	load    int // the largest number of commands at once
+	load    int // maximum commands per iteration
 }
 
-// tortured is a node of the test.
+// tortured is a node under test.
 type tortured struct {
 	name    string
 	gate    *gate
 	mirror  *Mirror
 	replica *replica
-	speed   int // the largest number of entries that it applies at once
+	speed   int // maximum entries applied per iteration
 }
 
 func newTorture(t *testing.T, seed uint64) *torture {
@@ -110,7 +109,7 @@ func (r *torture) run() {
 				n.replica.follow(min(len(r.cluster.entries), int(n.replica.index())+1+r.IntN(n.speed)))
 			}
 		}
-		for r.IntN(5) == 0 { // often several faults at once
+		for r.IntN(5) == 0 { // often several faults in a row
 			r.fail()
 		}
 	}
@@ -125,7 +124,7 @@ func (r *torture) duration(most time.Duration) time.Duration {
 // countersDB is the database of the watched keys. No command moves or empties it.
 const countersDB = 5
 
-// many is the number of keys that hardly change. A sweep needs several pages for them.
+// many is the number of rarely changing keys, enough for a sweep to take several pages.
 const many = 1500
 
 // write adds a command to the log.
@@ -149,7 +148,7 @@ func (r *torture) write() {
 	}
 }
 
-// fail causes a fault, or ends one.
+// fail injects or heals a random fault.
 func (r *torture) fail() {
 	n := r.nodes[r.IntN(len(r.nodes))]
 	what := ""
@@ -158,7 +157,7 @@ func (r *torture) fail() {
 		r.load = r.IntN(2) * 20
 		what = fmt.Sprint("up to ", r.load, " commands at once")
 	case 0, 1:
-		what = n.name + " is cut off, its packets come later"
+		what = n.name + " is partitioned, its packets are delayed"
 		n.gate.set(true)
 	case 2, 3, 4:
 		what = n.name + " is connected"
@@ -173,7 +172,7 @@ func (r *torture) fail() {
 		what = n.name + " gets a snapshot"
 		n.replica.install(r.lead)
 	case 8:
-		what = n.name + " is killed and started anew"
+		what = n.name + " is killed and restarted"
 		n.gate.set(true)
 		n.mirror.Close()
 		n.gate.set(false)
@@ -216,11 +215,11 @@ func (r *torture) restart() {
 	}
 }
 
-// heal ends all faults.
+// heal heals all faults.
 func (r *torture) heal() {
 	r.t.Log(time.Now().Format("05.000"), "quiet")
 	r.target.ConfigSet(r.ctx, "maxmemory", "0")
-	r.cluster.do(0, "DEL", "no.key") // another entry, with the clock of the last leader
+	r.cluster.do(0, "DEL", "no.key") // append an entry with the last leader's clock
 	for _, n := range r.nodes {
 		n.gate.set(false)
 		n.replica.follow(0)
@@ -266,7 +265,7 @@ func watch(t *testing.T, addr string) *watcher {
 	return w
 }
 
-// replaced calls f, which gives the target older data, and forgets the values seen before.
+// replaced calls f, which rolls the target back, and forgets the values seen so far.
 func (w *watcher) replaced(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestTheManualsUserIsEnough creates the user with the ACL SETUSER of docs/mirror.md. As that
-// user the mirror sends every kind of command that it uses.
+// Creates the user with the ACL SETUSER command from docs/mirror.md, and makes the mirror send every kind of
+// command it uses.
 func TestTheManualsUserIsEnough(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../../docs/mirror.md")
@@ -47,7 +47,7 @@ func TestTheManualsUserIsEnough(t *testing.T) {
 	}
 	c.do(1, "SET", "large.1", strings.Repeat("x", 3*startByteLimit))
 	expectEqual(t, r, addr, "live:")
-	for _, command := range []string{ // sent as differences where that is shorter
+	for _, command := range []string{ // sent as deltas where that is shorter
 		"APPEND s.1 g", "SETRANGE s.1 2 z", "HDEL h.1 a", "HSET h.1 b 3", "LPOP l.1", "LPUSH l.1 x y", "LSET l.1 1 e", "SREM s.2 a",
 		"ZREM z.1 a", "XADD x.1 5 c d", "XTRIM x.1 MAXLEN 4", "XDEL x.1 4", "XACK x.1 g 2", "ZADD z.1 5 b", "PERSIST s.3", "DEL gone.1",
 	} {
@@ -62,7 +62,7 @@ func TestTheManualsUserIsEnough(t *testing.T) {
 	m.Verify()
 	await(t, "the comparison", func() bool { v := m.Verified(); return len(v) == 1 && !v[0].Running })
 	if v := m.Verified()[0]; !v.Equal() {
-		t.Errorf("the result of the comparison is %+v", v)
+		t.Errorf("comparison = %+v, want no differences", v)
 	}
 
 	ctx, end := context.WithTimeout(t.Context(), testTimeout)
@@ -73,9 +73,9 @@ func TestTheManualsUserIsEnough(t *testing.T) {
 	}
 	defer conn.close()
 	if err := conn.deleteByScript(ctx, 1, []any{"live:large.1"}, cursor{cluster: "c1"}); err != nil {
-		t.Errorf("the script for a full Redis: %v", err)
+		t.Errorf("deleteByScript: %v", err)
 	}
 	if admin.Exists(ctx, "live:other").Val() != 1 {
-		t.Error("the script has not moved the cursor")
+		t.Error("deleteByScript did not write the cursor")
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Verify starts comparing the target with the cluster, key by key. It does so for the groups whose
-// writer is this node, and for those without a writer. If a comparison is running already, it goes
-// on. Nothing in the target is changed. [Mirror.Verified] returns the results.
+// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
+// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
+// the results.
 func (m *Mirror) Verify() {
 	for _, c := range m.all() {
 		mine := c.responsible()
@@ -43,22 +43,22 @@ func (m *Mirror) Verified() (list []Comparison) {
 	return list
 }
 
-// The limits of a comparison.
+// Comparison limits.
 const (
 	maxExamples  = 20
-	verifyBytes  = 4 << 20          // the size of the values that are read at once
-	verifyRounds = 5                // how many times keys that keep changing are compared again
+	verifyBytes  = 4 << 20          // maximum size of the values read per pipeline
+	verifyRounds = 5                // how often keys that keep changing are rechecked
 	catchUpTime  = 30 * time.Second // how long a comparison waits for the copy to catch up
 )
 
 // verifier compares the target with the keys of one group.
 type verifier struct {
 	*copier
-	conn *connection // separate from copier.conn, over which the copier writes at the same time
+	conn *connection // separate from copier.conn, which the copier uses concurrently
 }
 
-// verify compares all keys. Those that differ are suspects: their last change may not have been copied yet. So they are
-// compared again when the copy has had time to catch up.
+// verify compares all keys. A key that differs is only a suspect, because its last change may still be in
+// flight. Suspects are rechecked once the copy has caught up.
 func (c *copier) verify(ctx context.Context) {
 	began := time.Now()
 	err := c.verifyAll(ctx)
@@ -70,7 +70,7 @@ func (c *copier) verify(ctx context.Context) {
 	})
 }
 
-// updateComparison changes the result under its lock.
+// updateComparison calls f on c.comparison with c.mu held.
 func (c *copier) updateComparison(f func(*Comparison)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +78,7 @@ func (c *copier) updateComparison(f func(*Comparison)) {
 }
 
 func (c *copier) verifyAll(ctx context.Context) error {
-	if age, reason := c.replicaAge(); age >= staleAfter { // a target that equals this replica may differ from the cluster
+	if age, reason := c.replicaAge(); age >= staleAfter { // matching a stale replica would prove nothing
 		return errors.New(reason)
 	}
 	conn, err := c.mirror.target().dial(ctx, c.cursorKey())
@@ -180,9 +180,9 @@ func (v *verifier) catchUp(ctx context.Context) error {
 			}
 		}
 		if time.Since(began) > catchUpTime {
-			return fmt.Errorf("the copy does not catch up with the cluster: see \"phononctl mirror status\"")
+			return fmt.Errorf("timed out waiting for the mirror to catch up: see \"phononctl mirror status\"")
 		}
-		select { // not copier.wait: it also receives from woken, but that signal is for the copier
+		select { // not copier.wait, which would consume the copier's wake-up signal
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(beatEvery / 4):
@@ -190,7 +190,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 	}
 }
 
-// resyncDue reports whether a move or a recovery has ended that the cursor does not cover yet.
+// resyncDue reports whether a migration or recovery has finished that the cursor does not reflect yet.
 func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
 	if v.mirror.cfg.Layout.Moving() {
 		return false, nil

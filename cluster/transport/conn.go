@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// conn is a connection that the Mux knows until it is closed.
+// conn is a connection that the Mux tracks until it is closed.
 type conn struct {
-	net.Conn          // for the service: raw itself, or TLS over raw
-	raw      net.Conn // the network's connection
+	net.Conn          // what the service uses: raw, or TLS over raw
+	raw      net.Conn // the underlying network connection
 	mux      *Mux
 	peer     Preamble  // for accepted connections
-	counted  bool      // in mux.peers
+	counted  bool      // whether it is counted in mux.peers
 	listener *listener // the listener that accepted it; nil for dialled connections
 
 	closing  sync.Once
@@ -42,8 +42,8 @@ func (m *Mux) forget(c *conn) {
 	}
 }
 
-// Peer returns the preamble of an accepted connection: who opened it, and for what. c may be a wrapper
-// with a method NetConn. With TLS, the certificate has proved the node and its region.
+// Peer returns the preamble of an accepted connection, which identifies the dialler and the service. c may be a
+// wrapper with a NetConn method. With TLS, the node id and region are authenticated by the certificate.
 func Peer(c net.Conn) (Preamble, bool) {
 	for {
 		switch known := c.(type) {
@@ -57,9 +57,9 @@ func Peer(c net.Conn) (Preamble, bool) {
 	}
 }
 
-// Handle registers a service, with the group if the service has groups, and returns the listener for
-// its connections. Closing the listener unregisters the service and closes its accepted connections. It
-// is a programming error to register a service twice, so that panics.
+// Handle registers a service, for a group if the service is per group, and returns its listener. Closing the
+// listener unregisters the service and closes its accepted connections. Handle panics if the service is already
+// registered.
 func (m *Mux) Handle(s Service, group string) net.Listener {
 	if s == Raft {
 		return m.HandleReplica(group, m.cfg.Self.Node)
@@ -67,8 +67,8 @@ func (m *Mux) Handle(s Service, group string) net.Listener {
 	return m.handle(service{s, group, ""})
 }
 
-// HandleReplica does the same for a replica of a group, whose name need not be that of the node.
-// Connections for another replica are refused, also for one that this node had before.
+// HandleReplica is like Handle for Raft, for a replica whose name may differ from the node id. Connections for
+// any other replica are rejected, including this node's former replicas.
 func (m *Mux) HandleReplica(group, name string) net.Listener {
 	return m.handle(service{Raft, group, name})
 }
@@ -89,13 +89,13 @@ func (m *Mux) handle(key service) net.Listener {
 		return l
 	}
 	if m.services[l.key] != nil {
-		panic(fmt.Sprintf("mux: %v is registered already", l.key))
+		panic(fmt.Sprintf("transport: %v is registered already", l.key))
 	}
 	m.services[l.key] = l
 	return l
 }
 
-// listener gets the accepted connections of one service.
+// listener receives the accepted connections of one service.
 type listener struct {
 	mux   *Mux
 	key   service
@@ -117,7 +117,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// deliver passes c to Accept. It closes c if no call of Accept takes it before the deadline.
+// deliver hands c to Accept, or closes c if it is not accepted before the deadline.
 func (l *listener) deliver(c *conn, deadline time.Time) {
 	l.mu.Lock()
 	if l.closed {
@@ -136,7 +136,7 @@ func (l *listener) deliver(c *conn, deadline time.Time) {
 		return
 	case <-l.done:
 	case <-late.C:
-		l.mux.cfg.Log.Warn("connection closed: its service does not take it", "service", l.key, "node", c.peer.From)
+		l.mux.cfg.Log.Warn("connection closed: its service did not accept it in time", "service", l.key, "node", c.peer.From)
 	}
 	c.Close()
 }
@@ -166,7 +166,7 @@ func (l *listener) Close() error {
 	delete(l.mux.services, l.key)
 	l.mux.mu.Unlock()
 	for _, c := range conns {
-		c.raw.Close() // close the raw connection: closing TLS would wait for a peer that does not read
+		c.raw.Close() // closing TLS first would block on a peer that does not read
 		c.Close()
 	}
 	return nil

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Delay returns n with latency, so that a development cluster on one machine behaves like several
-// regions. Bytes in each direction of a dialled connection arrive after oneWay(addr), and dialling
-// takes a round trip. Accepted connections are not delayed, because their other end was dialled.
+// Delay wraps n with artificial latency, so that a development cluster on one machine behaves like several
+// regions. A dialled connection is delayed by oneWay(addr) in each direction, and dialling takes a round trip.
+// Accepted connections are not wrapped, because the dialler already adds the delay.
 func Delay(n Network, oneWay func(addr string) time.Duration) Network {
 	return delayNetwork{n, oneWay}
 }
@@ -39,7 +39,7 @@ func (n delayNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return delayed{near, conn}, nil
 }
 
-// delayed is the near end of a connection, with the addresses of the real one.
+// delayed is the caller's end of a delayed connection. It reports the real connection's addresses.
 type delayed struct {
 	net.Conn
 	real net.Conn
@@ -48,26 +48,27 @@ type delayed struct {
 func (d delayed) LocalAddr() net.Addr  { return d.real.LocalAddr() }
 func (d delayed) RemoteAddr() net.Addr { return d.real.RemoteAddr() }
 
-// parcel has bytes on their way, and when they arrive.
+// parcel is a chunk of data in flight, with its arrival time.
 type parcel struct {
 	at    time.Time
 	bytes []byte
 }
 
-// In each direction, a connection has up to maxParcels on their way, of parcelBytes at the most: enough for 28 MB/s at 150 ms each way.
+// Each direction has up to maxParcels chunks of parcelBytes in flight: enough for 28 MB/s at 150 ms one-way
+// latency.
 const (
 	maxParcels  = 64
 	parcelBytes = 64 << 10
 )
 
-// carry copies bytes from one connection to the other, where they arrive after delay. So does the end.
+// carry copies from one connection to the other, delaying both data and EOF by delay.
 func carry(from, to net.Conn, delay time.Duration) {
 	way := make(chan parcel, maxParcels)
 	go func() {
 		defer to.Close()
 		for p := range way {
 			time.Sleep(time.Until(p.at))
-			if len(p.bytes) == 0 { // net.Pipe would wait for a reader
+			if len(p.bytes) == 0 { // an empty write to a net.Pipe would block until the next read
 				continue
 			}
 			if _, err := to.Write(p.bytes); err != nil {

@@ -15,7 +15,7 @@ import (
 
 func TestDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(time.Minute) // until the ends of the connections have arrived
+		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")
 		defer ln.Close()
@@ -58,14 +58,14 @@ func TestDelay(t *testing.T) {
 		if _, err := io.ReadAll(other); err != nil {
 			t.Fatal(err)
 		}
-		took(35*time.Millisecond, "the end")
+		took(35*time.Millisecond, "EOF")
 		other.Close()
 	})
 }
 
 func TestDelayedEndArrivesOnBothSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(time.Minute) // until the ends of the connections have arrived
+		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")
 		defer ln.Close()
@@ -85,7 +85,7 @@ func TestDelayedEndArrivesOnBothSides(t *testing.T) {
 				from.Close()
 			}()
 			if got, err := io.ReadAll(to); string(got) != "last words" || err != nil {
-				t.Fatalf("%s closed: %q, %v", first, got, err)
+				t.Fatalf("%s closed: read %q, %v; want all data", first, got, err)
 			}
 			to.Close()
 		}

@@ -11,10 +11,10 @@ import (
 	"phonond/cluster/placement"
 )
 
-// ErrNoAddress is returned if no address of the node is known.
-var ErrNoAddress = errors.New("mux: the node's address is not known")
+// ErrNoAddress is returned by DialNode if the node's address is unknown.
+var ErrNoAddress = errors.New("transport: node address unknown")
 
-// Plain reports whether connections are not encrypted.
+// Plain reports whether connections are unencrypted.
 func (m *Mux) Plain() bool { return m.security.Load() == nil }
 
 // DialNode is [Mux.Dial] with the last known address of a node. For Raft, node is the name of a replica.
@@ -27,12 +27,11 @@ func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string
 	return nil, fmt.Errorf("dial %s: %w", node, ErrNoAddress)
 }
 
-// Dial opens a connection for a service to the node with the id to at addr. group and epoch are for
-// services that have groups. to may be empty for Hello, and then any node may answer.
+// Dial connects to service s on node to at addr. group and epoch apply to per-group services. For Hello, to may
+// be empty, which matches any node.
 //
-// Dial returns when the other node has accepted the connection. If that node refuses it, the error is a
-// *Refusal. After any other error it is unknown whether the node is up. In both cases nothing was sent
-// to the service.
+// Dial returns once the peer has accepted the connection. If the peer rejects it, the error is a *Refusal;
+// after any other error, the peer may or may not be up. Either way, nothing was sent to the service.
 //
 // The caller should close the connection; otherwise it is closed with the Mux.
 func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string, epoch uint64) (net.Conn, error) {
@@ -86,14 +85,13 @@ func (m *Mux) keep(raw net.Conn) bool {
 	return true
 }
 
-// introduce does the dialler's part of the handshake. It ends with ctx, or when the time for handshakes
-// is over.
+// introduce performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake.
 func (m *Mux) introduce(ctx context.Context, c *conn, p Preamble) error {
 	ctx, cancel := context.WithTimeout(ctx, m.limits.Handshake)
 	defer cancel()
 	interrupt := context.AfterFunc(ctx, func() { _ = c.raw.SetDeadline(time.Unix(1, 0)) })
 	err := m.exchange(ctx, c, p)
-	if !interrupt() { // the deadline caused any error of the exchange
+	if !interrupt() { // ctx expired, which explains any error from exchange
 		return ctx.Err()
 	}
 	return err
@@ -111,7 +109,7 @@ func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 			return err
 		}
 		if id.ClusterName != m.cfg.Self.ClusterName || p.To != "" && id.Node != placement.ReplicaNode(p.To) {
-			return fmt.Errorf("%w: the certificate there is that of %s", ErrIdentity, id.URI())
+			return fmt.Errorf("%w: the peer's certificate is for %s", ErrIdentity, id.URI())
 		}
 	}
 	if _, err := c.Conn.Write(p.append(nil)); err != nil {

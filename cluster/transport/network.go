@@ -10,16 +10,16 @@ import (
 type Network interface {
 	// Listen opens a listener at addr, "host:port". With port 0, it picks a port.
 	Listen(addr string) (net.Listener, error)
-	// Dial connects to addr. It gives up when ctx ends.
+	// Dial connects to addr, or fails when ctx is done.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP returns the real network. Its connections send small writes immediately. They fail after about
-// half a minute without any sign of the other machine.
+// TCP returns the real network. Its connections use TCP_NODELAY, and fail about 30 seconds after the peer goes
+// silent.
 func TCP() Network { return tcp{} }
 
-// keepAlive probes a silent connection after 15 s, then every 5 s, and closes it after three probes
-// without an answer. Without this, the loss of a machine's power would go unnoticed.
+// keepAlive probes an idle connection after 15 s and then every 5 s, and closes it after three unanswered
+// probes. Without it, a peer that loses power would go unnoticed.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 type tcp struct{}

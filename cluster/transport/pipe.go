@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// PipeListener is a [net.Listener] for connections from within the process.
+// PipeListener is a [net.Listener] for in-process connections.
 type PipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}

@@ -10,25 +10,25 @@ import (
 	"phonond/cluster/placement"
 )
 
-// ClusterID identifies a cluster. It is chosen at random when the cluster is made. Zero means that a
-// node has no cluster yet.
+// ClusterID identifies a cluster. It is chosen at random when the cluster is created. Zero means that the node
+// has not joined a cluster.
 type ClusterID [16]byte
 
-// IsZero reports whether the node has no cluster yet.
+// IsZero reports whether id is unset.
 func (id ClusterID) IsZero() bool { return id == ClusterID{} }
 
 func (id ClusterID) String() string { return hex.EncodeToString(id[:]) }
 
-// Service is what a connection is for.
+// Service identifies the protocol that a connection carries.
 type Service byte
 
 const (
 	// Raft carries one group's Raft messages.
 	Raft Service = 1 + iota
-	// Link carries commands that one node forwards to another.
+	// Link carries forwarded commands and other RPCs between nodes.
 	Link
-	// Hello carries the messages of nodes that may not have a cluster yet. So the cluster id may be
-	// zero at either end, and the dialler need not know the other node's id.
+	// Hello carries messages between nodes that may not have joined a cluster yet. The cluster id may be zero
+	// at either end, and the dialler need not know the peer's node id.
 	Hello
 )
 
@@ -59,8 +59,8 @@ type Preamble struct {
 	Group   string // empty if the service has no groups
 	From    string // the dialler's node id
 	Region  string // the dialler's region
-	// To is the id of the node that should answer, or for Raft the name of its replica. It may be empty
-	// only for Hello, if any node may answer.
+	// To is the id of the destination node or, for Raft, its replica name. Only Hello may leave it empty, which
+	// matches any node.
 	To string
 }
 
@@ -70,17 +70,16 @@ const (
 	preambleHead    = len(preambleMagic) + 1 + 1 + 16 + 8
 )
 
-// MaxName is the highest length of a node id, region, group or cluster name, in bytes.
+// MaxName is the maximum length of a node id, region, group or cluster name, in bytes.
 const MaxName = 64
 
-// maxReplica is the highest length of the name of a replica: a node id, a mark and a number.
+// maxReplica is the maximum length of a replica name: a node id, a separator and a number.
 const maxReplica = MaxName + 21
 
 var errPreamble = errors.New("not a phonond preamble")
 
-// ValidName reports whether s can be a node id, region, group or cluster name: 1 to MaxName letters,
-// digits, dots, dashes and underscores. Such names can stand in a certificate's URI, a file name and a
-// log line.
+// ValidName reports whether s is a valid node id, region, group or cluster name: 1 to MaxName letters, digits,
+// dots, dashes and underscores. Such names are safe in certificate URIs, file names and log lines.
 func ValidName(s string) bool {
 	if s == "" || len(s) > MaxName || s == "." || s == ".." {
 		return false
@@ -93,17 +92,17 @@ func ValidName(s string) bool {
 	return true
 }
 
-// check returns an error for fields that no node would send.
+// check validates the preamble's fields.
 func (p *Preamble) check() error {
 	switch {
 	case p.Service < Raft || p.Service > Hello:
 		return fmt.Errorf("%w: %v is unknown", errPreamble, p.Service)
 	case !ValidName(p.From) || !ValidName(p.Region):
-		return fmt.Errorf("%w: the caller does not say who and where it is", errPreamble)
+		return fmt.Errorf("%w: missing or invalid node id or region of the caller", errPreamble)
 	case p.Group != "" && !ValidName(p.Group) || p.To != "" && !ValidName(placement.ReplicaNode(p.To)) || p.Service != Raft && placement.ReplicaNode(p.To) != p.To:
-		return fmt.Errorf("%w: a name is not well formed", errPreamble)
+		return fmt.Errorf("%w: invalid group or destination name", errPreamble)
 	case p.To == "" && p.Service != Hello:
-		return fmt.Errorf("%w: %v needs the id of the node that it is for", errPreamble, p.Service)
+		return fmt.Errorf("%w: %v requires a destination node id", errPreamble, p.Service)
 	}
 	return nil
 }
@@ -120,14 +119,13 @@ func (p *Preamble) append(b []byte) []byte {
 	return b
 }
 
-// readPreamble reads one preamble and nothing after it. For a malformed preamble it returns an error
-// that wraps errPreamble, after reading no more than a preamble can have. Other errors come from the
-// reader.
+// readPreamble reads exactly one preamble. If it is malformed, the error wraps errPreamble, and at most the
+// maximum preamble size was consumed. Other errors come from the reader.
 func readPreamble(r io.Reader) (Preamble, error) {
 	var p Preamble
 	var head [preambleHead]byte
-	// Check the magic first, so that another protocol is refused even if its first message is shorter
-	// than a preamble.
+	// Check the magic first, so that another protocol is rejected even if its first message is shorter than a
+	// preamble.
 	magic, rest := head[:len(preambleMagic)], head[len(preambleMagic):]
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return p, err
@@ -151,7 +149,7 @@ func readPreamble(r io.Reader) (Preamble, error) {
 		}
 		n := int(name[0])
 		if n > maxReplica {
-			return p, fmt.Errorf("%w: a name of %d bytes", errPreamble, n)
+			return p, fmt.Errorf("%w: name of %d bytes is too long", errPreamble, n)
 		}
 		if _, err := io.ReadFull(r, name[1:1+n]); err != nil {
 			return p, err

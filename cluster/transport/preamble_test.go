@@ -21,11 +21,11 @@ func TestPreambleBytes(t *testing.T) {
 	rest := strings.NewReader(string(b) + "service")
 	got, err := readPreamble(rest)
 	if got != samplePreamble || err != nil || rest.Len() != len("service") {
-		t.Fatalf("%+v, %v; %d bytes left", got, err, rest.Len())
+		t.Fatalf("readPreamble = %+v, %v with %d bytes left; want %+v with 7", got, err, rest.Len(), samplePreamble)
 	}
 	for n := range len(b) {
 		if _, err := readPreamble(bytes.NewReader(b[:n])); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Fatalf("the first %d bytes: %v", n, err)
+			t.Fatalf("preamble truncated to %d bytes: error = %v, want EOF", n, err)
 		}
 	}
 }
@@ -61,14 +61,14 @@ func TestRefusalTravels(t *testing.T) {
 		var got *Refusal
 		err := readAnswer(bytes.NewReader(b))
 		if !errors.As(err, &got) || !errors.Is(err, reason) || !errors.Is(err, ErrRefused) || got.Epoch != 7 || !strings.HasPrefix(got.Text, `because\nxx`) {
-			t.Errorf("%v came as %v", sent, err)
+			t.Errorf("%v was decoded as %v", sent, err)
 		}
 	}
 	if err := readAnswer(strings.NewReader("\xc8" + strings.Repeat("\x00", 10))); err == nil || errors.Is(err, ErrRefused) {
-		t.Errorf("an unknown code: %v", err)
+		t.Errorf("unknown code: error = %v, want a protocol error", err)
 	}
 	if err := readAnswer(strings.NewReader("\x01" + strings.Repeat("\xff", 10))); err == nil || errors.Is(err, ErrRefused) {
-		t.Errorf("a text that is too long: %v", err)
+		t.Errorf("oversized text: error = %v, want a protocol error", err)
 	}
 }
 

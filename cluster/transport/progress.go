@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// RaftIdle is how long a Raft connection may stand still within a request before it fails. It is far
-// longer than the pauses of a node that is up, and far shorter than the hours that raft allows for a
-// large snapshot.
+// RaftIdle is how long a Raft connection may stall mid-request before it fails. It is far longer than a live
+// node's pauses, and far shorter than the hours that raft allows for a large snapshot.
 const RaftIdle = 30 * time.Second
 
-// progressChunk is how many bytes of a write must be sent within the limit.
+// progressChunk is the minimum number of bytes that a write must send per timeout period.
 const progressChunk = 64 << 10
 
-// WithProgress returns c with a limit on standing still within a message. A write fails if no bytes are
-// sent for limit. A read fails if no bytes arrive for limit in the middle of a message, that is, if
-// this side has read something since its last write. A read for the start of a request or an answer may
-// wait without limit, and so may an idle connection in a pool.
+// WithProgress wraps c with a timeout on stalls within a message. A write fails if it makes no progress for
+// limit. A read fails if nothing arrives for limit in mid-message, that is, after this side has read something
+// since its last write. Waiting for the start of a request or response never times out, so idle pooled
+// connections stay open.
 //
-// It is meant for protocols in which the two sides send in turn, such as Raft without pipelining. While
-// raft receives a snapshot, it sets no deadline of its own.
+// It suits strict request-response protocols, such as Raft without pipelining. It is needed because raft sets
+// no deadline while receiving a snapshot.
 //
-// The error is a timeout (os.ErrDeadlineExceeded). Deadlines that the caller sets also apply.
+// The error is os.ErrDeadlineExceeded. Deadlines set by the caller also apply.
 func WithProgress(c net.Conn, limit time.Duration) net.Conn {
 	return &progress{Conn: c, limit: limit}
 }
@@ -35,7 +34,7 @@ type progress struct {
 	midway    bool      // bytes were read since the last write
 	readBy    time.Time // the caller's deadlines
 	writeBy   time.Time
-	readIdle  time.Time // the deadlines that follow from limit
+	readIdle  time.Time // the deadlines derived from limit
 	writeIdle time.Time
 }
 

@@ -14,8 +14,7 @@ import (
 )
 
 func TestProgress(t *testing.T) {
-	// The side with the limit of 30 s does each of these after the other side has sent one byte. The
-	// other side does nothing more.
+	// In each case the peer sends one byte and then stalls, while do runs on the side with the 30 s limit.
 	for name, test := range map[string]struct {
 		do   func(c net.Conn) error
 		want time.Duration // time until the error; 0 if there is none within an hour
@@ -26,7 +25,7 @@ func TestProgress(t *testing.T) {
 			_, err := c.Read(make([]byte, 1))
 			return err
 		}, 0},
-		"in the middle of one": {func(c net.Conn) error {
+		"in the middle of a request": {func(c net.Conn) error {
 			_, err := io.ReadFull(c, make([]byte, 2))
 			return err
 		}, 30 * time.Second},
@@ -35,7 +34,7 @@ func TestProgress(t *testing.T) {
 			_, err := io.ReadFull(c, make([]byte, 2))
 			return err
 		}, time.Second},
-		"writing to one who does not read": {func(c net.Conn) error {
+		"writing to a peer that does not read": {func(c net.Conn) error {
 			_, err := c.Write(make([]byte, 10<<20))
 			return err
 		}, 30 * time.Second},
@@ -61,7 +60,7 @@ func TestProgress(t *testing.T) {
 				err = test.do(c)
 				took := time.Since(begin)
 				if test.want == 0 && took != time.Hour || test.want != 0 && (took != test.want || !errors.Is(err, os.ErrDeadlineExceeded)) {
-					t.Fatalf("%v after %v", err, took)
+					t.Fatalf("got %v after %v, want a timeout after %v (0: none)", err, took, test.want)
 				}
 			})
 		})
@@ -88,7 +87,7 @@ func TestProgressLetsASlowPeerFinish(t *testing.T) {
 			}
 		}()
 		if got, err := io.ReadAll(c); len(got) != 100 || err != nil {
-			t.Fatalf("read %d bytes, %v", len(got), err)
+			t.Fatalf("read %d bytes, %v; want 100", len(got), err)
 		}
 	})
 }

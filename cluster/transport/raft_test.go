@@ -18,7 +18,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-// stream opens the Raft connections of a group through a Mux. The addresses of servers are their ids.
+// stream is a raft.StreamLayer over a Mux. Server addresses are node ids.
 type stream struct {
 	net.Listener
 	mux *transport.Mux
@@ -87,7 +87,7 @@ func startRaft(t *testing.T, n *simnet.Network, name string, servers []raft.Serv
 	return node
 }
 
-// stop stops a node. None of its goroutines may be left.
+// stop shuts down the node and all its goroutines.
 func (n *raftNode) stop() {
 	n.Shutdown().Error()
 	n.trans.Close()
@@ -95,7 +95,7 @@ func (n *raftNode) stop() {
 	n.mux.Close()
 }
 
-// leader waits in virtual time for a leader that is not the old one.
+// leader waits, in virtual time, for a leader other than old.
 func leader(t *testing.T, nodes []*raftNode, old *raftNode) *raftNode {
 	t.Helper()
 	for range 60 {
@@ -137,9 +137,9 @@ func TestRaftElectsLosesItsLeaderAndHeals(t *testing.T) {
 		second := leader(t, nodes, first)
 		apply(second, "two")
 		if err := lost.Error(); err == nil {
-			t.Fatal("a leader that was cut off committed an entry")
+			t.Fatal("a partitioned leader committed an entry")
 		}
-		time.Sleep(time.Minute) // until broken connections are closed, and the pools have new ones
+		time.Sleep(time.Minute) // let broken connections close and the pools refill
 		n.HealAll()
 		time.Sleep(time.Minute)
 		apply(leader(t, nodes, nil), "three")
@@ -155,6 +155,6 @@ func TestRaftElectsLosesItsLeaderAndHeals(t *testing.T) {
 		for _, node := range nodes {
 			node.stop()
 		}
-		time.Sleep(time.Minute) // until raft's own timers have ended
+		time.Sleep(time.Minute) // let raft's timers expire
 	})
 }

@@ -9,41 +9,38 @@ import (
 	"strings"
 )
 
-// ErrRefused is in every *Refusal: the other node has answered, and refuses the connection. It has read
-// nothing of the service. The *Refusal also has one of the errors below as the reason.
-var ErrRefused = errors.New("mux: connection refused by the node")
+// ErrRefused matches every *Refusal: the peer responded and rejected the connection without reading any service
+// data. The *Refusal also wraps one of the reasons below.
+var ErrRefused = errors.New("transport: connection refused by the node")
 
 var (
-	// ErrBadPreamble is returned if the other side could not read the preamble: it runs another
-	// version, or is no phonond.
+	// ErrBadPreamble is returned if the peer cannot parse the preamble: one side runs an incompatible version
+	// or is not phonond.
 	ErrBadPreamble = errors.New("bad preamble")
 	// ErrWrongCluster is returned if the node belongs to another cluster, or to none.
 	ErrWrongCluster = errors.New("wrong cluster")
-	// ErrWrongNode is returned if a different node has the address.
+	// ErrWrongNode is returned if the address belongs to a different node.
 	ErrWrongNode = errors.New("wrong node")
-	// ErrIdentity is returned, at either end, if a certificate is not for the node, region and cluster
-	// in the preamble.
+	// ErrIdentity is returned, at either end, if a certificate does not match the node, region and cluster in
+	// the preamble.
 	ErrIdentity = errors.New("identity does not match the certificate")
-	// ErrUnknownService is returned if the node does not have that service or group, or has not opened
-	// it yet.
+	// ErrUnknownService is returned if the peer has not registered the service or group, or not yet.
 	ErrUnknownService = errors.New("unknown service or group")
-	// ErrStaleEpoch is returned if the node has a newer epoch of the group than the dialler. The
-	// dialler must not act for the group any more.
+	// ErrStaleEpoch is returned if the peer has a newer epoch of the group. The dialler must stop acting for
+	// the group.
 	ErrStaleEpoch = errors.New("stale epoch")
-	// ErrBusy is returned if the dialler already has as many connections to the node as it may.
+	// ErrBusy is returned if the dialler has reached the peer's Limits.PerPeer.
 	ErrBusy = errors.New("too many connections")
 )
 
-// reasons are the reasons of refusals. The index is the code on the wire; 0 means that the connection
-// is accepted.
+// reasons maps wire codes to rejection reasons. Code 0 means that the connection is accepted.
 var reasons = [...]error{nil, ErrBadPreamble, ErrWrongCluster, ErrWrongNode, ErrIdentity, ErrUnknownService, ErrStaleEpoch, ErrBusy}
 
-// Refusal is the error for a connection that the other node refused. errors.Is finds both ErrRefused
-// and the reason.
+// Refusal is the error for a connection that the peer rejected. errors.Is matches both ErrRefused and Reason.
 type Refusal struct {
 	Reason error  // one of the errors above
-	Epoch  uint64 // with ErrStaleEpoch: the other node's epoch of the group
-	Text   string // for people
+	Epoch  uint64 // with ErrStaleEpoch, the peer's epoch of the group
+	Text   string // human-readable details
 }
 
 func (r *Refusal) Error() string   { return fmt.Sprintf("%v: %v: %s", ErrRefused, r.Reason, r.Text) }
@@ -53,14 +50,14 @@ func refuse(reason error, format string, args ...any) *Refusal {
 	return &Refusal{Reason: reason, Text: fmt.Sprintf(format, args...)}
 }
 
-// maxText is the highest length of a refusal's text on the wire, in bytes.
+// maxText is the maximum length of the error text on the wire, in bytes.
 const maxText = 512
 
-// The acceptor's answer is one byte: 0 if it accepts, or the code of the reason. After a code follow:
+// append encodes r as a handshake reply. A reply is one byte: 0 to accept, or a reason code followed by:
 //
-//	u64  the epoch of the group, big endian; 0 where it does not matter
-//	u16  length of the text
-//	     the text
+//	u64  the group's epoch, big endian; 0 if irrelevant
+//	u16  text length
+//	     text
 func (r *Refusal) append(b []byte) []byte {
 	for code, reason := range reasons {
 		if reason == r.Reason {
@@ -73,8 +70,8 @@ func (r *Refusal) append(b []byte) []byte {
 	return append(b, text...)
 }
 
-// readAnswer reads the acceptor's answer. It returns nil if that accepts, a *Refusal, or an error of
-// the reader.
+// readAnswer reads the handshake reply. It returns nil if the connection is accepted, a *Refusal, or a read
+// error.
 func readAnswer(r io.Reader) error {
 	var code [1]byte
 	if _, err := io.ReadFull(r, code[:]); err != nil {
@@ -89,7 +86,7 @@ func readAnswer(r io.Reader) error {
 	}
 	n := binary.BigEndian.Uint16(head[8:])
 	if int(code[0]) >= len(reasons) || n > maxText {
-		return fmt.Errorf("mux: answer %d is not one that this version knows", code[0])
+		return fmt.Errorf("transport: unsupported handshake reply (code %d)", code[0])
 	}
 	text := make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {
@@ -98,7 +95,7 @@ func readAnswer(r io.Reader) error {
 	return &Refusal{Reason: reasons[code[0]], Epoch: binary.BigEndian.Uint64(head[:]), Text: printable(text)}
 }
 
-// printable makes another node's text safe for a log line.
+// printable escapes a peer's text so that it is safe to log.
 func printable(text []byte) string {
 	return strings.Trim(strconv.QuoteToASCII(string(text)), `"`)
 }

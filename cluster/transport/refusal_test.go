@@ -23,28 +23,28 @@ func TestRefusals(t *testing.T) {
 	}
 	good := dial{"b", transport.Raft, "us", 7}
 	for name, test := range map[string]struct {
-		caller func(*transport.Config) // changes a, which dials
-		callee func(*transport.Config) // changes b
+		caller func(*transport.Config) // configures the dialler, a
+		callee func(*transport.Config) // configures the acceptor, b
 		dial   dial
 		want   error // nil if b accepts
 	}{
-		"nothing wrong":       {dial: good},
-		"newer epoch":         {dial: dial{"b", transport.Raft, "us", 9}},
-		"wrong cluster":       {caller: func(c *transport.Config) { c.Self.Cluster[0]++ }, dial: good, want: transport.ErrWrongCluster},
-		"caller in no":        {caller: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
-		"callee in no":        {callee: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
-		"neither in a":        {caller: noCluster, callee: noCluster, dial: good, want: transport.ErrWrongCluster},
-		"hello, caller in no": {caller: noCluster, dial: dial{"", transport.Hello, "", 0}},
-		"hello, callee in no": {callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
-		"hello, neither":      {caller: noCluster, callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
-		"hello, others": {caller: func(c *transport.Config) { c.Self.Cluster[0]++ },
+		"nothing wrong":                {dial: good},
+		"newer epoch":                  {dial: dial{"b", transport.Raft, "us", 9}},
+		"wrong cluster":                {caller: func(c *transport.Config) { c.Self.Cluster[0]++ }, dial: good, want: transport.ErrWrongCluster},
+		"caller has no cluster":        {caller: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
+		"callee has no cluster":        {callee: func(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }, dial: good, want: transport.ErrWrongCluster},
+		"neither has a cluster":        {caller: noCluster, callee: noCluster, dial: good, want: transport.ErrWrongCluster},
+		"hello, caller has no cluster": {caller: noCluster, dial: dial{"", transport.Hello, "", 0}},
+		"hello, callee has no cluster": {callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
+		"hello, neither has a cluster": {caller: noCluster, callee: noCluster, dial: dial{"b", transport.Hello, "", 0}},
+		"hello, wrong cluster": {caller: func(c *transport.Config) { c.Self.Cluster[0]++ },
 			dial: dial{"", transport.Hello, "", 0}, want: transport.ErrWrongCluster},
-		"wrong node":       {dial: dial{"c", transport.Raft, "us", 7}, want: transport.ErrWrongNode},
-		"hello, wrong":     {dial: dial{"c", transport.Hello, "", 0}, want: transport.ErrWrongNode},
-		"unknown group":    {dial: dial{"b", transport.Raft, "eu", 7}, want: transport.ErrUnknownService},
-		"unknown service":  {dial: dial{"b", transport.Link, "us", 7}, want: transport.ErrUnknownService},
-		"stale epoch":      {dial: dial{"b", transport.Raft, "us", 6}, want: transport.ErrStaleEpoch},
-		"too many already": {callee: func(c *transport.Config) { c.Limits.PerPeer = -1 }, dial: good, want: transport.ErrBusy},
+		"wrong node":        {dial: dial{"c", transport.Raft, "us", 7}, want: transport.ErrWrongNode},
+		"hello, wrong node": {dial: dial{"c", transport.Hello, "", 0}, want: transport.ErrWrongNode},
+		"unknown group":     {dial: dial{"b", transport.Raft, "eu", 7}, want: transport.ErrUnknownService},
+		"unknown service":   {dial: dial{"b", transport.Link, "us", 7}, want: transport.ErrUnknownService},
+		"stale epoch":       {dial: dial{"b", transport.Raft, "us", 6}, want: transport.ErrStaleEpoch},
+		"per-peer limit":    {callee: func(c *transport.Config) { c.Limits.PerPeer = -1 }, dial: good, want: transport.ErrBusy},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestStrangersAreAnsweredAndClosed(t *testing.T) {
 				_, _ = io.WriteString(c, bytes)
 				answer, err := io.ReadAll(c)
 				if len(answer) < 11 || answer[0] != 1 || err != nil || time.Since(begin) != 0 {
-					t.Fatalf("answer %q, %v, after %v", answer, err, time.Since(begin))
+					t.Fatalf("reply = %q, %v after %v; want an immediate ErrBadPreamble", answer, err, time.Since(begin))
 				}
 			})
 		})
@@ -137,7 +137,7 @@ func TestSlowStrangersHoldNothingForLong(t *testing.T) {
 		}
 		synctest.Wait()
 		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); err == nil {
-			t.Fatal("a connection came in although every handshake was taken")
+			t.Fatal("dial succeeded although the handshake limit was reached")
 		}
 		begin := time.Now()
 		for _, c := range slow {
@@ -146,7 +146,7 @@ func TestSlowStrangersHoldNothingForLong(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took != 5*time.Second {
-			t.Fatalf("a stranger who says nothing was cut off after %v", took)
+			t.Fatalf("stalled handshake was closed after %v, want 5s", took)
 		}
 		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
 		if err != nil {

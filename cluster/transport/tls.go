@@ -12,7 +12,7 @@ import (
 // Identity identifies a node.
 type Identity struct {
 	Cluster     ClusterID // zero until the node belongs to a cluster, see Mux.SetCluster
-	ClusterName string    // as in certificates; needed with TLS only
+	ClusterName string    // as in certificates; only needed with TLS
 	Region      string
 	Node        string // the node id
 }
@@ -26,13 +26,13 @@ func (id Identity) URI() *url.URL {
 
 func (id Identity) check(secure bool) error {
 	if !ValidName(id.Node) || !ValidName(id.Region) || secure && !ValidName(id.ClusterName) {
-		return fmt.Errorf("mux: node %q, region %q or cluster %q is not a valid name", id.Node, id.Region, id.ClusterName)
+		return fmt.Errorf("transport: node %q, region %q or cluster %q is not a valid name", id.Node, id.Region, id.ClusterName)
 	}
 	return nil
 }
 
-// Certified returns the identity in a certificate. The certificate must have exactly one, spelled as
-// [Identity.URI] spells it. Errors wrap ErrIdentity.
+// Certified returns the identity in a certificate, which must contain exactly one, in the canonical form of
+// [Identity.URI]. Errors wrap ErrIdentity.
 func Certified(cert *x509.Certificate) (Identity, error) {
 	var id Identity
 	for _, uri := range cert.URIs {
@@ -54,22 +54,21 @@ func Certified(cert *x509.Certificate) (Identity, error) {
 	return id, nil
 }
 
-// security has the TLS configurations for accepted and for dialled connections.
+// security holds the TLS configurations for accepted and dialled connections.
 type security struct{ accept, dial *tls.Config }
 
-// newSecurity makes both configurations require TLS 1.3, and a certificate of the cluster's own
-// authorities.
+// newSecurity derives both configurations from base. They require TLS 1.3 and a peer certificate signed by the
+// cluster's CAs.
 func newSecurity(base *tls.Config) (*security, error) {
 	if base.RootCAs == nil {
-		// Without RootCAs, Go would trust the system's authorities, and so certificates that anybody
-		// can get.
-		return nil, errors.New("mux: the TLS configuration names no authorities (RootCAs)")
+		// Without RootCAs, Go would trust the system CAs, from which anyone can get a certificate.
+		return nil, errors.New("transport: the TLS configuration has no RootCAs")
 	}
 	if base.GetConfigForClient != nil {
-		return nil, errors.New("mux: GetConfigForClient would replace what is checked here; use GetCertificate")
+		return nil, errors.New("transport: GetConfigForClient would bypass peer verification; use GetCertificate")
 	}
 	if len(base.Certificates) == 0 && (base.GetCertificate == nil || base.GetClientCertificate == nil) {
-		return nil, errors.New("mux: the TLS configuration holds no certificate")
+		return nil, errors.New("transport: the TLS configuration holds no certificate")
 	}
 	accept := base.Clone()
 	accept.MinVersion = tls.VersionTLS13
@@ -82,8 +81,8 @@ func newSecurity(base *tls.Config) (*security, error) {
 	dial := base.Clone()
 	dial.MinVersion = tls.VersionTLS13
 	dial.ClientSessionCache = nil
-	// Go's own check requires the address in the certificate. Instead, the authority is checked here,
-	// and the node's name in Mux.exchange.
+	// Go's default verification requires the address in the certificate. Instead, verify the chain here and the
+	// node's identity in Mux.exchange.
 	dial.InsecureSkipVerify = true
 	dial.VerifyConnection = func(state tls.ConnectionState) error {
 		if base.VerifyConnection != nil {
@@ -105,7 +104,7 @@ func newSecurity(base *tls.Config) (*security, error) {
 	return &security{accept, dial}, nil
 }
 
-// Renew replaces the certificates and authorities for further connections. A Mux that was made without TLS stays without.
+// Renew replaces the certificates and CAs for new connections. A Mux created without TLS stays without it.
 func (m *Mux) Renew(conf *tls.Config) error {
 	s, err := newSecurity(conf)
 	if err == nil {

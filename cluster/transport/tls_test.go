@@ -19,7 +19,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-// authority signs certificates for a test.
+// authority is a test CA.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -114,7 +114,7 @@ func TestTLSIdentity(t *testing.T) {
 	}
 }
 
-// TestTLSReplicas: the certificate names the node, and a connection of Raft is for one of its replicas.
+// The certificate identifies the node, while a Raft connection is addressed to one of its replicas.
 func TestTLSReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
@@ -169,24 +169,23 @@ func TestTLSWithoutTheClustersCertificate(t *testing.T) {
 			}
 		}()
 
-		// This node has a certificate of another authority, although it trusts the authority of b.
+		// This node trusts b's CA, but its own certificate is from another CA.
 		stranger := start(t, n, "a", func(c *transport.Config) {
 			c.Self.ClusterName, c.TLS = "prod", foreign.config(t, "phonond://prod/us/a")
 			c.TLS.RootCAs.AddCert(ca.cert)
 		})
 		if _, err := stranger.DialNode(t.Context(), "b", transport.Hello, "", 0); err == nil || errors.Is(err, transport.ErrRefused) {
-			t.Errorf("a foreign certificate: %v", err)
+			t.Errorf("dial with an untrusted client certificate = %v, want a TLS error", err)
 		}
-		// This node does not trust the authority of b.
+		// This node does not trust b's CA.
 		wary := start(t, n, "c", func(c *transport.Config) {
 			c.Self.ClusterName, c.TLS = "prod", foreign.config(t, "phonond://prod/us/c")
 		})
 		var unknown x509.UnknownAuthorityError
 		if _, err := wary.DialNode(t.Context(), "b", transport.Hello, "", 0); !errors.As(err, &unknown) {
-			t.Errorf("a foreign server: %v", err)
+			t.Errorf("dial to an untrusted server = %v, want UnknownAuthorityError", err)
 		}
-		// The others are a node without TLS, and TLS clients without a certificate or with an old
-		// version.
+		// Finally, a node without TLS, and TLS clients with no certificate or an old protocol version.
 		plain := start(t, n, "d", nil)
 		if _, err := plain.DialNode(t.Context(), "b", transport.Hello, "", 0); err == nil {
 			t.Error("a plain connection got through")
@@ -201,7 +200,7 @@ func TestTLSWithoutTheClustersCertificate(t *testing.T) {
 			}
 			client := tls.Client(raw, config)
 			err = client.Handshake()
-			if err == nil { // in TLS 1.3 the client learns only later that it was refused
+			if err == nil { // in TLS 1.3, the client sees the rejection only on its first read
 				_, err = client.Read(make([]byte, 1))
 			}
 			var alert *net.OpError
@@ -220,7 +219,7 @@ func TestTLSConfigurationIsChecked(t *testing.T) {
 	for name, spoil := range map[string]func(*transport.Config){
 		"no authorities": func(c *transport.Config) { c.TLS.RootCAs = nil },
 		"no certificate": func(c *transport.Config) { c.TLS.Certificates = nil },
-		"another's checks": func(c *transport.Config) {
+		"GetConfigForClient set": func(c *transport.Config) {
 			c.TLS.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, nil }
 		},
 		"no cluster name": func(c *transport.Config) { c.Self.ClusterName = "" },

@@ -1,11 +1,10 @@
-// Package transport puts all connections between nodes on one port: those of the Raft groups, those for
-// forwarded commands, and the first messages between nodes without a cluster. A connection begins with
-// mutual TLS and a preamble, which names the two nodes, the cluster, the service, the group and its
-// epoch. If the preamble does not fit, the node refuses the connection before it reads anything of the
-// service, and the dialler gets the reason as an error.
+// Package transport multiplexes all node-to-node connections onto one port: Raft traffic, forwarded commands,
+// and the bootstrap messages of nodes without a cluster. Each connection starts with mutual TLS and a preamble
+// that names both nodes, the cluster, the service, the group and its epoch. On a mismatch, the acceptor rejects
+// the connection before reading any service data, and the dialler gets the reason as an error.
 //
-// Each node has one [Mux]. Its groups and links get their listeners and connections from it. The Mux
-// never reads or writes the services' data, and never dials again after an error.
+// Each node has one [Mux], from which its Raft groups and peer connections get their listeners and connections.
+// The Mux never reads or writes service data, and never redials after an error.
 package transport
 
 import (
@@ -25,20 +24,20 @@ import (
 )
 
 // ErrClosed is returned after Close. It also matches net.ErrClosed.
-var ErrClosed = fmt.Errorf("mux: %w", net.ErrClosed)
+var ErrClosed = fmt.Errorf("transport: %w", net.ErrClosed)
 
 // Limits bound the resources that other nodes can use. Zero means the default.
 type Limits struct {
-	// Handshakes is how many accepted connections may be in their handshake at once. Further
-	// connections are closed immediately. Default: 256.
+	// Handshakes is the maximum number of concurrent inbound handshakes. Further connections are closed
+	// immediately. Default: 256.
 	Handshakes int
-	// PerPeer is how many accepted connections one node may have open. Default: 512, which is enough
-	// for some hundred groups with a few connections each.
+	// PerPeer is the maximum number of inbound connections per node. Default: 512, enough for about a hundred
+	// groups with a few connections each.
 	PerPeer int
-	// Handshake limits the time for TLS, preamble and answer together. It is also how long an accepted
-	// connection waits until its service accepts it. Default: 5 s.
+	// Handshake is the timeout for TLS, preamble and reply together. It also bounds how long a connection waits
+	// for its service to call Accept. Default: 5 s.
 	Handshake time.Duration
-	// Dial limits the time for a whole call of Dial. Default: 10 s.
+	// Dial is the overall timeout of Mux.Dial. Default: 10 s.
 	Dial time.Duration
 }
 
@@ -58,13 +57,12 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Config is what a Mux is made from.
+// Config configures a Mux.
 type Config struct {
 	Network Network
 	Addr    string // where to listen, "host:port"
-	// TLS has the node's certificate and the cluster's authorities as RootCAs, or as ClientCAs if these
-	// differ. Nil means plain connections, which prove nothing about the other node: use that only on
-	// loopback.
+	// TLS holds the node's certificate and the cluster's CAs in RootCAs, and in ClientCAs if those differ. Nil
+	// means plaintext, unauthenticated connections: use that only on loopback.
 	TLS  *tls.Config
 	Self Identity
 	Log  *slog.Logger
@@ -73,24 +71,23 @@ type Config struct {
 	// EpochOf returns this node's epoch of a group. If it is nil or returns false, every epoch is
 	// accepted.
 	EpochOf func(group string) (uint64, bool)
-	// OnHigherEpoch is called when a preamble or a refusal shows that another node has a newer epoch of
-	// a group. Many goroutines call it, and each call delays a connection. It may be nil.
+	// OnHigherEpoch is called when a preamble or rejection shows that a peer has a newer epoch of a group. It
+	// is called concurrently and blocks the handshake. It may be nil.
 	OnHigherEpoch func(group string, epoch uint64)
-	// Trust is called before a connection of Raft is accepted, and may first ask the other node
-	// something. If it returns an error, the connection is refused, and the other node dials again. It
-	// may be nil.
+	// Trust is called before a Raft connection is accepted, and may make an RPC to the peer. If it returns an
+	// error, the connection is rejected and the peer redials. It may be nil.
 	Trust  func(ctx context.Context, node string) error
 	Limits Limits
 }
 
-// Mux is this node's end of all connections between nodes.
+// Mux owns the node's cluster port and all its connections to other nodes.
 type Mux struct {
 	cfg      Config
 	limits   Limits
 	security atomic.Pointer[security] // nil without TLS
 	listener net.Listener
 
-	ctx    context.Context // ends when the Mux is closed
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	work   sync.WaitGroup // the accept loop and the handshakes
 
@@ -119,8 +116,8 @@ func (s service) String() string {
 	return fmt.Sprintf("%v for group %s", s.Service, s.group)
 }
 
-// New opens the port and begins to accept connections. Connections for services that are not registered
-// yet are refused with ErrUnknownService.
+// New listens on the port and starts accepting connections. Connections for unregistered services are rejected
+// with ErrUnknownService.
 func New(cfg Config) (*Mux, error) {
 	if err := cfg.Self.check(cfg.TLS != nil); err != nil {
 		return nil, err
@@ -140,7 +137,7 @@ func New(cfg Config) (*Mux, error) {
 	}
 	ln, err := cfg.Network.Listen(cfg.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("mux: %w", err)
+		return nil, fmt.Errorf("transport: %w", err)
 	}
 	m.listener = ln
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -148,11 +145,10 @@ func New(cfg Config) (*Mux, error) {
 	return m, nil
 }
 
-// Addr returns the address of the port.
+// Addr returns the listening address.
 func (m *Mux) Addr() net.Addr { return m.listener.Addr() }
 
-// SetCluster sets the cluster's id when the node has found its cluster. Open connections are not
-// checked again.
+// SetCluster sets the cluster id once the node has joined a cluster. Open connections are not rechecked.
 func (m *Mux) SetCluster(id ClusterID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -189,8 +185,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-// After an error such as too many open files, accepting is tried again after a pause between these
-// limits.
+// Backoff bounds for retrying Accept after an error such as EMFILE.
 const (
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
@@ -259,17 +254,17 @@ func (m *Mux) handshake(raw net.Conn) {
 	l.deliver(c, deadline)
 }
 
-// logRefused logs a connection that was not accepted. If the other end did not prove or name a node,
-// the level is low: such connections can arrive at any rate.
+// logRefused logs a failed inbound handshake. Unidentified peers are logged at a low level, because they can
+// connect at any rate.
 func (m *Mux) logRefused(c *conn, err error) {
 	log := m.cfg.Log.With("addr", c.raw.RemoteAddr(), "err", err)
 	switch p := c.peer; {
 	case m.ctx.Err() != nil:
 	case p.From != "" && (p.Cluster.IsZero() || m.clusterID().IsZero()):
-		// One of the two does not know yet that the cluster was made.
+		// One side has not learned of the cluster's creation yet.
 		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service)
 	case errors.Is(err, ErrUnknownService):
-		// This is normal while a node starts or gets a replica, and the other node dials again.
+		// This is normal while a node starts up or creates a replica; the peer redials.
 		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service, "group", p.Group)
 	case p.From != "":
 		log.Warn("connection between nodes refused", "other", p.From, "region", p.Region, "service", p.Service, "group", p.Group)
@@ -280,8 +275,8 @@ func (m *Mux) logRefused(c *conn, err error) {
 	}
 }
 
-// greet does the acceptor's part of the handshake. After an error the caller has to close the
-// connection. If possible, the other node has been sent the reason.
+// greet performs the acceptor's side of the handshake. On error it tries to send the reason to the peer, and
+// the caller must close the connection.
 func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
 	if err := c.raw.SetDeadline(deadline); err != nil {
 		return nil, err
@@ -295,8 +290,8 @@ func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
 		c.Conn = secure
 		caller = secure.ConnectionState().PeerCertificates[0]
 	}
-	// Read the whole preamble before refusing anything. Otherwise a dialler that is still writing would
-	// get a broken connection instead of the reason.
+	// Read the whole preamble before rejecting. Otherwise a dialler that is still writing would see a
+	// connection reset instead of the reason.
 	p, err := readPreamble(c.Conn)
 	if errors.Is(err, errPreamble) {
 		return nil, m.answer(c, refuse(ErrBadPreamble, "%v", err))
@@ -314,13 +309,13 @@ func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
 	return l, c.raw.SetDeadline(time.Time{})
 }
 
-// answer sends a refusal, and returns it as the error to log.
+// answer sends a rejection and returns it as the error to log.
 func (m *Mux) answer(c *conn, r *Refusal) error {
 	_, err := c.Conn.Write(r.append(nil))
 	return errors.Join(r, err)
 }
 
-// admit checks a preamble. If it accepts, the connection counts towards PerPeer until it is closed.
+// admit validates a preamble. An admitted connection counts towards Limits.PerPeer until it is closed.
 func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 	self, p := m.cfg.Self, c.peer
 	if caller != nil {
@@ -329,7 +324,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 			return nil, refuse(ErrIdentity, "%v", err)
 		}
 		if id.ClusterName != self.ClusterName || id.Region != p.Region || id.Node != p.From {
-			return nil, refuse(ErrIdentity, "the certificate is that of %s", id.URI())
+			return nil, refuse(ErrIdentity, "the certificate is for %s", id.URI())
 		}
 	}
 	ours := m.clusterID()
@@ -354,7 +349,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 	}
 	if m.cfg.Trust != nil && p.Service == Raft {
 		if err := m.cfg.Trust(m.ctx, p.From); err != nil {
-			return nil, refuse(ErrUnknownService, "node %s takes no messages of Raft from node %s yet: %v", self.Node, p.From, err)
+			return nil, refuse(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v", self.Node, p.From, err)
 		}
 	}
 	if m.cfg.EpochOf != nil {
@@ -371,7 +366,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.peers[p.From] >= m.limits.PerPeer {
-		return nil, refuse(ErrBusy, "node %s has %d connections here", p.From, m.limits.PerPeer)
+		return nil, refuse(ErrBusy, "node %s has reached the limit of %d connections", p.From, m.limits.PerPeer)
 	}
 	m.peers[p.From]++
 	c.counted = true

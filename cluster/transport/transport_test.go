@@ -19,8 +19,8 @@ import (
 
 var cluster = transport.ClusterID{1}
 
-// start makes a Mux on the simulated host with the node's name. It belongs to cluster 1 unless adjust
-// changes that.
+// start creates a Mux on a simulated host named after the node. It belongs to cluster 1 unless adjust changes
+// that.
 func start(t *testing.T, n *simnet.Network, node string, adjust func(*transport.Config)) *transport.Mux {
 	t.Helper()
 	host := n.Host(node, "us")
@@ -42,7 +42,7 @@ func start(t *testing.T, n *simnet.Network, node string, adjust func(*transport.
 	return m
 }
 
-// echo sends back all that the connections of a listener receive.
+// echo runs an echo server on ln.
 func echo(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
@@ -56,7 +56,7 @@ func echo(ln net.Listener) {
 	}
 }
 
-// check sends a text to an echo, and expects it back.
+// check sends text to an echo server and expects it back.
 func check(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	buf := make([]byte, len(text))
@@ -64,7 +64,7 @@ func check(t *testing.T, c net.Conn, text string) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(c, buf); err != nil || string(buf) != text {
-		t.Fatalf("said %q, heard %q, %v", text, buf, err)
+		t.Fatalf("sent %q, echo returned %q, %v", text, buf, err)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, ok := transport.Peer(c); ok {
-				t.Error("a dialled connection claims to know who called")
+				t.Error("Peer returned a preamble for a dialled connection")
 			}
 			got, err := io.ReadAll(c)
 			want := fmt.Sprintf("%v %s true: a in us, epoch %d\n", call.service, call.group, i)
@@ -111,7 +111,7 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 func TestBothSidesHearOfAHigherEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		heard := make(map[string]uint64) // by the node whose callback was called
+		heard := make(map[string]uint64) // by the node whose callback ran
 		epoch := map[string]uint64{"a": 3, "b": 3}
 		at := func(node string) func(*transport.Config) {
 			return func(c *transport.Config) {
@@ -128,7 +128,7 @@ func TestBothSidesHearOfAHigherEpoch(t *testing.T) {
 			}
 		}
 		if heard["b"] != 5 || heard["a"] != 3 {
-			t.Fatalf("heard: %v", heard)
+			t.Fatalf("OnHigherEpoch calls = %v, want a:3 b:5", heard)
 		}
 	})
 }
@@ -157,27 +157,27 @@ func TestDialErrors(t *testing.T) {
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		b.Handle(transport.Link, "")
 		if _, err := a.DialNode(t.Context(), "nobody", transport.Link, "", 0); !errors.Is(err, transport.ErrNoAddress) {
-			t.Errorf("unknown node: %v", err)
+			t.Errorf("dial to an unknown node = %v, want ErrNoAddress", err)
 		}
 		if _, err := a.Dial(t.Context(), "b:7379", "", transport.Link, "", 0); err == nil || errors.Is(err, transport.ErrRefused) {
-			t.Errorf("nameless target: %v", err)
+			t.Errorf("dial without a node id = %v, want a local error", err)
 		}
 		n.Cut("a", "b")
 		begin := time.Now()
 		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != 10*time.Second {
-			t.Errorf("cut link: %v after %v", err, time.Since(begin))
+			t.Errorf("dial across a partition = %v after %v, want a timeout after 10s", err, time.Since(begin))
 		}
 		n.HealAll()
-		// The answer does not arrive. The dialler must give up in time.
+		// The handshake reply never arrives, so the dialler must time out.
 		n.Delay("b", "a", time.Hour)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 		defer cancel()
 		if _, err := a.DialNode(ctx, "b", transport.Link, "", 0); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("silent node: %v", err)
+			t.Errorf("dial to a silent node = %v, want a timeout", err)
 		}
 		a.Close()
 		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrClosed) || !errors.Is(err, net.ErrClosed) {
-			t.Errorf("closed mux: %v", err)
+			t.Errorf("dial on a closed mux = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -186,7 +186,7 @@ func TestConnectionThatNobodyTakesIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
-		b.Handle(transport.Link, "") // and does not accept connections
+		b.Handle(transport.Link, "") // never calls Accept
 		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
 		if err != nil {
 			t.Fatal(err)
@@ -194,12 +194,12 @@ func TestConnectionThatNobodyTakesIsClosed(t *testing.T) {
 		defer c.Close()
 		begin := time.Now()
 		if _, err := c.Read(make([]byte, 1)); err != io.EOF || time.Since(begin) != 5*time.Second {
-			t.Fatalf("read: %v after %v", err, time.Since(begin))
+			t.Fatalf("Read = %v after %v, want EOF after 5s", err, time.Since(begin))
 		}
 	})
 }
 
-// synctest fails if a goroutine is left.
+// synctest fails the test if a goroutine leaks.
 func TestCloseEndsEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
@@ -244,7 +244,7 @@ func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
-		for range 2 { // the second time, like a group that was closed and opened again
+		for range 2 { // the second pass reopens the closed group
 			ln := b.Handle(transport.Raft, "us")
 			go echo(ln)
 			c, err := a.DialNode(t.Context(), "b", transport.Raft, "us", 0)
@@ -278,12 +278,12 @@ func TestAcceptGoesOnAfterErrors(t *testing.T) {
 		check(t, c, "hi")
 		c.Close()
 		if took := time.Since(begin); took != (5+10+20+40)*time.Millisecond {
-			t.Fatalf("the pauses took %v", took)
+			t.Fatalf("accept backoff took %v, want 75ms", took)
 		}
 	})
 }
 
-// failing is a network whose listeners return errors at first.
+// failing is a network whose listeners fail the first few Accept calls.
 type failing struct {
 	transport.Network
 	failures int

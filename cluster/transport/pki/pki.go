@@ -1,5 +1,6 @@
-// Package pki makes certificates for a cluster: those that its nodes show to each other, those of the port for clients, and
-// those of clients. An authority is two files, a certificate and its key.
+// Package pki is a minimal certificate authority for phonond's provisioning commands. It issues certificates
+// for node-to-node connections, for the client port, and for clients. A CA is stored as two files, a
+// certificate and a key. The package never verifies connections.
 package pki
 
 import (
@@ -23,25 +24,25 @@ import (
 	"phonond/cluster/transport"
 )
 
-// Validity says when a certificate is valid.
+// Validity is a certificate's validity period.
 type Validity struct{ From, To time.Time }
 
-// clockSkew is by how much the clock of a machine may be late when it gets a new certificate.
+// clockSkew is how far new certificates are backdated, for machines whose clocks are behind.
 const clockSkew = time.Hour
 
-// For returns the validity of a certificate that is made now.
+// For returns the validity period of a certificate issued now with the given lifetime.
 func For(life time.Duration) Validity {
 	now := time.Now()
 	return Validity{now.Add(-clockSkew), now.Add(life)}
 }
 
-// Authority signs certificates.
+// Authority is a certificate authority.
 type Authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// Open reads an authority from the files PATH.crt and PATH.key. If there are none, it makes an authority with this name.
+// Open loads a CA from PATH.crt and PATH.key, or creates one with the given name if the files do not exist.
 func Open(path, name string, v Validity) (a *Authority, made bool, err error) {
 	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
 	switch {
@@ -57,10 +58,10 @@ func Open(path, name string, v Validity) (a *Authority, made bool, err error) {
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	cert, err := x509.ParseCertificate(pair.Certificate[0])
 	if !ok || err != nil || !cert.IsCA {
-		return nil, false, fmt.Errorf("%s.crt is not an authority that this command has made", path)
+		return nil, false, fmt.Errorf("%s.crt is not a CA certificate created by this command", path)
 	}
 	if time.Now().After(cert.NotAfter) {
-		return nil, false, fmt.Errorf("%s.crt has ended on %s: make a new authority in another directory", path, cert.NotAfter.Format(time.DateOnly))
+		return nil, false, fmt.Errorf("%s.crt expired on %s: create a new CA in another directory", path, cert.NotAfter.Format(time.DateOnly))
 	}
 	return &Authority{cert, key}, false, nil
 }
@@ -92,20 +93,20 @@ func (a *Authority) Node(path string, id transport.Identity, v Validity) error {
 	})
 }
 
-// Server writes the certificate of a port for clients, which they reach under these names and addresses.
+// Server writes a server certificate for the client port, valid for the given host names and IP addresses.
 func (a *Authority) Server(path string, hosts []string, v Validity) error {
 	c := &x509.Certificate{Subject: pkix.Name{CommonName: hosts[0]}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			c.IPAddresses = append(c.IPAddresses, ip)
 		} else {
-			c.DNSNames = append(c.DNSNames, strings.TrimSuffix(host, ".")) // clients remove the dot of a complete name, too
+			c.DNSNames = append(c.DNSNames, strings.TrimSuffix(host, ".")) // clients also strip the trailing dot of an FQDN
 		}
 	}
 	return a.issue(path, v, c)
 }
 
-// Client writes the certificate of a client.
+// Client writes a client certificate.
 func (a *Authority) Client(path, name string, v Validity) error {
 	return a.issue(path, v, &x509.Certificate{Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 }
@@ -117,19 +118,19 @@ func (a *Authority) issue(path string, v Validity, c *x509.Certificate) error {
 	}
 	c.NotBefore, c.NotAfter, c.KeyUsage, c.BasicConstraintsValid = v.From, v.To, x509.KeyUsageDigitalSignature, true
 	if c.NotAfter.After(a.cert.NotAfter) {
-		c.NotAfter = a.cert.NotAfter // it would not be accepted for longer
+		c.NotAfter = a.cert.NotAfter // a certificate cannot outlive its CA
 	}
 	der, err := a.sign(c, key)
 	if err != nil {
 		return err
 	}
-	if _, err := x509.ParseCertificate(der); err != nil { // what can be signed is not always valid
-		return fmt.Errorf("no program would accept the certificate of %s: %w", c.Subject.CommonName, err)
+	if _, err := x509.ParseCertificate(der); err != nil { // CreateCertificate signs some certificates that do not parse
+		return fmt.Errorf("invalid certificate for %s: %w", c.Subject.CommonName, err)
 	}
 	return write(path, der, key)
 }
 
-// sign returns the certificate of a key.
+// sign signs certificate c for key, and returns it in DER form.
 func (a *Authority) sign(c *x509.Certificate, key *ecdsa.PrivateKey) (der []byte, err error) {
 	if c.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
 		return nil, err
@@ -137,7 +138,8 @@ func (a *Authority) sign(c *x509.Certificate, key *ecdsa.PrivateKey) (der []byte
 	return x509.CreateCertificate(rand.Reader, c, a.cert, &key.PublicKey, a.key)
 }
 
-// write replaces a certificate and its key. A node that reads them in between finds a pair that does not fit, and tries again.
+// write replaces a certificate and its key. A node that reads between the two writes sees a mismatched pair and
+// retries.
 func write(path string, der []byte, key *ecdsa.PrivateKey) error {
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
