@@ -106,9 +106,9 @@ func (c *copier) nextCursor() cursor {
 	next := cursor{
 		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
 		writer: c.mirror.cfg.Node, beat: last.beat + 1, choice: c.conn.choice,
-		life: c.life, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
+		generation: c.generation, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
 	}
-	if next.life != cmp.Or(last.life, firstLife) || next.ownership != last.ownership {
+	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {
 		next.changed = strconv.FormatUint(next.beat, 10)
 	}
 	return next

@@ -53,12 +53,12 @@ type copier struct {
 	// The next seven fields describe the target's contents. They are valid only while the target's cursor
 	// equals c.written: see resume.
 
-	written cursor   // the last cursor that this node wrote
-	life    string   // the recovery generation that the fields below refer to
-	epoch   uint64   // the group's epoch in that generation
-	reached position // all changes up to here are copied, except those left to pending sweeps
-	sweeps  []*sweep // pending sweeps
-	offset  int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
+	written    cursor   // the last cursor that this node wrote
+	generation string   // the recovery generation that the fields below refer to
+	epoch      uint64   // the group's epoch in that generation
+	reached    position // all changes up to here are copied, except those left to pending sweeps
+	sweeps     []*sweep // pending sweeps
+	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 
 	ownership ownership
 
@@ -247,7 +247,7 @@ func (c *copier) copy(ctx context.Context) error {
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
 	c.update(func(n *condition) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
 	began, first := time.Now(), c.conn.cursor.version
-	for c.life == c.replicaLife() {
+	for c.generation == c.replicaGeneration() {
 		if err := c.followOwnership(ctx); err != nil {
 			return err
 		}

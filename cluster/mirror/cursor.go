@@ -22,14 +22,14 @@ type cursor struct {
 
 	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
 
-	life      string // the recovery generation of the writer's replica, in decimal
-	ownership string // the keys that the group owns, according to the writer
-	changed   string // the heartbeat count when the generation or ownership last changed, "" if never
-	basis     string // checksum of what all cursors published when the last resync started
+	generation string // the recovery generation of the writer's replica, in decimal
+	ownership  string // the keys that the group owns, according to the writer
+	changed    string // the heartbeat count when the generation or ownership last changed, "" if never
+	basis      string // checksum of what all cursors published when the last resync started
 }
 
-// firstLife is the recovery generation of a group that was never recovered.
-const firstLife = "0"
+// firstGeneration is the recovery generation of a group that was never recovered.
+const firstGeneration = "0"
 
 // cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
@@ -50,7 +50,7 @@ func (c cursor) compare(o cursor) int {
 
 // values returns the values in the order of cursorFields.
 func (c cursor) values() []any {
-	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.beat, c.choice, c.life, c.ownership, c.changed, c.basis}
+	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.beat, c.choice, c.generation, c.ownership, c.changed, c.basis}
 }
 
 // write returns the command that stores the cursor.
@@ -89,7 +89,7 @@ func parseCursor(reply any) (c cursor, err error) {
 		return c, nil
 	}
 	c.cluster, c.writer, c.choice = text[0], text[6], text[8]
-	c.life, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
+	c.generation, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.beat} {
 		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
 			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])

@@ -113,10 +113,10 @@ type Source interface {
 	Now() int64
 	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
 	SinceLeader() time.Duration
-	// Life returns the replica's recovery generation, which is 0 if the group was never recovered.
-	Life() uint64
+	// Generation returns the replica's recovery generation, which is 0 if the group was never recovered.
+	Generation() uint64
 	// Outdated reports whether, to this node's knowledge, a later recovery has superseded the given generation.
-	Outdated(life uint64) bool
+	Outdated(generation uint64) bool
 }
 
 // Layout is this node's view of all groups. It may be stale.

@@ -71,7 +71,7 @@ func (c *copier) readOthers(ctx context.Context, conn *connection) (text string,
 	cursors, err := c.readCursors(ctx, conn)
 	for _, group := range slices.Sorted(maps.Keys(cursors)) {
 		if at := cursors[group]; group != c.group && at.changed != "" {
-			text += fmt.Sprintln(group, at.life, at.ownership, at.changed)
+			text += fmt.Sprintln(group, at.generation, at.ownership, at.changed)
 		}
 	}
 	return text, err

@@ -173,7 +173,7 @@ func TestEmptyReplicaOfANewLife(t *testing.T) {
 	recovered := r.fork(r.east, 7)
 	write(recovered, "DEL", "moves.1")
 	empty := recovered.c.newReplica(r.mirror)
-	empty.life, empty.outdated = recovered.life, recovered.outdated
+	empty.generation, empty.outdated = recovered.generation, recovered.outdated
 	r.replaceEast(empty)
 	await(t, "the state stale", func() bool { return r.mirror.Status()[0].State == Stale })
 	if s := r.mirror.Status()[0]; s.Role != Standby || s.Deleted > 0 || s.LagMs < takeoverTimeout.Milliseconds() {

@@ -78,14 +78,14 @@ func newRegion(t *testing.T) *region {
 
 // fork returns a replica in a new recovery generation that starts from the current log. The node does not copy
 // from it yet.
-func (r *region) fork(from *replica, life uint64) *replica {
+func (r *region) fork(from *replica, generation uint64) *replica {
 	c := *from.c
 	c.entries = slices.Clone(c.entries)
 	next := c.newReplica(r.mirror)
 	next.follow(0)
 	next.machine.BeginEpoch(0)
 	next.changes.Restart(next.machine)
-	c.epoch, next.life, next.outdated = next.machine.Epoch(), life, []uint64{from.life}
+	c.epoch, next.generation, next.outdated = next.machine.Epoch(), generation, []uint64{from.generation}
 	return next
 }
 

@@ -53,16 +53,16 @@ type replica struct {
 	machine *fsm.Machine
 	changes *fsm.Changes
 
-	life     uint64
-	outdated []uint64     // the generations that its node considers superseded
-	silence  atomic.Int64 // the result of SinceLeader
+	generation uint64
+	outdated   []uint64     // the generations that its node considers superseded
+	silence    atomic.Int64 // the result of SinceLeader
 }
 
 func (r *replica) Name() string { return r.c.name }
 
-func (r *replica) Life() uint64 { return r.life }
+func (r *replica) Generation() uint64 { return r.generation }
 
-func (r *replica) Outdated(life uint64) bool { return slices.Contains(r.outdated, life) }
+func (r *replica) Outdated(generation uint64) bool { return slices.Contains(r.outdated, generation) }
 
 func (r *replica) SinceLeader() time.Duration { return time.Duration(r.silence.Load()) }
 

@@ -28,20 +28,20 @@ type sweep struct {
 // resume determines what the target is missing. It is called whenever this node starts copying, including after
 // an error, and when the group's epoch changes.
 func (c *copier) resume() {
-	at, life := c.conn.cursor, c.replicaLife()
-	if at == c.written && at.choice == c.conn.choice && life == c.life { // no other node has written, and the settings are unchanged
+	at, generation := c.conn.cursor, c.replicaGeneration()
+	if at == c.written && at.choice == c.conn.choice && generation == c.generation { // no other node has written, and the settings are unchanged
 		for _, s := range c.sweeps {
 			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
 		}
 		c.changes.KeepOldValues(len(c.sweeps) == 0)
 		return
 	}
-	c.written, c.sweeps, c.life = at, nil, life
+	c.written, c.sweeps, c.generation = at, nil, generation
 	c.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m *fsm.Machine) {
 		c.epoch, c.offset = m.Epoch(), at.offset
-		if !sameLife(at.life, life) || at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
+		if !sameGeneration(at.generation, generation) || at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
 			c.offset = m.Offset()
 			c.startResync()
 			return

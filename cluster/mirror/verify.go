@@ -174,7 +174,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		if err := v.conn.watch(ctx); err != nil {
 			return err
 		}
-		if at := v.conn.cursor; sameLife(at.life, v.replicaLife()) && at.epoch >= epoch && at.version >= version {
+		if at := v.conn.cursor; sameGeneration(at.generation, v.replicaGeneration()) && at.epoch >= epoch && at.version >= version {
 			if due, err := v.resyncDue(ctx); !due || err != nil {
 				return err
 			}

@@ -45,9 +45,9 @@ func (s mirrorSource) SinceLeader() time.Duration {
 	return time.Since(s.opened)
 }
 
-// Life returns the group's recovery generation, which is the lowest replica number in that generation. An outdated
+// Generation returns the group's recovery generation, which is the lowest replica number in that generation. An outdated
 // replica returns its own number, which is also outdated when read as a generation.
-func (s mirrorSource) Life() uint64 {
+func (s mirrorSource) Generation() uint64 {
 	state := s.manager.State.Load()
 	if g := state.Group(s.Name()); g != nil && !metadata.ReplicaOutdated(state, s.Name(), s.Replica()) {
 		return g.RecoveryGen
