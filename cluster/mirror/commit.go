@@ -21,16 +21,16 @@ const (
 	fastTransaction = 100 * time.Millisecond
 )
 
-// enough reports whether the batch must be committed before more is added. With a rate limit, a batch holds at
+// batchFull reports whether the batch must be committed before more is added. With a rate limit, a batch holds at
 // most one second's worth of commands, which keeps the following pause short.
-func (c *copier) enough(d *draft) bool {
+func (c *copier) batchFull(d *batch) bool {
 	limit := c.mirror.cfg.Target.RateLimit
 	return d.bytes >= c.byteLimit || limit > 0 && len(d.commands) >= limit
 }
 
 // commit executes the batch in a transaction that also updates the cursor, resets the batch, and then pauses
 // for the rate limit, if any.
-func (c *copier) commit(ctx context.Context, d *draft) error {
+func (c *copier) commit(ctx context.Context, d *batch) error {
 	commands := d.all()
 	began := time.Now()
 	err := c.transact(func(next cursor) error { return c.conn.commit(ctx, commands, next, d.until) })
@@ -51,7 +51,7 @@ func (c *copier) commit(ctx context.Context, d *draft) error {
 		n.deleted += uint64(len(d.deletions))
 		n.sent += uint64(len(commands))
 	})
-	*d = *newDraft()
+	*d = *newBatch()
 	return c.throttle(ctx, len(commands))
 }
 
@@ -123,7 +123,7 @@ func (c *copier) deleteByScript(ctx context.Context, gone []place) error {
 	if len(gone) == 0 {
 		return send(c.conn.home, nil)
 	}
-	for db, keys := range batches(gone) {
+	for db, keys := range deletionChunks(gone) {
 		if err := send(db, keys); err != nil {
 			return err
 		}

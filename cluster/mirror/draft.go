@@ -10,8 +10,8 @@ import (
 	"phonond/fsm"
 )
 
-// draft accumulates the commands of the next transaction.
-type draft struct {
+// batch accumulates the commands of the next transaction.
+type batch struct {
 	commands  [][]any
 	db        int // the database of the last command, -1 for none
 	deletions []place
@@ -31,12 +31,12 @@ type place struct {
 
 func byDatabase(a, b place) int { return a.db - b.db }
 
-func newDraft() *draft { return &draft{db: -1} }
+func newBatch() *batch { return &batch{db: -1} }
 
-func (d *draft) empty() bool { return len(d.commands)+len(d.deletions) == 0 }
+func (d *batch) empty() bool { return len(d.commands)+len(d.deletions) == 0 }
 
 // do adds a command for a database.
-func (d *draft) do(db int, args ...any) {
+func (d *batch) do(db int, args ...any) {
 	if d.db != db {
 		d.commands = append(d.commands, []any{"SELECT", db})
 		d.db = db
@@ -51,7 +51,7 @@ func (d *draft) do(db int, args ...any) {
 }
 
 // remove adds a deletion. Deletions are executed before the commands.
-func (d *draft) remove(db int, key string) {
+func (d *batch) remove(db int, key string) {
 	d.deletions = append(d.deletions, place{db, key})
 	d.bytes += 16 + len(key)
 }
@@ -59,8 +59,8 @@ func (d *draft) remove(db int, key string) {
 // maxDeletions is the maximum number of keys per DEL.
 const maxDeletions = 512
 
-// batches groups keys by database, and yields up to maxDeletions of one database at a time.
-func batches(gone []place) iter.Seq2[int, []any] {
+// deletionChunks groups keys by database, and yields up to maxDeletions of one database at a time.
+func deletionChunks(gone []place) iter.Seq2[int, []any] {
 	slices.SortStableFunc(gone, byDatabase)
 	return func(yield func(db int, keys []any) bool) {
 		for len(gone) > 0 {
@@ -79,9 +79,9 @@ func batches(gone []place) iter.Seq2[int, []any] {
 }
 
 // all returns all commands of the transaction, the deletions first.
-func (d *draft) all() [][]any {
-	del := newDraft()
-	for db, keys := range batches(d.deletions) {
+func (d *batch) all() [][]any {
+	del := newBatch()
+	for db, keys := range deletionChunks(d.deletions) {
 		del.do(db, append([]any{"DEL"}, keys...)...)
 	}
 	if len(d.commands) > 0 && len(del.commands) > 0 && d.commands[0][0] != "SELECT" {
@@ -92,7 +92,7 @@ func (d *draft) all() [][]any {
 
 // put adds the commands that set a target key to an image. It sends only a delta if change is non-nil and the
 // previous value is known, and the whole value otherwise.
-func (c *copier) put(ctx context.Context, d *draft, db int, key string, i fsm.Image, change *fsm.Change) error {
+func (c *copier) put(ctx context.Context, d *batch, db int, key string, i fsm.Image, change *fsm.Change) error {
 	to, ok := c.database(db)
 	if !ok {
 		c.noteMissingDatabase(db)
@@ -131,7 +131,7 @@ func (c *copier) put(ctx context.Context, d *draft, db int, key string, i fsm.Im
 
 // putLarge builds a value under a temporary key over several transactions and then renames it, so readers never
 // see a partial value. The temporary key expires if the copy is abandoned.
-func (c *copier) putLarge(ctx context.Context, d *draft, db int, key string, i fsm.Image) error {
+func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i fsm.Image) error {
 	part := c.cursorKey() + ":part"
 	if !d.empty() {
 		if err := c.commit(ctx, d); err != nil {
@@ -145,7 +145,7 @@ func (c *copier) putLarge(ctx context.Context, d *draft, db int, key string, i f
 	d.do(db, "DEL", part)
 	for args := range i.Build(part) {
 		d.do(db, args...)
-		if c.enough(d) {
+		if c.batchFull(d) {
 			if err := send(); err != nil {
 				return err
 			}
@@ -166,7 +166,7 @@ func (c *copier) putLarge(ctx context.Context, d *draft, db int, key string, i f
 	return nil
 }
 
-func expire(d *draft, db int, key string, i fsm.Image) {
+func expire(d *batch, db int, key string, i fsm.Image) {
 	if at := i.ExpireAt(); at != 0 {
 		d.do(db, "PEXPIREAT", key, at)
 	}

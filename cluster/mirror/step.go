@@ -96,7 +96,7 @@ func (c *copier) endPosition(m *fsm.Machine) position {
 
 // copyAll copies changes and returns how many have certainly reached the target.
 func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done int, err error) {
-	d := newDraft()
+	d := newBatch()
 	for n := range list {
 		s := &list[n]
 		switch ch := &s.change; {
@@ -111,7 +111,7 @@ func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done 
 				return done, err
 			}
 		}
-		if c.enough(d) && n+1 < len(list) {
+		if c.batchFull(d) && n+1 < len(list) {
 			if err := c.advance(ctx, d, positionBefore(&list[n+1].change)); err != nil {
 				return done, err
 			}
@@ -132,7 +132,7 @@ func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done 
 // advance commits a batch and then sets c.reached to the given position. The cursor receives that position only
 // with the next transaction, because one command of a transaction can fail while the others, including the
 // cursor update, succeed.
-func (c *copier) advance(ctx context.Context, d *draft, to position) error {
+func (c *copier) advance(ctx context.Context, d *batch, to position) error {
 	err := c.commit(ctx, d)
 	// An empty batch has nothing left to send, even after an error: commit may have executed the transaction
 	// and then failed in the rate-limit pause.

@@ -135,12 +135,12 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 			}
 		})
 	})
-	d := newDraft()
+	d := newBatch()
 	for _, f := range list {
 		if err := c.put(ctx, d, s.db, f.key, f.image, nil); err != nil {
 			return 0, err
 		}
-		if c.enough(d) {
+		if c.batchFull(d) {
 			if err := c.commit(ctx, d); err != nil {
 				return 0, err
 			}
@@ -160,7 +160,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	if err != nil {
 		return err
 	}
-	d := newDraft()
+	d := newBatch()
 	for len(keys) > 0 {
 		n := min(page, len(keys))
 		c.source.View(func(m *fsm.Machine) {
