@@ -46,7 +46,7 @@ func (c *copier) commit(ctx context.Context, d *batch) error {
 	case took < fastTransaction && d.bytes > c.byteLimit/2:
 		c.byteLimit = min(c.byteLimit*2, maxByteLimit)
 	}
-	c.update(func(n *condition) {
+	c.update(func(n *storedStatus) {
 		n.copied += uint64(d.copied)
 		n.deleted += uint64(len(d.deletions))
 		n.sent += uint64(len(commands))
@@ -62,11 +62,11 @@ func (c *copier) throttle(ctx context.Context, commands int) error {
 	if limit == 0 {
 		return nil
 	}
-	for left := time.Duration(commands) * time.Second / time.Duration(limit); left > 0; left -= beatEvery {
-		if err := c.wait(ctx, min(left, beatEvery), nil); err != nil {
+	for left := time.Duration(commands) * time.Second / time.Duration(limit); left > 0; left -= heartbeatInterval {
+		if err := c.wait(ctx, min(left, heartbeatInterval), nil); err != nil {
 			return err
 		}
-		if left > beatEvery {
+		if left > heartbeatInterval {
 			if err := c.transact(func(next cursor) error { return c.conn.commit(ctx, nil, next, 0) }); err != nil {
 				return err
 			}
@@ -105,23 +105,23 @@ func (c *copier) nextCursor() cursor {
 	last := c.conn.cursor
 	next := cursor{
 		cluster: c.mirror.cfg.Cluster, epoch: epoch, version: at.version, index: at.index, seen: seen, offset: offset,
-		writer: c.mirror.cfg.Node, beat: last.beat + 1, choice: c.conn.choice,
+		writer: c.mirror.cfg.Node, heartbeat: last.heartbeat + 1, selection: c.conn.selection,
 		generation: c.generation, ownership: c.ownership.published, changed: last.changed, basis: c.ownership.basis,
 	}
 	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {
-		next.changed = strconv.FormatUint(next.beat, 10)
+		next.changed = strconv.FormatUint(next.heartbeat, 10)
 	}
 	return next
 }
 
 // deleteByScript deletes keys from a target that is out of memory. It updates the cursor even if there are no
 // keys.
-func (c *copier) deleteByScript(ctx context.Context, gone []place) error {
+func (c *copier) deleteByScript(ctx context.Context, gone []dbKey) error {
 	send := func(db int, keys []any) error {
 		return c.transact(func(next cursor) error { return c.conn.deleteByScript(ctx, db, keys, next) })
 	}
 	if len(gone) == 0 {
-		return send(c.conn.home, nil)
+		return send(c.conn.cursorDB, nil)
 	}
 	for db, keys := range deletionChunks(gone) {
 		if err := send(db, keys); err != nil {

@@ -64,7 +64,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 		left[n] = p.Do(ctx, "PTTL", key)
 		values[n] = p.Do(ctx, upstream.Types[it.image.Type()].Read(key)...)
 	}
-	back := p.Do(ctx, "SELECT", v.conn.home)
+	back := p.Do(ctx, "SELECT", v.conn.cursorDB)
 	if _, err := p.Exec(ctx); err != nil && !upstream.IsReply(err) {
 		return err
 	}
@@ -100,7 +100,7 @@ func (v *verifier) compareKey(ctx context.Context, to int, key string, i fsm.Ima
 		err := v.compareAll(ctx, to, []item{{key, i}}, found)
 		return found[key], err
 	}
-	there, err := v.conn.ask(ctx, to, "EXISTS", v.mirror.cfg.Target.Prefix+key)
+	there, err := v.conn.do(ctx, to, "EXISTS", v.mirror.cfg.Target.Prefix+key)
 	if err != nil {
 		return same, err
 	}

@@ -30,17 +30,17 @@ const (
 
 // Transaction errors. They indicate whether the transaction was executed:
 //
-//   - errPartly: executed, but some commands failed. It may wrap errFull or errRefused as the cause.
-//   - errMoved, errFull or errRefused without errPartly: not executed. However, if another client
-//     changes the cursor right after the transaction, errMoved or errRefused is possible even though
+//   - errPartial: executed, but some commands failed. It may wrap errFull or errRefused as the cause.
+//   - errCursorChanged, errFull or errRefused without errPartial: not executed. However, if another client
+//     changes the cursor right after the transaction, errCursorChanged or errRefused is possible even though
 //     it was executed.
 //   - any other error: the outcome is unknown, and the connection must be closed.
 var (
-	// errPartly is returned when a command of the transaction failed; the others were executed, and
+	// errPartial is returned when a command of the transaction failed; the others were executed, and
 	// the cursor was updated.
-	errPartly = errors.New("some commands in a transaction failed")
-	// errMoved is returned when another client has changed the cursor.
-	errMoved = errors.New("another node has written to the target")
+	errPartial = errors.New("some commands in a transaction failed")
+	// errCursorChanged is returned when another client has changed the cursor.
+	errCursorChanged = errors.New("another node has written to the target")
 	// errFull is returned when the target is out of memory.
 	errFull = errors.New("the target is out of memory")
 	// errRefused is returned when the target rejects writes or is unsafe to write to. Retrying helps only after
@@ -55,10 +55,10 @@ type connection struct {
 	redis      *redis.Conn
 	addr       string
 	key        string // the cursor's key
-	home       int    // the cursor's database, selected between transactions
+	cursorDB   int    // the cursor's database, selected between transactions
 	cursor     cursor // as last read
 	missingDBs []int  // configured databases that the target does not have
-	choice     string // see [Target.choice]
+	selection  string // see [Target.selection]
 	stop       func() bool
 }
 
@@ -114,9 +114,9 @@ func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
 }
 
 func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, error) {
-	conn := &connection{addr: addr, key: key, home: t.home()}
+	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB()}
 	o := &redis.Options{
-		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.home,
+		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.cursorDB,
 		Protocol: 2, DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		// Disable retries: a command without a reply may have been executed. The copier resolves that by
 		// reading the cursor.
@@ -221,7 +221,7 @@ func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCu
 		}
 		next, err := parseCursor(at.Val())
 		if err != nil {
-			return fmt.Errorf("%w: the key %s of database %d %w: delete it if nothing else uses it", errRefused, conn.key, conn.home, err)
+			return fmt.Errorf("%w: the key %s of database %d %w: delete it if nothing else uses it", errRefused, conn.key, conn.cursorDB, err)
 		}
 		conn.cursor = next
 		return nil
@@ -229,7 +229,7 @@ func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCu
 }
 
 // commit executes a transaction that also updates the cursor, and then rereads the cursor. The transaction may
-// have been executed despite an error: see errPartly.
+// have been executed despite an error: see errPartial.
 //
 // A hung target may execute the transaction much later. If it does so after until (Unix ms, 0 for no limit),
 // the transaction deletes the cursor, which forces a full resync.
@@ -239,7 +239,7 @@ func (conn *connection) commit(ctx context.Context, commands [][]any, next curso
 	for _, c := range commands {
 		p.Do(ctx, c...)
 	}
-	p.Do(ctx, "SELECT", conn.home)
+	p.Do(ctx, "SELECT", conn.cursorDB)
 	p.Do(ctx, next.write(conn.key)...)
 	if until != 0 {
 		p.Do(ctx, "PEXPIREAT", conn.key, until)
@@ -252,7 +252,7 @@ func (conn *connection) commit(ctx context.Context, commands [][]any, next curso
 // out of memory: Redis then rejects any transaction that may allocate, but lets a script write once it has
 // called DEL.
 func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, next cursor) error {
-	args := []any{"EVAL", deleteScript, 1, conn.key, db, conn.home, len(cursorFields)}
+	args := []any{"EVAL", deleteScript, 1, conn.key, db, conn.cursorDB, len(cursorFields)}
 	for i, v := range conn.cursor.values() {
 		if !conn.cursor.exists() {
 			v = ""
@@ -269,11 +269,11 @@ func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, 
 	return conn.outcome(done.Err(), next)
 }
 
-// outcome returns errMoved if the transaction was aborted by a cursor change, or if the cursor read afterwards
+// outcome returns errCursorChanged if the transaction was aborted by a cursor change, or if the cursor read afterwards
 // is not next, which means that another node has written since.
 func (conn *connection) outcome(err error, next cursor) error {
 	if errors.Is(err, redis.Nil) || err == nil && conn.cursor != next {
-		return errMoved
+		return errCursorChanged
 	}
 	return classify(err)
 }
@@ -307,8 +307,8 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 	}
 	replies, _ := done.Val().([]any)
 	for i, r := range replies {
-		if fault, ok := r.(error); ok {
-			return fmt.Errorf("%w: %s: %w", errPartly, commands[i+1].Name(), classify(fault))
+		if errReply, ok := r.(error); ok {
+			return fmt.Errorf("%w: %s: %w", errPartial, commands[i+1].Name(), classify(errReply))
 		}
 	}
 	return conn.outcome(done.Err(), next)
@@ -324,7 +324,7 @@ func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 			found[to] = p.Do(ctx, "SELECT", to)
 		}
 	}
-	back := p.Do(ctx, "SELECT", conn.home)
+	back := p.Do(ctx, "SELECT", conn.cursorDB)
 	if _, err := p.Exec(ctx); back.Err() != nil {
 		return classify(err)
 	}
@@ -334,23 +334,23 @@ func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 		}
 	}
 	slices.Sort(conn.missingDBs)
-	conn.choice = t.choice(conn.missingDBs)
+	conn.selection = t.selection(conn.missingDBs)
 	return nil
 }
 
-// ask executes one command in a database.
-func (conn *connection) ask(ctx context.Context, db int, args ...any) (reply *redis.Cmd, err error) {
+// do executes one command in a database.
+func (conn *connection) do(ctx context.Context, db int, args ...any) (reply *redis.Cmd, err error) {
 	p := conn.redis.Pipeline()
 	p.Do(ctx, "SELECT", db)
 	reply = p.Do(ctx, args...)
-	p.Do(ctx, "SELECT", conn.home)
+	p.Do(ctx, "SELECT", conn.cursorDB)
 	_, err = p.Exec(ctx)
 	return reply, classify(err)
 }
 
 // length returns a key's element count, or its size in bytes for a string.
 func (conn *connection) length(ctx context.Context, db int, key, kind string) (int, error) {
-	n, err := conn.ask(ctx, db, upstream.Types[kind].Length, key)
+	n, err := conn.do(ctx, db, upstream.Types[kind].Length, key)
 	if err != nil {
 		return 0, err
 	}
@@ -360,7 +360,7 @@ func (conn *connection) length(ctx context.Context, db int, key, kind string) (i
 // scan returns one page of a database's keys with the prefix. from and next are SCAN cursors; next is "0" at
 // the end.
 func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (keys []string, next string, err error) {
-	found, err := conn.ask(ctx, db, "SCAN", from, "MATCH", glob.Quote(prefix)+"*", "COUNT", scanCount)
+	found, err := conn.do(ctx, db, "SCAN", from, "MATCH", glob.Quote(prefix)+"*", "COUNT", scanCount)
 	if err != nil {
 		return nil, "", err
 	}

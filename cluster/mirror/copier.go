@@ -15,10 +15,10 @@ import (
 
 // Copier timing.
 const (
-	// gather is how long the writer waits after the first change, to batch more changes into one transaction.
-	gather = 5 * time.Millisecond
-	// beatEvery is how often an idle writer updates the cursor, and how often a standby node reads it.
-	beatEvery = time.Second
+	// batchDelay is how long the writer waits after the first change, to batch more changes into one transaction.
+	batchDelay = 5 * time.Millisecond
+	// heartbeatInterval is how often an idle writer updates the cursor, and how often a standby node reads it.
+	heartbeatInterval = time.Second
 	// takeoverTimeout is how long the cursor may go without an update before another node takes over.
 	takeoverTimeout = 3 * time.Second
 	// maxTakeoverTimeout caps copier.takeoverTimeout, which doubles each time this node loses the writer role
@@ -62,18 +62,18 @@ type copier struct {
 
 	ownership ownership
 
-	lastBeat   time.Time // when copyAll last sent a transaction; it sends an empty one after beatEvery
-	incomplete bool      // some keys are skipped because their database is missing from the target
+	lastHeartbeat time.Time // when copyAll last sent a transaction; it sends an empty one after heartbeatInterval
+	incomplete    bool      // some keys are skipped because their database is missing from the target
 
-	mu         sync.Mutex // guards the fields below, which other goroutines read
-	condition  condition
-	comparison Comparison // the latest; see [Mirror.Verified]
+	mu           sync.Mutex // guards the fields below, which other goroutines read
+	storedStatus storedStatus
+	comparison   Comparison // the latest; see [Mirror.Verified]
 }
 
 func newCopier(m *Mirror, s Source, changes *fsm.Changes) *copier {
 	return &copier{
 		mirror: m, group: s.Name(), source: s, changes: changes, log: m.cfg.Log.With("group", s.Name()),
-		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout, condition: condition{role: Standby, state: OK},
+		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout, storedStatus: storedStatus{role: Standby, state: OK},
 	}
 }
 
@@ -116,7 +116,7 @@ func (c *copier) serve(ctx context.Context) error {
 		} else {
 			err = c.standBy(ctx)
 		}
-		if err != nil && !errors.Is(err, errMoved) {
+		if err != nil && !errors.Is(err, errCursorChanged) {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func (c *copier) checkCluster() error {
 	}
 	if at.exists() && at.cluster != c.mirror.cfg.Cluster {
 		return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): choose another prefix, or delete that key", errRefused,
-			at.cluster, c.cursorKey(), c.conn.home)
+			at.cluster, c.cursorKey(), c.conn.cursorDB)
 	}
 	return nil
 }
@@ -150,16 +150,16 @@ func (c *copier) standBy(ctx context.Context) error {
 	c.changes.KeepOldValues(false)
 	conn := c.conn
 	first, last, since := conn.cursor.version, conn.cursor, time.Now()
-	defer c.update(func(n *condition) { n.unattended = time.Time{} })
+	defer c.update(func(n *storedStatus) { n.unattended = time.Time{} })
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
 		// A writer that updates the cursor is alive, but its replica may be partitioned from the group. So if
 		// our replica is ahead, reset the timeout only when the writer's replica has advanced too.
-		if conn.cursor.beat != last.beat && (conn.cursor.seen != last.seen || !ahead) {
+		if conn.cursor.heartbeat != last.heartbeat && (conn.cursor.seen != last.seen || !ahead) {
 			last, since = conn.cursor, time.Now()
 		}
-		c.update(func(n *condition) {
+		c.update(func(n *storedStatus) {
 			n.unattended = time.Time{}
 			if behind {
 				n.unattended = since
@@ -178,7 +178,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		case conn.cursor.version > first:
 			c.takeoverTimeout = takeoverTimeout // the writer is making progress
 		}
-		if err := c.wait(ctx, beatEvery, nil); err != nil {
+		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
 			return err
 		}
 		if err := conn.watch(ctx); err != nil {
@@ -208,7 +208,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 	}
 	next := last
 	next.cluster, next.writer = c.mirror.cfg.Cluster, c.mirror.cfg.Node
-	next.beat++
+	next.heartbeat++
 	if !last.exists() {
 		if err := c.checkKeys(ctx); err != nil {
 			return err
@@ -216,7 +216,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 	}
 	err := conn.commit(ctx, nil, next, 0)
 	if errors.Is(err, errFull) {
-		err = conn.deleteByScript(ctx, conn.home, nil, next)
+		err = conn.deleteByScript(ctx, conn.cursorDB, nil, next)
 	}
 	if err == nil {
 		c.log.Info("became the mirror's writer", "target", conn.addr, "previous_writer", last.writer)
@@ -232,7 +232,7 @@ func (c *copier) resign(ctx context.Context) {
 		defer cancel()
 		next := conn.cursor
 		next.writer = ""
-		next.beat++
+		next.heartbeat++
 		_ = conn.commit(ctx, nil, next, 0)
 	}
 }
@@ -240,12 +240,12 @@ func (c *copier) resign(ctx context.Context) {
 // resignTimeout is how long shutdown waits for the target.
 const resignTimeout = 300 * time.Millisecond
 
-// copy copies changes until an error, which is errMoved if another node has taken over. It returns nil when the
+// copy copies changes until an error, which is errCursorChanged if another node has taken over. It returns nil when the
 // replica's recovery generation changes.
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
-	c.update(func(n *condition) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
+	c.update(func(n *storedStatus) { n.role, n.target, n.writer = Writer, c.conn.addr, c.conn.cursor.writer })
 	began, first := time.Now(), c.conn.cursor.version
 	for c.generation == c.replicaGeneration() {
 		if err := c.followOwnership(ctx); err != nil {
@@ -257,7 +257,7 @@ func (c *copier) copy(ctx context.Context) error {
 		}
 		more, err := c.step(ctx)
 		if err != nil {
-			if at := c.conn.cursor; errors.Is(err, errMoved) && at.exists() && at.writer != c.mirror.cfg.Node && c.written.version <= first {
+			if at := c.conn.cursor; errors.Is(err, errCursorChanged) && at.exists() && at.writer != c.mirror.cfg.Node && c.written.version <= first {
 				// Back off: two nodes that keep taking over from each other would make no progress.
 				c.takeoverTimeout = min(2*c.takeoverTimeout, maxTakeoverTimeout)
 			}
@@ -271,9 +271,9 @@ func (c *copier) copy(ctx context.Context) error {
 			continue
 		}
 		if c.changes.Len() > 0 {
-			err = c.wait(ctx, gather, nil)
-		} else if err = c.wait(ctx, beatEvery, c.changes.Wait()); err == nil && c.changes.Len() > 0 {
-			err = c.wait(ctx, gather, nil)
+			err = c.wait(ctx, batchDelay, nil)
+		} else if err = c.wait(ctx, heartbeatInterval, c.changes.Wait()); err == nil && c.changes.Len() > 0 {
+			err = c.wait(ctx, batchDelay, nil)
 		}
 		if err != nil {
 			return err

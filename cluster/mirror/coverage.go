@@ -22,7 +22,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 		}
 		var payloads []string
 		v.source.View(func(m *fsm.Machine) {
-			cursor = m.Images(db, cursor, page, func(key string, _ fsm.Image) {
+			cursor = m.Images(db, cursor, pageSize, func(key string, _ fsm.Image) {
 				if name, ok := fsm.ResourceOf(key); ok && strings.HasSuffix(key, ".nodelist") {
 					if i, ok := payload(m, db, name); ok && i.Type() == "string" {
 						payloads = append(payloads, name)

@@ -36,7 +36,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 	add(3, "a[1]_b")
 	c.do(4, "HSET", "phonon_legacy.nodelist", "process", "1766000000") // as phonon writes it
 	c.do(4, "SET", "legacy", "1")
-	for i := range 3 * page {
+	for i := range 3 * pageSize {
 		add(5, fmt.Sprint("User.", i))
 	}
 	c.do(0, "SET", "unreferenced", "1")
@@ -53,8 +53,8 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 		`database 3, "a[1]_b": add database 3 to databases, and a pattern such as "a*" to include`,
 		`database 4, "legacy": add a pattern such as "legacy*" to include`,
 	}
-	if got.Uncovered != uint64(len(want)+3*page) || len(got.UncoveredExamples) != len(want)+maxUncovered || !slices.Equal(got.UncoveredExamples[:len(want)], want) {
-		t.Errorf("Uncovered = %d with examples %q, want %d starting with %q", got.Uncovered, got.UncoveredExamples, len(want)+3*page, want)
+	if got.Uncovered != uint64(len(want)+3*pageSize) || len(got.UncoveredExamples) != len(want)+maxUncovered || !slices.Equal(got.UncoveredExamples[:len(want)], want) {
+		t.Errorf("Uncovered = %d with examples %q, want %d starting with %q", got.Uncovered, got.UncoveredExamples, len(want)+3*pageSize, want)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
 		{"*", "306htoawn6fp9", true},
 	} {
 		target := Target{Include: []string{tt.include}}
-		if got := target.choice(nil); (got != tt.released) != tt.resync {
+		if got := target.selection(nil); (got != tt.released) != tt.resync {
 			t.Errorf("include %s: checksum = %s, released %s, want changed = %v", tt.include, got, tt.released, tt.resync)
 		}
 	}

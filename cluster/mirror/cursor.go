@@ -10,15 +10,15 @@ import (
 // cursor records the progress of a group's copy and its current writer. It is stored in the target: see the
 // package comment.
 type cursor struct {
-	cluster string // the cluster's id
-	epoch   uint64 // the group's epoch
-	version uint64 // all changes up to this version of the group's state are in the target
-	index   uint64 // the log index of that version
-	seen    uint64 // the writer's replica version at its last transaction; may be newer than version
-	offset  int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
-	writer  string // the writer's node id, "" for none
-	beat    uint64 // heartbeat counter, incremented by every update
-	choice  string // checksum of the key selection: see [Target.choice]
+	cluster   string // the cluster's id
+	epoch     uint64 // the group's epoch
+	version   uint64 // all changes up to this version of the group's state are in the target
+	index     uint64 // the log index of that version
+	seen      uint64 // the writer's replica version at its last transaction; may be newer than version
+	offset    int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
+	writer    string // the writer's node id, "" for none
+	heartbeat uint64 // heartbeat counter, incremented by every update
+	selection string // checksum of the key selection: see [Target.selection]
 
 	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
 
@@ -45,12 +45,12 @@ func (c cursor) exists() bool { return c.cluster != "" }
 // compare orders the cursors found at two addresses, like [cmp.Compare]. It returns 1 if c's server was written
 // to more recently.
 func (c cursor) compare(o cursor) int {
-	return cmp.Or(cmp.Compare(c.epoch, o.epoch), cmp.Compare(c.seen, o.seen), cmp.Compare(c.beat, o.beat))
+	return cmp.Or(cmp.Compare(c.epoch, o.epoch), cmp.Compare(c.seen, o.seen), cmp.Compare(c.heartbeat, o.heartbeat))
 }
 
 // values returns the values in the order of cursorFields.
 func (c cursor) values() []any {
-	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.beat, c.choice, c.generation, c.ownership, c.changed, c.basis}
+	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection, c.generation, c.ownership, c.changed, c.basis}
 }
 
 // write returns the command that stores the cursor.
@@ -88,9 +88,9 @@ func parseCursor(reply any) (c cursor, err error) {
 	if none == len(list) {
 		return c, nil
 	}
-	c.cluster, c.writer, c.choice = text[0], text[6], text[8]
+	c.cluster, c.writer, c.selection = text[0], text[6], text[8]
 	c.generation, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
-	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.beat} {
+	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
 		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
 			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])
 		}

@@ -14,7 +14,7 @@ import (
 type batch struct {
 	commands  [][]any
 	db        int // the database of the last command, -1 for none
-	deletions []place
+	deletions []dbKey
 	bytes     int // approximate size
 	copied    int // how many keys the commands copy
 	// until is the deadline for executing the commands, in Unix ms, or 0 for none. Some commands send only a
@@ -23,13 +23,13 @@ type batch struct {
 	until int64
 }
 
-// place identifies a key in a database of the target or the cluster.
-type place struct {
+// dbKey identifies a key in a database of the target or the cluster.
+type dbKey struct {
 	db  int
 	key string
 }
 
-func byDatabase(a, b place) int { return a.db - b.db }
+func byDatabase(a, b dbKey) int { return a.db - b.db }
 
 func newBatch() *batch { return &batch{db: -1} }
 
@@ -52,7 +52,7 @@ func (d *batch) do(db int, args ...any) {
 
 // remove adds a deletion. Deletions are executed before the commands.
 func (d *batch) remove(db int, key string) {
-	d.deletions = append(d.deletions, place{db, key})
+	d.deletions = append(d.deletions, dbKey{db, key})
 	d.bytes += 16 + len(key)
 }
 
@@ -60,7 +60,7 @@ func (d *batch) remove(db int, key string) {
 const maxDeletions = 512
 
 // deletionChunks groups keys by database, and yields up to maxDeletions of one database at a time.
-func deletionChunks(gone []place) iter.Seq2[int, []any] {
+func deletionChunks(gone []dbKey) iter.Seq2[int, []any] {
 	slices.SortStableFunc(gone, byDatabase)
 	return func(yield func(db int, keys []any) bool) {
 		for len(gone) > 0 {

@@ -18,7 +18,7 @@ func TestTheOldMasterIsLeftAlone(t *testing.T) {
 	}
 	defer silent.Close()
 	before, now, other := proctest.RunRedis(t), proctest.RunRedis(t), proctest.RunRedis(t)
-	for addr, at := range map[string]cursor{before: {cluster: "c1", epoch: 1, seen: 7, beat: 9}, now: {cluster: "c1", epoch: 1, seen: 8, beat: 5}} {
+	for addr, at := range map[string]cursor{before: {cluster: "c1", epoch: 1, seen: 7, heartbeat: 9}, now: {cluster: "c1", epoch: 1, seen: 8, heartbeat: 5}} {
 		if err := connect(t, addr).Do(t.Context(), at.write("k")...).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -42,9 +42,9 @@ func TestTheOldMasterIsLeftAlone(t *testing.T) {
 	}
 }
 
-// changeOfMaster starts a standby node that connects first to the old master and then to the new one, where
+// startAfterFailover starts a standby node that connects first to the old master and then to the new one, where
 // another node is the writer.
-func changeOfMaster(t *testing.T, before, now string) (c *cluster, writer *Mirror, standby *replica) {
+func startAfterFailover(t *testing.T, before, now string) (c *cluster, writer *Mirror, standby *replica) {
 	old := cursor{cluster: "c1", epoch: 1, version: 1, index: 1, seen: 1, writer: "gone"}
 	if err := connect(t, before).Do(t.Context(), old.write(cursorKey+"east")...).Err(); err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func changeOfMaster(t *testing.T, before, now string) (c *cluster, writer *Mirro
 func TestNobodyTakesOverTheOldMaster(t *testing.T) {
 	t.Parallel()
 	before := proctest.RunRedis(t)
-	changeOfMaster(t, before, proctest.RunRedis(t))
+	startAfterFailover(t, before, proctest.RunRedis(t))
 	if writer := connect(t, before).HGet(t.Context(), cursorKey+"east", "writer").Val(); writer != "gone" {
 		t.Errorf("%s has written to the old master", writer)
 	}
@@ -72,7 +72,7 @@ func TestNobodyTakesOverTheOldMaster(t *testing.T) {
 func TestTakeoverAfterAChangeOfMaster(t *testing.T) {
 	t.Parallel()
 	now := proctest.RunRedis(t)
-	c, writer, standby := changeOfMaster(t, proctest.RunRedis(t), now)
+	c, writer, standby := startAfterFailover(t, proctest.RunRedis(t), now)
 	writer.Close()
 	c.do(0, "SET", "k.3", "new")
 	standby.follow(0)

@@ -84,7 +84,7 @@ func TestLateWriterChangesNothing(t *testing.T) {
 		if strings.Contains(line, "the end") {
 			break
 		}
-		if !gate.spoke(line) {
+		if !gate.forwarded(line) {
 			continue
 		}
 		heard++
@@ -168,14 +168,14 @@ func TestFullOfWhatIsGone(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
 	c := newCluster(t)
-	for i := range 3 * page {
+	for i := range 3 * pageSize {
 		c.do(0, "SET", fmt.Sprintf("k.%d", i), "1")
 	}
 	m, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
 	m.Close()
 	target.ConfigSet(t.Context(), "maxmemory", "1")
-	for i := range 3 * page {
+	for i := range 3 * pageSize {
 		c.do(0, "DEL", fmt.Sprintf("k.%d", i))
 	}
 	m, r = c.prepare("b", Target{Addresses: []string{addr}})
@@ -191,7 +191,7 @@ func TestFlushedWhileFull(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
 	c := newCluster(t)
-	for i := range 3 * page {
+	for i := range 3 * pageSize {
 		c.do(0, "SET", fmt.Sprintf("k.%d", i), "1")
 	}
 	_, r := c.start("a", Target{Addresses: []string{addr}})

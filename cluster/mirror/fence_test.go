@@ -22,29 +22,29 @@ func TestATakeoverBeforeTheNextLook(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.close()
-	for name, move := range map[string]func(next cursor) error{
+	for name, migrate := range map[string]func(next cursor) error{
 		"commit":         func(next cursor) error { return conn.commit(t.Context(), nil, next, 0) },
 		"deleteByScript": func(next cursor) error { return conn.deleteByScript(t.Context(), 0, nil, next) },
 	} {
 		next := conn.cursor
-		next.cluster, next.writer, next.beat = "c1", "a", next.beat+1
+		next.cluster, next.writer, next.heartbeat = "c1", "a", next.heartbeat+1
 		gate.interrupt("UNWATCH", func() {
-			await(t, "the transaction", func() bool { return target.HGet(t.Context(), "cursor", "beat").Val() == fmt.Sprint(next.beat) })
+			await(t, "the transaction", func() bool { return target.HGet(t.Context(), "cursor", "beat").Val() == fmt.Sprint(next.heartbeat) })
 			target.HSet(t.Context(), "cursor", "writer", "b")
 		})
-		if err := move(next); !errors.Is(err, errMoved) || conn.cursor.writer != "b" {
+		if err := migrate(next); !errors.Is(err, errCursorChanged) || conn.cursor.writer != "b" {
 			t.Errorf("%s = %v with cursor %+v, want errMoved and writer b", name, err, conn.cursor)
 		}
 	}
 }
 
-// busy is a replica that applies one more entry before each call of View, up to upTo.
-type busy struct {
+// advancingReplica is a replica that applies one more entry before each call of View, up to upTo.
+type advancingReplica struct {
 	*replica
 	upTo atomic.Int64
 }
 
-func (b *busy) View(f func(*fsm.Machine)) {
+func (b *advancingReplica) View(f func(*fsm.Machine)) {
 	if next := int(b.index()) + 1; next <= int(b.upTo.Load()) {
 		b.follow(next)
 	}
@@ -66,7 +66,7 @@ func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
 	c.do(fsm.Databases-1, "PEXPIRE", "list.1", "100000000")
 	m, r := c.prepare("a", Target{Addresses: []string{addr}})
 	r.follow(0)
-	b := &busy{replica: r}
+	b := &advancingReplica{replica: r}
 	m.Add(b, r.changes)
 	await(t, "the copy to catch up", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
 

@@ -36,7 +36,7 @@ func newGate(t *testing.T, target string) *gate {
 			if err != nil {
 				return
 			}
-			go g.carry(from, target)
+			go g.forward(from, target)
 		}
 	}()
 	return g
@@ -72,14 +72,14 @@ func (g *gate) interrupt(word string, f func()) {
 	g.word, g.during = []byte(word), f
 }
 
-// spoke reports whether a MONITOR line shows a command that came through the gate.
-func (g *gate) spoke(line string) bool {
+// forwarded reports whether a MONITOR line shows a command that came through the gate.
+func (g *gate) forwarded(line string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.ContainsFunc(g.ends, func(end string) bool { return strings.Contains(line, " "+end+"] ") })
 }
 
-func (g *gate) carry(from net.Conn, target string) {
+func (g *gate) forward(from net.Conn, target string) {
 	defer from.Close()
 	to, err := net.Dial("tcp", target)
 	if err != nil {
@@ -106,7 +106,7 @@ func (g *gate) carry(from net.Conn, target string) {
 			sent, g.during = i, nil
 		}
 		g.mu.Unlock()
-		if _, fault := to.Write(b[sent:n]); err != nil || fault != nil {
+		if _, errReply := to.Write(b[sent:n]); err != nil || errReply != nil {
 			to.Close() // only after forwarding everything that was read
 			return
 		}

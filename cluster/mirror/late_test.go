@@ -24,8 +24,8 @@ func TestTransactionThatComesTooLate(t *testing.T) {
 		until int64
 		kept  bool
 	}{{0, true}, {time.Now().Add(time.Hour).UnixMilli(), true}, {time.Now().UnixMilli() - 1, false}} {
-		next := cursor{cluster: "c1", writer: "a", beat: conn.cursor.beat + 1}
-		if err := conn.commit(ctx, nil, next, tt.until); tt.kept && err != nil || !tt.kept && !errors.Is(err, errMoved) {
+		next := cursor{cluster: "c1", writer: "a", heartbeat: conn.cursor.heartbeat + 1}
+		if err := conn.commit(ctx, nil, next, tt.until); tt.kept && err != nil || !tt.kept && !errors.Is(err, errCursorChanged) {
 			t.Fatal(err)
 		}
 		if conn.cursor.exists() != tt.kept {

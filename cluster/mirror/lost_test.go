@@ -41,7 +41,7 @@ func TestAFullTargetLosesKeysOfAllDatabases(t *testing.T) {
 	expectEqual(t, r, addr, "")
 	target.ConfigSet(t.Context(), "maxmemory", "1")
 	target.ClientKillByFilter(t.Context(), "TYPE", "normal")
-	for i := range 2 * page {
+	for i := range 2 * pageSize {
 		c.do(0, "SET", fmt.Sprint("new.", i), "1")
 	}
 	for db := range 8 {

@@ -79,10 +79,10 @@ func (t *Target) database(db int) (int, bool) {
 	return to, ok
 }
 
-// choice returns a checksum of the settings that select keys and of the target's missing databases. If the
+// selection returns a checksum of the settings that select keys and of the target's missing databases. If the
 // cursor holds a different checksum, keys may be missing from a seemingly complete copy, so a full resync is
 // needed.
-func (t *Target) choice(missingDBs []int) string {
+func (t *Target) selection(missingDBs []int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
 	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
@@ -92,15 +92,15 @@ func (t *Target) choice(missingDBs []int) string {
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
-// home returns the target database that holds the cursors.
-func (t *Target) home() int {
-	home := -1
+// cursorDB returns the target database that holds the cursors.
+func (t *Target) cursorDB() int {
+	cursorDB := -1
 	for db := range fsm.Databases {
-		if to, ok := t.database(db); ok && (home < 0 || to < home) {
-			home = to
+		if to, ok := t.database(db); ok && (cursorDB < 0 || to < cursorDB) {
+			cursorDB = to
 		}
 	}
-	return max(home, 0)
+	return max(cursorDB, 0)
 }
 
 // Source is a group's replica on this node.
@@ -143,32 +143,32 @@ var ErrConfig = errors.New("mirror: invalid configuration")
 
 // Mirror copies the keys of the groups added to it. It is safe for concurrent use.
 type Mirror struct {
-	cfg     Config
-	filter  filter
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
-	mu      sync.Mutex
-	copiers []*copier   // sorted by the group's name
-	ours    atomic.Bool // set once one of this cluster's cursors was seen in the target
-	login   atomic.Pointer[login]
+	cfg         Config
+	filter      filter
+	ctx         context.Context
+	cancel      context.CancelFunc
+	tasks       sync.WaitGroup
+	mu          sync.Mutex
+	copiers     []*copier   // sorted by the group's name
+	ours        atomic.Bool // set once one of this cluster's cursors was seen in the target
+	credentials atomic.Pointer[credentials]
 }
 
-// login holds renewed credentials, which override those in Target.
-type login struct {
+// credentials holds renewed credentials, which override those in Target.
+type credentials struct {
 	username, password string
 	tls                *tls.Config
 }
 
 // Renew replaces the user name, password and TLS configuration for new connections.
 func (m *Mirror) Renew(username, password string, conf *tls.Config) {
-	m.login.Store(&login{username, password, conf})
+	m.credentials.Store(&credentials{username, password, conf})
 }
 
 // target returns the target with the current credentials.
 func (m *Mirror) target() *Target {
 	t := m.cfg.Target
-	if l := m.login.Load(); l != nil {
+	if l := m.credentials.Load(); l != nil {
 		t.Username, t.Password, t.TLS = l.username, l.password, l.tls
 	}
 	return &t
@@ -254,7 +254,7 @@ func (m *Mirror) Resync(group string) error {
 	for _, c := range m.all() {
 		if group == "" || c.group == group {
 			found = true
-			if c.responsible() {
+			if c.isWriterOrVacant() {
 				c.resync.Store(true)
 				c.wake()
 			}

@@ -51,7 +51,7 @@ func (c *copier) followOwnership(ctx context.Context) error {
 	if !c.mirror.cfg.Layout.Moving() || time.Since(o.since) >= stallTimeout {
 		o.published = now
 	}
-	if time.Since(o.readAt) >= beatEvery {
+	if time.Since(o.readAt) >= heartbeatInterval {
 		others, err := c.readOthers(ctx, c.conn)
 		if err != nil {
 			return err
@@ -111,9 +111,9 @@ func basisOf(own, others string) string {
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
-// concerns reports whether this group is responsible for copying a change. A migrated key is copied as soon as
+// ownsChange reports whether this group is responsible for copying a change. A migrated key is copied as soon as
 // it is stored, which is before the group serves it.
-func concerns(m *fsm.Machine, ch *fsm.Change) bool {
+func ownsChange(m *fsm.Machine, ch *fsm.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true
 	}

@@ -15,15 +15,15 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// places is a migration plan that moves the keys "moves.N", where N is the slot. All other keys stay in east.
-type places struct{ from, to string }
+// testPlan is a migration plan that moves the keys "moves.N", where N is the slot. All other keys stay in east.
+type testPlan struct{ from, to string }
 
-func parsePlaces(text string) (fsm.MigrationPlan, error) {
+func parseTestPlan(text string) (fsm.MigrationPlan, error) {
 	from, to, _ := strings.Cut(text, ">")
-	return places{from, to}, nil
+	return testPlan{from, to}, nil
 }
 
-func (p places) Of(key []byte) (from, to string, slot int) {
+func (p testPlan) Of(key []byte) (from, to string, slot int) {
 	n, ok := strings.CutPrefix(string(key), "moves.")
 	if !ok {
 		return "east", "east", 0
@@ -96,8 +96,8 @@ func (r *region) replaceEast(next *replica) {
 	r.mirror.Add(next, next.changes)
 }
 
-// move logs a migration of the slots below end. Only from applies the entries.
-func move(number string, from, to *replica, end int) {
+// migrate logs a migration of the slots below end. Only from applies the entries.
+func migrate(number string, from, to *replica, end int) {
 	text, slot := from.Name()+">"+to.Name(), strconv.Itoa(end)
 	from.c.do(0, "move.begin", number, text)
 	to.c.do(0, "move.begin", number, text)

@@ -85,7 +85,7 @@ func (c *cluster) newReplica(m *Mirror) *replica {
 }
 
 func (r *replica) config() fsm.Config {
-	return fsm.Config{Group: r.c.name, Seed: [2]uint64{1, 2}, Table: fsm.DataCommands(), Changes: r.changes, ParsePlan: parsePlaces}
+	return fsm.Config{Group: r.c.name, Seed: [2]uint64{1, 2}, Table: fsm.DataCommands(), Changes: r.changes, ParsePlan: parseTestPlan}
 }
 
 // install replaces a replica's state with a snapshot of another.

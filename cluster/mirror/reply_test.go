@@ -13,23 +13,23 @@ import (
 // A command in a transaction fails with an error that go-redis maps to a special type. The following replies
 // must stay matched to their commands.
 func TestErrorWithinATransaction(t *testing.T) {
-	for fault, want := range map[string]error{
+	for errReply, want := range map[string]error{
 		"ERR wrong": nil, "NOPERM no permissions": errRefused, "OOM command not allowed": errFull, "READONLY a replica": errRefused, "MOVED 1 a:1": errRefused, "LOADING wait": nil,
 	} {
-		conn := dialFake(t, fault)
+		conn := dialFake(t, errReply)
 		next := cursor{}
 		err := conn.commit(t.Context(), [][]any{{"SET", "a", "1"}, {"SET", "b", "1"}}, next, 0)
-		if !errors.Is(err, errPartly) || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), fault) {
-			t.Errorf("commit with error reply %q = %v, want errPartly wrapping %v", fault, err, want)
+		if !errors.Is(err, errPartial) || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), errReply) {
+			t.Errorf("commit with error reply %q = %v, want errPartly wrapping %v", errReply, err, want)
 		}
 		if pong, err := conn.redis.Ping(t.Context()).Result(); pong != "PONG" {
-			t.Errorf("PING after %q = %q, %v; want PONG", fault, pong, err)
+			t.Errorf("PING after %q = %q, %v; want PONG", errReply, pong, err)
 		}
 	}
 }
 
 // dialFake connects to a server whose transactions fail in their first command.
-func dialFake(t *testing.T, fault string) *connection {
+func dialFake(t *testing.T, errReply string) *connection {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func dialFake(t *testing.T, fault string) *connection {
 			return
 		}
 		defer c.Close()
-		serveFake(c, fault)
+		serveFake(c, errReply)
 	}()
 	target := Target{Addresses: []string{l.Addr().String()}}
 	conn, err := target.dialTo(t.Context(), l.Addr().String(), "cursor")
@@ -52,7 +52,7 @@ func dialFake(t *testing.T, fault string) *connection {
 	return conn
 }
 
-func serveFake(c net.Conn, fault string) {
+func serveFake(c net.Conn, errReply string) {
 	r := bufio.NewReader(c)
 	queued := -1 // commands queued in the open transaction, -1 outside one
 	for {
@@ -67,7 +67,7 @@ func serveFake(c net.Conn, fault string) {
 		case name == "EXEC" && queued == 0:
 			reply, queued = "*0\r\n", -1
 		case name == "EXEC":
-			reply = "*" + strconv.Itoa(queued) + "\r\n-" + fault + "\r\n" + strings.Repeat("+OK\r\n", queued-1)
+			reply = "*" + strconv.Itoa(queued) + "\r\n-" + errReply + "\r\n" + strings.Repeat("+OK\r\n", queued-1)
 			queued = -1
 		case queued >= 0:
 			reply = "+QUEUED\r\n"

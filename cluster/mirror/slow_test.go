@@ -51,7 +51,7 @@ func TestRateLimitAndTakeoverTimeout(t *testing.T) {
 	_, ra := c.start("a", slow)
 	await(t, "the first cursor", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 	b, rb := c.start("b", slow)
-	for i := range 2 * page {
+	for i := range 2 * pageSize {
 		c.do(0, "SET", fmt.Sprintf("k.%d", i), "1")
 	}
 	ra.follow(0)
@@ -60,7 +60,7 @@ func TestRateLimitAndTakeoverTimeout(t *testing.T) {
 		if s := b.Status()[0]; s.Role == Writer {
 			t.Fatal("b has taken over")
 		}
-		return target.DBSize(t.Context()).Val() == 2*page+1
+		return target.DBSize(t.Context()).Val() == 2*pageSize+1
 	})
 }
 

@@ -56,8 +56,8 @@ const (
 	Failed      State = "error"       // any other error
 )
 
-// condition is the stored part of [Status]. copier.status computes the rest.
-type condition struct {
+// storedStatus is the stored part of [Status]. copier.status computes the rest.
+type storedStatus struct {
 	role    Role
 	state   State
 	target  string
@@ -110,7 +110,7 @@ func (c *Comparison) Equal() bool {
 // status returns the current state of the copy.
 func (c *copier) status() Status {
 	c.mu.Lock()
-	n := c.condition
+	n := c.storedStatus
 	c.mu.Unlock()
 	s := Status{
 		Group: c.group, Node: c.mirror.cfg.Node, Target: n.target, Role: n.role, State: n.state, Writer: n.writer,
@@ -149,14 +149,14 @@ const (
 	// reports 0.
 	heartbeatSlack = time.Second
 	// staleAfter is the age at which a replica counts as stale. A normal election or takeover finishes sooner.
-	staleAfter = takeoverTimeout + beatEvery
+	staleAfter = takeoverTimeout + heartbeatInterval
 )
 
 // replicaAge returns how long the group may have had changes that neither this node nor the target has seen,
 // and the reason.
 func (c *copier) replicaAge() (age time.Duration, reason string) {
 	c.mu.Lock()
-	unattended := c.condition.unattended
+	unattended := c.storedStatus.unattended
 	c.mu.Unlock()
 	age, reason = c.source.SinceLeader(), "the replica on this node has not heard from a leader for %v: see \"phononctl status\""
 	if !unattended.IsZero() && age < staleAfter && time.Since(unattended) > max(age, takeoverTimeout) {
@@ -168,8 +168,8 @@ func (c *copier) replicaAge() (age time.Duration, reason string) {
 // outage deduplicates log lines while the target is failing. The copier retries every few seconds, but logs
 // each distinct error once.
 type outage struct {
-	logged map[string]bool
-	last   time.Time // the time of the last error
+	logBuffer map[string]bool
+	last      time.Time // the time of the last error
 }
 
 const (
@@ -189,22 +189,22 @@ func (o *outage) isNew(err error) bool {
 		}
 		return r
 	}, err.Error())
-	if o.logged[reason] || len(o.logged) == maxLogged {
+	if o.logBuffer[reason] || len(o.logBuffer) == maxLogged {
 		return false
 	}
-	if o.logged == nil {
-		o.logged = map[string]bool{}
+	if o.logBuffer == nil {
+		o.logBuffer = map[string]bool{}
 	}
-	o.logged[reason] = true
+	o.logBuffer[reason] = true
 	return true
 }
 
 // ended reports whether the outage is over. It returns true only once per outage.
 func (o *outage) ended() bool {
-	if o.logged == nil || time.Since(o.last) < recoveredAfter {
+	if o.logBuffer == nil || time.Since(o.last) < recoveredAfter {
 		return false
 	}
-	o.logged = nil
+	o.logBuffer = nil
 	return true
 }
 
@@ -219,14 +219,14 @@ func (c *copier) noteError(err error) {
 	case !upstream.IsReply(err):
 		state = Unreachable
 	}
-	c.update(func(n *condition) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })
+	c.update(func(n *storedStatus) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })
 	if c.outage.isNew(err) {
 		c.log.Warn("cannot write to the mirror's target, will try again", "state", state, "waiting", c.changes.Len(), "error", err)
 	}
 }
 
 // noteMissingDatabase records and logs that keys are skipped because their database is missing from the target.
-// If a later connection finds the database, a full resync follows: see [Target.choice].
+// If a later connection finds the database, a full resync follows: see [Target.selection].
 func (c *copier) noteMissingDatabase(db int) {
 	if c.incomplete {
 		return
@@ -234,7 +234,7 @@ func (c *copier) noteMissingDatabase(db int) {
 	c.incomplete = true
 	to, _ := c.mirror.cfg.Target.database(db)
 	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror", c.conn.addr, to, db)
-	c.update(func(n *condition) { n.err, n.errAt = text, time.Now() })
+	c.update(func(n *storedStatus) { n.err, n.errAt = text, time.Now() })
 	c.log.Warn("the mirror is incomplete", "error", text)
 }
 
@@ -250,7 +250,7 @@ func (c *copier) noteSuccess(role Role) {
 	case c.incomplete:
 		state = Incomplete
 	}
-	c.update(func(n *condition) {
+	c.update(func(n *storedStatus) {
 		n.sweeps = sweeps
 		n.role, n.state, n.target, n.writer = role, state, c.conn.addr, c.conn.cursor.writer
 	})
@@ -259,16 +259,16 @@ func (c *copier) noteSuccess(role Role) {
 	}
 }
 
-// responsible reports whether this node is the writer, or sees no writer.
-func (c *copier) responsible() bool {
+// isWriterOrVacant reports whether this node is the writer, or sees no writer.
+func (c *copier) isWriterOrVacant() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.condition.role == Writer || c.condition.writer == ""
+	return c.storedStatus.role == Writer || c.storedStatus.writer == ""
 }
 
 // update calls f on c.condition with c.mu held.
-func (c *copier) update(f func(*condition)) {
+func (c *copier) update(f func(*storedStatus)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f(&c.condition)
+	f(&c.storedStatus)
 }

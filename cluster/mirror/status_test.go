@@ -14,19 +14,19 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// logged is a log buffer that is safe for concurrent use.
-type logged struct {
+// logBuffer is a log buffer that is safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *logged) count(s string) int {
+func (l *logBuffer) count(s string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), s)
@@ -38,7 +38,7 @@ func TestAnOutageIsLoggedOnce(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
 	target.Set(t.Context(), "somebodys.key", "1", 0)
-	var log logged
+	var log logBuffer
 	c := newCluster(t)
 	m, r := c.prepare("a", Target{Addresses: []string{addr}})
 	m.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))

@@ -9,8 +9,8 @@ import (
 	"phonond/fsm"
 )
 
-// page is the number of keys read per call of [Source.View]. It is small because View blocks the apply loop.
-const page = 128
+// pageSize is the number of keys read per call of [Source.View]. It is small because View blocks the apply loop.
+const pageSize = 128
 
 // position is a point in the change history: a state version and the index of the log entry that produced it.
 type position struct{ version, index uint64 }
@@ -18,8 +18,8 @@ type position struct{ version, index uint64 }
 // positionBefore returns the position just before a change.
 func positionBefore(ch *fsm.Change) position { return position{ch.Version - 1, ch.Index - 1} }
 
-// taken is a change taken from the change list, with the key's value at that moment.
-type taken struct {
+// pendingChange is a change taken from the change list, with the key's value at that moment.
+type pendingChange struct {
 	change fsm.Change
 	image  fsm.Image
 	toCopy bool // false if the key must be deleted from the target
@@ -35,7 +35,7 @@ func payload(m *fsm.Machine, db int, key string) (i fsm.Image, toCopy bool) {
 // step copies up to a page of changes and runs one page of the pending sweeps. It reports whether more work is
 // ready.
 func (c *copier) step(ctx context.Context) (more bool, err error) {
-	var list []taken
+	var list []pendingChange
 	var end position
 	var newEpoch bool
 	c.source.View(func(m *fsm.Machine) {
@@ -43,9 +43,9 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 			return
 		}
 		c.findGaps(m)
-		for _, ch := range c.changes.Take(page) {
-			s := taken{change: ch}
-			if !concerns(m, &ch) {
+		for _, ch := range c.changes.Take(pageSize) {
+			s := pendingChange{change: ch}
+			if !ownsChange(m, &ch) {
 				continue // another group copies it
 			}
 			if !ch.All {
@@ -61,12 +61,12 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		return true, nil
 	}
 	if len(list) > 0 {
-		c.update(func(n *condition) {
+		c.update(func(n *storedStatus) {
 			n.copying, n.index, n.clock = len(list), list[0].change.Index, list[0].change.Clock
 		})
 	}
 	done, err := c.copyAll(ctx, list, end)
-	c.update(func(n *condition) { n.copying = 0 })
+	c.update(func(n *storedStatus) { n.copying = 0 })
 	if err != nil {
 		var back []fsm.Change
 		for _, s := range list[done:] {
@@ -83,7 +83,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	if len(c.sweeps) > 0 {
 		return true, c.sweep(ctx)
 	}
-	return len(list) == page, nil
+	return len(list) == pageSize, nil
 }
 
 // endPosition returns the position reached once all taken changes are copied.
@@ -95,7 +95,7 @@ func (c *copier) endPosition(m *fsm.Machine) position {
 }
 
 // copyAll copies changes and returns how many have certainly reached the target.
-func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done int, err error) {
+func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position) (done int, err error) {
 	d := newBatch()
 	for n := range list {
 		s := &list[n]
@@ -118,14 +118,14 @@ func (c *copier) copyAll(ctx context.Context, list []taken, end position) (done 
 			done = n + 1
 		}
 	}
-	if d.empty() && time.Since(c.lastBeat) < beatEvery {
+	if d.empty() && time.Since(c.lastHeartbeat) < heartbeatInterval {
 		c.reached = end
 		return len(list), nil
 	}
 	if err := c.advance(ctx, d, end); err != nil {
 		return done, err
 	}
-	c.lastBeat = time.Now()
+	c.lastHeartbeat = time.Now()
 	return len(list), nil
 }
 
@@ -148,19 +148,19 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	// Update the cursor first, or a standby node would consider this one dead and take over.
 	err := c.deleteByScript(ctx, nil)
 	var rest [][]fsm.Change
-	for left := c.changes.Len(); left > 0 && err == nil; left -= page {
+	for left := c.changes.Len(); left > 0 && err == nil; left -= pageSize {
 		var changes, later []fsm.Change
-		var gone []place
+		var gone []dbKey
 		c.source.View(func(m *fsm.Machine) {
-			changes = c.changes.Take(page)
+			changes = c.changes.Take(pageSize)
 			for _, ch := range changes {
-				if !concerns(m, &ch) {
+				if !ownsChange(m, &ch) {
 					continue
 				}
 				if _, toCopy := payload(m, ch.DB, ch.Key); ch.All || toCopy {
 					later = append(later, ch)
 				} else if to, ok := c.database(ch.DB); ok {
-					gone = append(gone, place{to, c.mirror.cfg.Target.Prefix + ch.Key})
+					gone = append(gone, dbKey{to, c.mirror.cfg.Target.Prefix + ch.Key})
 				}
 			}
 		})

@@ -15,7 +15,7 @@ type sweep struct {
 	db           int
 	from         position // the cursor stays at this position until the sweep is done
 	newerThan    uint64   // only keys with a newer version are sent; 0 for all
-	withDeadline bool     // send only keys with a TTL, which the target may have expired early because of a wrong offset
+	onlyExpiring bool     // send only keys with a TTL, which the target may have expired early because of a wrong offset
 	readFrom     uint64   // the scan position in the cluster's keys
 	read         int      // keys scanned so far, whether sent or not
 	began        time.Time
@@ -29,7 +29,7 @@ type sweep struct {
 // an error, and when the group's epoch changes.
 func (c *copier) resume() {
 	at, generation := c.conn.cursor, c.replicaGeneration()
-	if at == c.written && at.choice == c.conn.choice && generation == c.generation { // no other node has written, and the settings are unchanged
+	if at == c.written && at.selection == c.conn.selection && generation == c.generation { // no other node has written, and the settings are unchanged
 		for _, s := range c.sweeps {
 			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
 		}
@@ -41,7 +41,7 @@ func (c *copier) resume() {
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m *fsm.Machine) {
 		c.epoch, c.offset = m.Epoch(), at.offset
-		if !sameGeneration(at.generation, generation) || at.epoch != c.epoch || at.version == 0 || at.choice != c.conn.choice {
+		if !sameGeneration(at.generation, generation) || at.epoch != c.epoch || at.version == 0 || at.selection != c.conn.selection {
 			c.offset = m.Offset()
 			c.startResync()
 			return
@@ -68,7 +68,7 @@ func (c *copier) findGaps(m *fsm.Machine) {
 	if drift := m.Offset() - c.offset; max(drift, -drift) > maxDrift {
 		c.offset = m.Offset()
 		for db := range fsm.Databases {
-			c.addSweep(sweep{db: db, from: c.reached, withDeadline: true})
+			c.addSweep(sweep{db: db, from: c.reached, onlyExpiring: true})
 		}
 	}
 }
@@ -94,7 +94,7 @@ func (c *copier) addSweep(s sweep) {
 	c.changes.KeepOldValues(false)
 	for _, o := range c.sweeps {
 		if o.db == s.db && o.readFrom == 0 && o.scanFrom == "0" {
-			o.newerThan, o.withDeadline, o.findExtra = min(o.newerThan, s.newerThan), o.withDeadline && s.withDeadline, o.findExtra || s.findExtra
+			o.newerThan, o.onlyExpiring, o.findExtra = min(o.newerThan, s.newerThan), o.onlyExpiring && s.onlyExpiring, o.findExtra || s.findExtra
 			return
 		}
 	}
@@ -119,7 +119,7 @@ func (c *copier) sweep(ctx context.Context) error {
 	}
 	if c.sweeps = c.sweeps[1:]; len(c.sweeps) == 0 {
 		c.changes.KeepOldValues(true)
-		c.update(func(n *condition) { n.resyncs++ })
+		c.update(func(n *storedStatus) { n.resyncs++ })
 	}
 	return nil
 }
@@ -128,9 +128,9 @@ func (c *copier) sweep(ctx context.Context) error {
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
 	var list []item
 	c.source.View(func(m *fsm.Machine) {
-		next = m.Images(s.db, s.readFrom, page, func(key string, i fsm.Image) {
+		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i fsm.Image) {
 			s.read++
-			if i.Version() > s.newerThan && (!s.withDeadline || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
+			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
 				list = append(list, item{key, i})
 			}
 		})
@@ -162,7 +162,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	}
 	d := newBatch()
 	for len(keys) > 0 {
-		n := min(page, len(keys))
+		n := min(pageSize, len(keys))
 		c.source.View(func(m *fsm.Machine) {
 			for _, key := range keys[:n] {
 				if c.isExtra(m, s.db, key) {

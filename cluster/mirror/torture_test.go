@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	tortureFor  = flag.Duration("torture", 4*time.Second, "how long TestTorture keeps trying new seeds")
-	tortureSeed = flag.Uint64("seed", 1, "the first seed of TestTorture")
+	stressDuration = flag.Duration("torture", 4*time.Second, "how long TestTorture keeps trying new seeds")
+	stressSeed     = flag.Uint64("seed", 1, "the first seed of TestTorture")
 )
 
 // Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
@@ -28,15 +28,15 @@ var (
 func TestTorture(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
-	for seed := *tortureSeed; seed == *tortureSeed || time.Since(began) < *tortureFor; seed++ {
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newTorture(t, seed).run() }) {
+	for seed := *stressSeed; seed == *stressSeed || time.Since(began) < *stressDuration; seed++ {
+		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newStressTest(t, seed).run() }) {
 			return
 		}
 	}
 }
 
-// torture is one stress test run with one seed.
-type torture struct {
+// stressTest is one stress test run with one seed.
+type stressTest struct {
 	*rand.Rand
 	t       *testing.T
 	ctx     context.Context
@@ -44,14 +44,14 @@ type torture struct {
 	dir     string
 	target  *redis.Client
 	cluster *cluster
-	nodes   []*tortured
+	nodes   []*stressNode
 	lead    *replica // has applied all entries
 	watcher *watcher
 	load    int // maximum commands per iteration
 }
 
-// tortured is a node under test.
-type tortured struct {
+// stressNode is a node under test.
+type stressNode struct {
 	name    string
 	gate    *gate
 	mirror  *Mirror
@@ -59,7 +59,7 @@ type tortured struct {
 	speed   int // maximum entries applied per iteration
 }
 
-func newTorture(t *testing.T, seed uint64) *torture {
+func newStressTest(t *testing.T, seed uint64) *stressTest {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()
@@ -68,7 +68,7 @@ func newTorture(t *testing.T, seed uint64) *torture {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { server.Kill() })
-	r := &torture{
+	r := &stressTest{
 		Rand: rand.New(rand.NewPCG(seed, 0)), t: t, ctx: ctx, server: server, dir: dir, target: connect(t, server.Addr), cluster: newCluster(t), load: 20,
 	}
 	for _, list := range []string{"RPUSH", "SADD"} {
@@ -88,7 +88,7 @@ func newTorture(t *testing.T, seed uint64) *torture {
 	}
 	r.lead = r.cluster.newReplica(m)
 	for _, name := range []string{"a", "b", "c"} {
-		n := &tortured{name: name, gate: newGate(t, server.Addr), speed: 1000}
+		n := &stressNode{name: name, gate: newGate(t, server.Addr), speed: 1000}
 		n.mirror, n.replica = r.cluster.start(name, n.target())
 		r.nodes = append(r.nodes, n)
 	}
@@ -96,9 +96,9 @@ func newTorture(t *testing.T, seed uint64) *torture {
 	return r
 }
 
-func (n *tortured) target() Target { return Target{Addresses: []string{n.gate.addr()}} }
+func (n *stressNode) target() Target { return Target{Addresses: []string{n.gate.addr()}} }
 
-func (r *torture) run() {
+func (r *stressTest) run() {
 	for began, length := time.Now(), 2*time.Second+r.duration(6*time.Second); time.Since(began) < length; time.Sleep(r.duration(10 * time.Millisecond)) {
 		for range r.IntN(1 + r.load) {
 			r.write()
@@ -117,7 +117,7 @@ func (r *torture) run() {
 	expectEqual(r.t, r.nodes[r.IntN(len(r.nodes))].replica, r.server.Addr, "")
 }
 
-func (r *torture) duration(most time.Duration) time.Duration {
+func (r *stressTest) duration(most time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(most)))
 }
 
@@ -128,7 +128,7 @@ const countersDB = 5
 const many = 1500
 
 // write adds a command to the log.
-func (r *torture) write() {
+func (r *stressTest) write() {
 	n := fmt.Sprint(len(r.cluster.entries))
 	switch r.IntN(8) {
 	case 4:
@@ -149,7 +149,7 @@ func (r *torture) write() {
 }
 
 // fail injects or heals a random fault.
-func (r *torture) fail() {
+func (r *stressTest) fail() {
 	n := r.nodes[r.IntN(len(r.nodes))]
 	what := ""
 	switch r.IntN(18) {
@@ -206,7 +206,7 @@ func (r *torture) fail() {
 	r.t.Log(time.Now().Format("05.000"), what)
 }
 
-func (r *torture) restart() {
+func (r *stressTest) restart() {
 	if err := r.server.Kill(); err != nil {
 		r.t.Fatal(err)
 	}
@@ -216,7 +216,7 @@ func (r *torture) restart() {
 }
 
 // heal heals all faults.
-func (r *torture) heal() {
+func (r *stressTest) heal() {
 	r.t.Log(time.Now().Format("05.000"), "quiet")
 	r.target.ConfigSet(r.ctx, "maxmemory", "0")
 	r.cluster.do(0, "DEL", "no.key") // append an entry with the last leader's clock
@@ -254,7 +254,7 @@ func watch(t *testing.T, addr string) *watcher {
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ctx.Err() == nil {
-			w.look(ctx)
+			w.poll(ctx)
 		}
 	})
 	t.Cleanup(func() {
@@ -273,7 +273,7 @@ func (w *watcher) replaced(f func()) {
 	w.seen = [watched + 2]growing{}
 }
 
-func (w *watcher) look(ctx context.Context) {
+func (w *watcher) poll(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p := w.client.Pipeline()

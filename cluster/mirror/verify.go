@@ -15,7 +15,7 @@ import (
 // the results.
 func (m *Mirror) Verify() {
 	for _, c := range m.all() {
-		mine := c.responsible()
+		mine := c.isWriterOrVacant()
 		c.mu.Lock()
 		start := mine && !c.comparison.Running
 		switch {
@@ -88,7 +88,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	defer conn.close()
 	v := &verifier{c, conn}
 	c.updateComparison(func(r *Comparison) { r.Keys = v.keys() })
-	var suspects []place
+	var suspects []dbKey
 	for db := range fsm.Databases {
 		if err := v.findUncovered(ctx, db); err != nil {
 			return err
@@ -128,11 +128,11 @@ func size(m *fsm.Machine, db int) int {
 }
 
 // database compares the keys of one database, then looks for keys that the target should not have.
-func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, err error) {
+func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, err error) {
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		var list []item
 		v.source.View(func(m *fsm.Machine) {
-			cursor = m.Images(db, cursor, page, func(key string, i fsm.Image) {
+			cursor = m.Images(db, cursor, pageSize, func(key string, i fsm.Image) {
 				if v.isCopied(m, db, key, i) {
 					list = append(list, item{key, i})
 				}
@@ -143,7 +143,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 			return nil, err
 		}
 		for key := range differing {
-			suspects = append(suspects, place{db, key})
+			suspects = append(suspects, dbKey{db, key})
 		}
 		v.updateComparison(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
@@ -152,11 +152,11 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []place, 
 		if err != nil {
 			return nil, err
 		}
-		for n := 0; n < len(keys); n += page {
+		for n := 0; n < len(keys); n += pageSize {
 			v.source.View(func(m *fsm.Machine) {
-				for _, key := range keys[n:min(n+page, len(keys))] {
+				for _, key := range keys[n:min(n+pageSize, len(keys))] {
 					if v.isExtra(m, db, key) {
-						suspects = append(suspects, place{db, key})
+						suspects = append(suspects, dbKey{db, key})
 					}
 				}
 			})
@@ -185,7 +185,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		select { // not copier.wait, which would consume the copier's wake-up signal
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(beatEvery / 4):
+		case <-time.After(heartbeatInterval / 4):
 		}
 	}
 }
@@ -203,9 +203,9 @@ func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
 
 // recheck compares the suspects again, and counts those that still differ. Keys that changed during
 // the comparison are returned for the next round; in the last round they are ignored.
-func (v *verifier) recheck(ctx context.Context, suspects []place, last bool) (remain []place, err error) {
-	for n := 0; n < len(suspects); n += page {
-		for _, s := range suspects[n:min(n+page, len(suspects))] {
+func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (remain []dbKey, err error) {
+	for n := 0; n < len(suspects); n += pageSize {
+		for _, s := range suspects[n:min(n+pageSize, len(suspects))] {
 			to, _ := v.mirror.cfg.Target.database(s.db)
 			var i fsm.Image
 			var toCopy bool
@@ -242,7 +242,7 @@ func (v *verifier) expires(i fsm.Image) bool {
 	return i.ExpireAt() <= now+ttlTolerance
 }
 
-func (r *Comparison) found(d difference, s place) {
+func (r *Comparison) found(d difference, s dbKey) {
 	*map[difference]*uint64{missing: &r.Missing, extra: &r.Extra, different: &r.Different, ttl: &r.TTL}[d]++
 	if len(r.Examples) < maxExamples {
 		r.Examples = append(r.Examples, fmt.Sprintf("database %d, %.200q: %s", s.db, s.key, d))
