@@ -59,7 +59,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 }
 
 // Covers both the initial sweep and later changes.
-func TestOnlyPayloadsAreCopiedWithStar(t *testing.T) {
+func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

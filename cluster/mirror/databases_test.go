@@ -8,7 +8,7 @@ import (
 )
 
 // If the target is missing a database, only that database's keys are skipped. They are copied once it exists.
-func TestMissingDatabase(t *testing.T) {
+func TestMirrorSkipsDatabaseMissingFromTarget(t *testing.T) {
 	t.Parallel()
 	kept := []string{"--appendonly", "yes", "--appendfsync", "always"}
 	target, err := proctest.StartRedis(t.Context(), t.TempDir(), append(kept, "--databases", "2")...)

@@ -10,7 +10,7 @@ import (
 
 // After a failover, the old master comes back as a master and is first in the address list. dial picks the new
 // one, and does not wait for an unresponsive address.
-func TestTheOldMasterIsLeftAlone(t *testing.T) {
+func TestDialPrefersMasterWithNewestCursor(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -59,7 +59,7 @@ func startAfterFailover(t *testing.T, before, now string) (c *cluster, writer *M
 	return c, writer, standby
 }
 
-func TestNobodyTakesOverTheOldMaster(t *testing.T) {
+func TestStandbyDoesNotWriteToOldMasterAfterFailover(t *testing.T) {
 	t.Parallel()
 	before := proctest.RunRedis(t)
 	startAfterFailover(t, before, proctest.RunRedis(t))
@@ -69,7 +69,7 @@ func TestNobodyTakesOverTheOldMaster(t *testing.T) {
 }
 
 // When the writer on the new master stops, the standby node takes over.
-func TestTakeoverAfterAChangeOfMaster(t *testing.T) {
+func TestStandbyTakesOverOnNewMasterAfterFailover(t *testing.T) {
 	t.Parallel()
 	now := proctest.RunRedis(t)
 	c, writer, standby := startAfterFailover(t, proctest.RunRedis(t), now)

@@ -39,7 +39,7 @@ func connect(t *testing.T, addr string) *redis.Client {
 }
 
 // A writer's transaction is delayed until after another node has taken over.
-func TestLateWriterChangesNothing(t *testing.T) {
+func TestDeposedWriterIsFencedByCursor(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -101,7 +101,7 @@ func TestLateWriterChangesNothing(t *testing.T) {
 }
 
 // The target is flushed, runs out of memory, turns read-only, and restarts with older data.
-func TestRecovers(t *testing.T) {
+func TestMirrorRecoversFromTargetFailures(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
@@ -163,7 +163,7 @@ func TestRecovers(t *testing.T) {
 }
 
 // The target's memory is filled with keys that the cluster has deleted and that only a sweep can find.
-func TestFullOfWhatIsGone(t *testing.T) {
+func TestSweepDeletesKeysFromOutOfMemoryTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -186,7 +186,7 @@ func TestFullOfWhatIsGone(t *testing.T) {
 }
 
 // FLUSHDB reaches a full target even though there is no memory for a key written after it.
-func TestFlushedWhileFull(t *testing.T) {
+func TestFlushDBReachesOutOfMemoryTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -204,7 +204,7 @@ func TestFlushedWhileFull(t *testing.T) {
 }
 
 // Without heartbeats, the nodes would keep taking over from each other.
-func TestTheCursorOfAFullTargetMoves(t *testing.T) {
+func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -222,7 +222,7 @@ func TestTheCursorOfAFullTargetMoves(t *testing.T) {
 }
 
 // A new writer's change list starts after the cursor's position.
-func TestGaps(t *testing.T) {
+func TestNewWriterSweepsGapInChangeList(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -248,7 +248,7 @@ func TestGaps(t *testing.T) {
 }
 
 // Keys that another client wrote to the target are neither replaced nor deleted until a resync is requested.
-func TestForeignKeys(t *testing.T) {
+func TestForeignKeysInTargetBlockMirrorUntilResync(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -271,7 +271,7 @@ func TestForeignKeys(t *testing.T) {
 
 // Foreign keys block every group, not only the one that would own them. If one group copied, its cursor would
 // mark the keys as the mirror's.
-func TestForeignKeysOfAnotherGroup(t *testing.T) {
+func TestForeignKeysInTargetBlockAllGroups(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -287,7 +287,7 @@ func TestForeignKeysOfAnotherGroup(t *testing.T) {
 }
 
 // Readers never see a partial large value, and a small change does not resend the whole value.
-func TestLargeValues(t *testing.T) {
+func TestLargeValueIsCopiedAtomicallyThenByDelta(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -323,7 +323,7 @@ func TestLargeValues(t *testing.T) {
 }
 
 // Verify finds exactly the differences that the test introduces.
-func TestVerify(t *testing.T) {
+func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -13,7 +13,7 @@ import (
 
 // Another node takes over between a transaction and the WATCH pipelined after it. The sender must notice, or
 // its next transaction would succeed.
-func TestATakeoverBeforeTheNextLook(t *testing.T) {
+func TestWriterDetectsTakeoverBetweenExecAndWatch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)
@@ -53,7 +53,7 @@ func (b *advancingReplica) View(f func(*fsm.Machine)) {
 
 // The cluster clock shifts while a list grows. The sweep that corrects expiry times resends the whole list, so
 // a delta against an older value must not be applied on top.
-func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
+func TestExpirySweepDoesNotDuplicateConcurrentAppends(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -81,7 +81,7 @@ func TestDeadlinesAreSetAnewBesideChanges(t *testing.T) {
 
 // The target expired a key early because the leader's clock was an hour behind. The key is restored once the
 // clock is correct.
-func TestAClockThatWasBehind(t *testing.T) {
+func TestKeyExpiredEarlyByClockSkewIsCopiedAgain(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -2,7 +2,7 @@ package mirror
 
 import "testing"
 
-func TestWhatIsCopied(t *testing.T) {
+func TestFilterSkipsExcludedAndBookkeepingKeys(t *testing.T) {
 	t.Parallel()
 	payloads := filter{include: DefaultInclude}
 	all := filter{include: []string{"*"}, exclude: []string{"*.tmp"}}

@@ -10,7 +10,7 @@ import (
 )
 
 // A transaction that executes after its deadline deletes the cursor; a timely one does not.
-func TestTransactionThatComesTooLate(t *testing.T) {
+func TestTransactionPastDeadlineDeletesCursor(t *testing.T) {
 	t.Parallel()
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

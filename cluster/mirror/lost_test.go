@@ -10,7 +10,7 @@ import (
 )
 
 // The target runs out of memory during a full resync.
-func TestAFullTargetGetsAllPages(t *testing.T) {
+func TestResyncResumesAfterTargetRunsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t, "--maxmemory", "3mb")
 	c := newCluster(t)
@@ -29,7 +29,7 @@ func TestAFullTargetGetsAllPages(t *testing.T) {
 }
 
 // Deletions reach every database of a full target, including those that the current connection has not used.
-func TestAFullTargetLosesKeysOfAllDatabases(t *testing.T) {
+func TestDeletionsReachAllDatabasesOfOutOfMemoryTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -55,7 +55,7 @@ func TestAFullTargetLosesKeysOfAllDatabases(t *testing.T) {
 }
 
 // A restarted writer loses its connection while its replica is still lagging.
-func TestAWriterStartsAnew(t *testing.T) {
+func TestRestartedWriterReconnectsWhileReplicaLags(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)
@@ -77,7 +77,7 @@ func TestAWriterStartsAnew(t *testing.T) {
 }
 
 // Without MULTI, commands would not be fenced by the cursor.
-func TestNoTransactionsNoCopy(t *testing.T) {
+func TestMirrorRejectsTargetThatForbidsMulti(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -92,7 +92,7 @@ func TestNoTransactionsNoCopy(t *testing.T) {
 }
 
 // Keys that a new configuration includes are copied even if they never change.
-func TestOtherPatterns(t *testing.T) {
+func TestChangingIncludePatternsCopiesExistingKeys(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -107,7 +107,7 @@ func TestOtherPatterns(t *testing.T) {
 }
 
 // After the cursor is deleted, a node whose replica is older than the target must not write.
-func TestALostCursor(t *testing.T) {
+func TestLaggingNodeDoesNotWriteAfterCursorIsDeleted(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)

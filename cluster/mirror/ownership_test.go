@@ -11,7 +11,7 @@ import (
 
 // A partitioned region keeps writing to keys that the recovered group migrates away. The new owner has no
 // change that would correct them.
-func TestDiscardedWritesToMovedKeys(t *testing.T) {
+func TestMirrorRepairsDiscardedWritesToMigratedKeys(t *testing.T) {
 	t.Parallel()
 	for name, discarded := range map[string]struct {
 		command    []string
@@ -39,7 +39,7 @@ func TestDiscardedWritesToMovedKeys(t *testing.T) {
 }
 
 // The source group's replica applies a write after the destination's newer value was copied.
-func TestLaggingSourceOfAMove(t *testing.T) {
+func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	leader := r.east.c.newReplica(r.mirror)
@@ -57,7 +57,7 @@ func TestLaggingSourceOfAMove(t *testing.T) {
 }
 
 // A sweep must not delete another group's keys, even if a stale routing table assigns them to this group.
-func TestOutdatedRoutingTable(t *testing.T) {
+func TestSweepIgnoresStaleRoutingTable(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	migrate("1", r.east, r.west, fsm.AllSlots)
@@ -75,7 +75,7 @@ func TestOutdatedRoutingTable(t *testing.T) {
 }
 
 // A key is deleted just before its slot is closed, and the migration never finishes.
-func TestDeletionBeforeAMoveStalls(t *testing.T) {
+func TestDeletionIsCopiedDespiteStalledMigration(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	r.layout.moving.Store(true)
@@ -88,7 +88,7 @@ func TestDeletionBeforeAMoveStalls(t *testing.T) {
 }
 
 // The cost of a migration must not be its step count times the cluster's key count.
-func TestMoveDoesNotResyncForEachStep(t *testing.T) {
+func TestMigrationDoesNotResyncOnEveryStep(t *testing.T) {
 	t.Parallel()
 	const steps = 20
 	r := newRegion(t)
@@ -109,7 +109,7 @@ func TestMoveDoesNotResyncForEachStep(t *testing.T) {
 }
 
 // Verify must not report differences that the mirror is about to correct.
-func TestVerifyWaitsForTheResyncAfterAMove(t *testing.T) {
+func TestVerifyWaitsForResyncAfterMigration(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	r.target.Set(t.Context(), "moves.50", "left over", 0)
@@ -140,7 +140,7 @@ func verifyGroups(t *testing.T, m *Mirror) []Comparison {
 }
 
 // A group was recovered on both sides of a partition, so epochs and versions cannot tell which generation won.
-func TestLivesWithTheSameEpoch(t *testing.T) {
+func TestMirrorFollowsWinnerOfConcurrentRecoveries(t *testing.T) {
 	t.Parallel()
 	for name, writes := range map[string]int{"winner has fewer writes": 1, "winner has more writes": 9} {
 		t.Run(name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestLivesWithTheSameEpoch(t *testing.T) {
 }
 
 // A replica that is waiting for its first snapshot deletes nothing, and reports that no node is copying.
-func TestEmptyReplicaOfANewLife(t *testing.T) {
+func TestEmptyReplicaAfterRecoveryDeletesNothing(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	recovered := r.fork(r.east, 7)

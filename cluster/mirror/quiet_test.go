@@ -8,7 +8,7 @@ import (
 )
 
 // The writer checks the cursor even when it has nothing to send.
-func TestAnEmptiedTargetIsFilledWhileNothingChanges(t *testing.T) {
+func TestIdleWriterRefillsFlushedTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -29,7 +29,7 @@ func TestAnEmptiedTargetIsFilledWhileNothingChanges(t *testing.T) {
 }
 
 // Only the writer can verify or resync the copy, so even an idle mirror needs one.
-func TestADeadNodeIsReplacedWhileNothingChanges(t *testing.T) {
+func TestStandbyReplacesDeadWriterWhileIdle(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -52,7 +52,7 @@ func TestADeadNodeIsReplacedWhileNothingChanges(t *testing.T) {
 }
 
 // A resync request kept until a later takeover would start a needless resync.
-func TestStandbyKeepsNoRequest(t *testing.T) {
+func TestStandbyIgnoresResyncRequest(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

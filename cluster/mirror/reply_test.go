@@ -12,7 +12,7 @@ import (
 
 // A command in a transaction fails with an error that go-redis maps to a special type. The following replies
 // must stay matched to their commands.
-func TestErrorWithinATransaction(t *testing.T) {
+func TestErrorInsideTransactionKeepsRepliesInSync(t *testing.T) {
 	for errReply, want := range map[string]error{
 		"ERR wrong": nil, "NOPERM no permissions": errRefused, "OOM command not allowed": errFull, "READONLY a replica": errRefused, "MOVED 1 a:1": errRefused, "LOADING wait": nil,
 	} {

@@ -12,7 +12,7 @@ import (
 
 // After a crash and restart, the cursor still names the writer, but its replica has replayed only part of the
 // log. It must not write old values while it catches up.
-func TestRestartedWriterDoesNotGoBack(t *testing.T) {
+func TestRestartedWriterDoesNotWriteStaleValues(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := func(args ...string) resp.Value {
@@ -56,7 +56,7 @@ func TestRestartedWriterDoesNotGoBack(t *testing.T) {
 }
 
 // While this node is the writer, the group is restored to an older state with a new epoch.
-func TestAnotherEpoch(t *testing.T) {
+func TestMirrorResyncsAfterEpochChange(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

@@ -10,7 +10,7 @@ import (
 )
 
 // A standby node must not take over during a slow copy, or no writer would ever finish the value.
-func TestLargeValueTakesLongerThanTakeoverTimeout(t *testing.T) {
+func TestSlowLargeValueDoesNotTriggerTakeover(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -42,7 +42,7 @@ func TestLargeValueTakesLongerThanTakeoverTimeout(t *testing.T) {
 }
 
 // The rate-limit pause after a transaction may exceed the takeover timeout.
-func TestRateLimitAndTakeoverTimeout(t *testing.T) {
+func TestRateLimitPauseDoesNotTriggerTakeover(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -66,7 +66,7 @@ func TestRateLimitAndTakeoverTimeout(t *testing.T) {
 
 // The connection drops during a rate-limit pause. No sweep is needed, because the preceding transaction was
 // executed.
-func TestALostConnectionInAPause(t *testing.T) {
+func TestDisconnectDuringRateLimitPauseNeedsNoSweep(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -33,7 +33,7 @@ func (l *logBuffer) count(s string) int {
 }
 
 // Every reconnect succeeds, and only the following takeover is rejected.
-func TestAnOutageIsLoggedOnce(t *testing.T) {
+func TestTargetOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -78,7 +78,7 @@ func closingServer(t *testing.T, talk func(net.Conn)) string {
 }
 
 // Only one side uses TLS, or a client certificate is missing.
-func TestErrorsOfTLSAreExplained(t *testing.T) {
+func TestDialErrorHintsAtTLSMisconfiguration(t *testing.T) {
 	t.Parallel()
 	// A Redis that expects TLS closes the connection on plaintext.
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) })
@@ -101,7 +101,7 @@ func TestErrorsOfTLSAreExplained(t *testing.T) {
 
 // The target sends an error and closes the connection before reading any command. The dial error must include
 // that text.
-func TestReasonOfAClosedConnection(t *testing.T) {
+func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 	t.Parallel()
 	const says = "DENIED Redis is running in protected mode"
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Write([]byte("-" + says + "\r\n")) })
@@ -114,7 +114,7 @@ func TestReasonOfAClosedConnection(t *testing.T) {
 }
 
 // The status shows lag until the initial sweep of a new target has finished.
-func TestASweepCountsAsLag(t *testing.T) {
+func TestPendingSweepCountsAsLag(t *testing.T) {
 	t.Parallel()
 	const keys = 2000
 	c := newCluster(t)

@@ -14,7 +14,7 @@ import (
 
 // Creates the user with the ACL SETUSER command from docs/mirror.md, and makes the mirror send every kind of
 // command it uses.
-func TestTheManualsUserIsEnough(t *testing.T) {
+func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../../docs/mirror.md")
 	if err != nil {
