@@ -29,7 +29,7 @@ func (c *Config) ClusterTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
-	named, err := transport.Certified(cert.Leaf)
+	named, err := transport.IdentityFromCert(cert.Leaf)
 	self := c.Identity(c.Node)
 	if err == nil && named != self {
 		err = fmt.Errorf("%w: it names %s, this node is %s", transport.ErrIdentity, named.URI(), self.URI())

@@ -34,8 +34,8 @@ func (n delayNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	near, far := net.Pipe()
-	go carry(far, conn, delay)
-	go carry(conn, far, delay)
+	go copyDelayed(far, conn, delay)
+	go copyDelayed(conn, far, delay)
 	return delayed{near, conn}, nil
 }
 
@@ -48,25 +48,25 @@ type delayed struct {
 func (d delayed) LocalAddr() net.Addr  { return d.real.LocalAddr() }
 func (d delayed) RemoteAddr() net.Addr { return d.real.RemoteAddr() }
 
-// parcel is a chunk of data in flight, with its arrival time.
-type parcel struct {
+// chunk is a chunk of data in flight, with its arrival time.
+type chunk struct {
 	at    time.Time
 	bytes []byte
 }
 
-// Each direction has up to maxParcels chunks of parcelBytes in flight: enough for 28 MB/s at 150 ms one-way
+// Each direction has up to maxChunks chunks of chunkBytes in flight: enough for 28 MB/s at 150 ms one-way
 // latency.
 const (
-	maxParcels  = 64
-	parcelBytes = 64 << 10
+	maxChunks  = 64
+	chunkBytes = 64 << 10
 )
 
-// carry copies from one connection to the other, delaying both data and EOF by delay.
-func carry(from, to net.Conn, delay time.Duration) {
-	way := make(chan parcel, maxParcels)
+// copyDelayed copies from one connection to the other, delaying both data and EOF by delay.
+func copyDelayed(from, to net.Conn, delay time.Duration) {
+	inFlight := make(chan chunk, maxChunks)
 	go func() {
 		defer to.Close()
-		for p := range way {
+		for p := range inFlight {
 			time.Sleep(time.Until(p.at))
 			if len(p.bytes) == 0 { // an empty write to a net.Pipe would block until the next read
 				continue
@@ -76,10 +76,10 @@ func carry(from, to net.Conn, delay time.Duration) {
 			}
 		}
 	}()
-	defer close(way)
-	for buf := make([]byte, parcelBytes); ; {
+	defer close(inFlight)
+	for buf := make([]byte, chunkBytes); ; {
 		n, err := from.Read(buf)
-		way <- parcel{time.Now().Add(delay), slices.Clone(buf[:n])}
+		inFlight <- chunk{time.Now().Add(delay), slices.Clone(buf[:n])}
 		if err != nil {
 			return
 		}

@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-func TestDelay(t *testing.T) {
+func TestDelayAddsLatencyToDialDataAndClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()
@@ -63,7 +63,7 @@ func TestDelay(t *testing.T) {
 	})
 }
 
-func TestDelayedEndArrivesOnBothSides(t *testing.T) {
+func TestDelayDeliversDataBeforeEOFInBothDirections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()

@@ -15,7 +15,7 @@ import (
 var ErrNoAddress = errors.New("transport: node address unknown")
 
 // Plain reports whether connections are unencrypted.
-func (m *Mux) Plain() bool { return m.security.Load() == nil }
+func (m *Mux) Plain() bool { return m.tlsConfigs.Load() == nil }
 
 // DialNode is [Mux.Dial] with the last known address of a node. For Raft, node is the name of a replica.
 func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string, epoch uint64) (net.Conn, error) {
@@ -49,15 +49,15 @@ func (m *Mux) Dial(ctx context.Context, addr, to string, s Service, group string
 		return nil, m.dialError(to, addr, err)
 	}
 	c := &conn{Conn: raw, raw: raw, mux: m}
-	if !m.keep(raw) {
+	if !m.track(raw) {
 		raw.Close()
 		return nil, ErrClosed
 	}
-	if err := m.introduce(ctx, c, p); err != nil {
+	if err := m.dialHandshake(ctx, c, p); err != nil {
 		c.Close()
-		var refusal *Refusal
-		if errors.As(err, &refusal) && refusal.Epoch > epoch {
-			m.higherEpoch(group, refusal.Epoch)
+		var rejection *RejectedError
+		if errors.As(err, &rejection) && rejection.Epoch > epoch {
+			m.higherEpoch(group, rejection.Epoch)
 		}
 		return nil, m.dialError(to, addr, err)
 	}
@@ -74,8 +74,8 @@ func (m *Mux) dialError(to, addr string, err error) error {
 	return fmt.Errorf("dial %s at %s: %w", to, addr, err)
 }
 
-// keep registers a dialled connection. It returns false if the Mux is closed.
-func (m *Mux) keep(raw net.Conn) bool {
+// track registers a dialled connection. It returns false if the Mux is closed.
+func (m *Mux) track(raw net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ctx.Err() != nil {
@@ -85,8 +85,8 @@ func (m *Mux) keep(raw net.Conn) bool {
 	return true
 }
 
-// introduce performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake.
-func (m *Mux) introduce(ctx context.Context, c *conn, p Preamble) error {
+// dialHandshake performs the dialler's side of the handshake, bounded by ctx and Limits.Handshake.
+func (m *Mux) dialHandshake(ctx context.Context, c *conn, p Preamble) error {
 	ctx, cancel := context.WithTimeout(ctx, m.limits.Handshake)
 	defer cancel()
 	interrupt := context.AfterFunc(ctx, func() { _ = c.raw.SetDeadline(time.Unix(1, 0)) })
@@ -98,13 +98,13 @@ func (m *Mux) introduce(ctx context.Context, c *conn, p Preamble) error {
 }
 
 func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
-	if s := m.security.Load(); s != nil {
+	if s := m.tlsConfigs.Load(); s != nil {
 		secure := tls.Client(c.raw, s.dial)
 		if err := secure.HandshakeContext(ctx); err != nil {
 			return err
 		}
 		c.Conn = secure
-		id, err := Certified(secure.ConnectionState().PeerCertificates[0])
+		id, err := IdentityFromCert(secure.ConnectionState().PeerCertificates[0])
 		if err != nil {
 			return err
 		}
@@ -115,5 +115,5 @@ func (m *Mux) exchange(ctx context.Context, c *conn, p Preamble) error {
 	if _, err := c.Conn.Write(p.append(nil)); err != nil {
 		return err
 	}
-	return readAnswer(c.Conn)
+	return readHandshakeReply(c.Conn)
 }

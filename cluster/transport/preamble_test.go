@@ -11,7 +11,7 @@ import (
 var samplePreamble = Preamble{Service: Raft, Cluster: ClusterID{1, 2, 3}, Epoch: 1<<48 + 5,
 	Group: "us-east-1", From: "node-1", Region: "us-east-1", To: "node-2"}
 
-func TestPreambleBytes(t *testing.T) {
+func TestPreambleWireFormat(t *testing.T) {
 	const want = "PHND\x01\x01" + "\x01\x02\x03\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" +
 		"\x00\x01\x00\x00\x00\x00\x00\x05" + "\x09us-east-1" + "\x06node-1" + "\x09us-east-1" + "\x06node-2"
 	b := samplePreamble.append(nil)
@@ -30,7 +30,7 @@ func TestPreambleBytes(t *testing.T) {
 	}
 }
 
-func TestPreambleCheck(t *testing.T) {
+func TestReadPreambleRejectsInvalidFields(t *testing.T) {
 	for name, spoil := range map[string]func(*Preamble){
 		"service 0":      func(p *Preamble) { p.Service = 0 },
 		"service 9":      func(p *Preamble) { p.Service = 9 },
@@ -51,23 +51,23 @@ func TestPreambleCheck(t *testing.T) {
 	}
 }
 
-func TestRefusalTravels(t *testing.T) {
+func TestHandshakeRejectionRoundTrips(t *testing.T) {
 	for code, reason := range reasons[1:] {
-		sent := &Refusal{Reason: reason, Epoch: 7, Text: "because\n" + strings.Repeat("x", 600)}
+		sent := &RejectedError{Reason: reason, Epoch: 7, Text: "because\n" + strings.Repeat("x", 600)}
 		b := sent.append(nil)
 		if b[0] != byte(code+1) {
 			t.Errorf("%v has code %d on the wire", reason, b[0])
 		}
-		var got *Refusal
-		err := readAnswer(bytes.NewReader(b))
+		var got *RejectedError
+		err := readHandshakeReply(bytes.NewReader(b))
 		if !errors.As(err, &got) || !errors.Is(err, reason) || !errors.Is(err, ErrRefused) || got.Epoch != 7 || !strings.HasPrefix(got.Text, `because\nxx`) {
 			t.Errorf("%v was decoded as %v", sent, err)
 		}
 	}
-	if err := readAnswer(strings.NewReader("\xc8" + strings.Repeat("\x00", 10))); err == nil || errors.Is(err, ErrRefused) {
+	if err := readHandshakeReply(strings.NewReader("\xc8" + strings.Repeat("\x00", 10))); err == nil || errors.Is(err, ErrRefused) {
 		t.Errorf("unknown code: error = %v, want a protocol error", err)
 	}
-	if err := readAnswer(strings.NewReader("\x01" + strings.Repeat("\xff", 10))); err == nil || errors.Is(err, ErrRefused) {
+	if err := readHandshakeReply(strings.NewReader("\x01" + strings.Repeat("\xff", 10))); err == nil || errors.Is(err, ErrRefused) {
 		t.Errorf("oversized text: error = %v, want a protocol error", err)
 	}
 }
@@ -89,12 +89,12 @@ func FuzzReadPreamble(f *testing.F) {
 	})
 }
 
-func FuzzReadAnswer(f *testing.F) {
+func FuzzReadHandshakeReply(f *testing.F) {
 	f.Add([]byte{0})
-	f.Add(refuse(ErrWrongNode, "this is node %s", "b").append(nil))
+	f.Add(reject(ErrWrongNode, "this is node %s", "b").append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var r *Refusal
-		if err := readAnswer(bytes.NewReader(b)); errors.As(err, &r) && (r.Reason == nil || strings.ContainsAny(r.Text, "\n\x00\x1b")) {
+		var r *RejectedError
+		if err := readHandshakeReply(bytes.NewReader(b)); errors.As(err, &r) && (r.Reason == nil || strings.ContainsAny(r.Text, "\n\x00\x1b")) {
 			t.Fatalf("%q was read as %v", b, err)
 		}
 	})

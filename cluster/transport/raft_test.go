@@ -110,7 +110,7 @@ func leader(t *testing.T, nodes []*raftNode, old *raftNode) *raftNode {
 	return nil
 }
 
-func TestRaftElectsLosesItsLeaderAndHeals(t *testing.T) {
+func TestRaftOverMuxSurvivesLeaderPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		n.Latency("us", "us", 2*time.Millisecond)

@@ -36,18 +36,20 @@ var (
 // reasons maps wire codes to rejection reasons. Code 0 means that the connection is accepted.
 var reasons = [...]error{nil, ErrBadPreamble, ErrWrongCluster, ErrWrongNode, ErrIdentity, ErrUnknownService, ErrStaleEpoch, ErrBusy}
 
-// Refusal is the error for a connection that the peer rejected. errors.Is matches both ErrRefused and Reason.
-type Refusal struct {
+// RejectedError is the error for a connection that the peer rejected. errors.Is matches both ErrRefused and Reason.
+type RejectedError struct {
 	Reason error  // one of the errors above
 	Epoch  uint64 // with ErrStaleEpoch, the peer's epoch of the group
 	Text   string // human-readable details
 }
 
-func (r *Refusal) Error() string   { return fmt.Sprintf("%v: %v: %s", ErrRefused, r.Reason, r.Text) }
-func (r *Refusal) Unwrap() []error { return []error{ErrRefused, r.Reason} }
+func (r *RejectedError) Error() string {
+	return fmt.Sprintf("%v: %v: %s", ErrRefused, r.Reason, r.Text)
+}
+func (r *RejectedError) Unwrap() []error { return []error{ErrRefused, r.Reason} }
 
-func refuse(reason error, format string, args ...any) *Refusal {
-	return &Refusal{Reason: reason, Text: fmt.Sprintf(format, args...)}
+func reject(reason error, format string, args ...any) *RejectedError {
+	return &RejectedError{Reason: reason, Text: fmt.Sprintf(format, args...)}
 }
 
 // maxText is the maximum length of the error text on the wire, in bytes.
@@ -58,7 +60,7 @@ const maxText = 512
 //	u64  the group's epoch, big endian; 0 if irrelevant
 //	u16  text length
 //	     text
-func (r *Refusal) append(b []byte) []byte {
+func (r *RejectedError) append(b []byte) []byte {
 	for code, reason := range reasons {
 		if reason == r.Reason {
 			b = append(b, byte(code))
@@ -70,9 +72,9 @@ func (r *Refusal) append(b []byte) []byte {
 	return append(b, text...)
 }
 
-// readAnswer reads the handshake reply. It returns nil if the connection is accepted, a *Refusal, or a read
+// readHandshakeReply reads the handshake reply. It returns nil if the connection is accepted, a *Refusal, or a read
 // error.
-func readAnswer(r io.Reader) error {
+func readHandshakeReply(r io.Reader) error {
 	var code [1]byte
 	if _, err := io.ReadFull(r, code[:]); err != nil {
 		return err
@@ -92,7 +94,7 @@ func readAnswer(r io.Reader) error {
 	if _, err := io.ReadFull(r, text); err != nil {
 		return err
 	}
-	return &Refusal{Reason: reasons[code[0]], Epoch: binary.BigEndian.Uint64(head[:]), Text: printable(text)}
+	return &RejectedError{Reason: reasons[code[0]], Epoch: binary.BigEndian.Uint64(head[:]), Text: printable(text)}
 }
 
 // printable escapes a peer's text so that it is safe to log.

@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-func TestRefusals(t *testing.T) {
+func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 	type dial struct {
 		to      string
 		service transport.Service
@@ -80,8 +80,8 @@ func TestRefusals(t *testing.T) {
 				if !errors.Is(err, test.want) || reached != (test.want == nil) {
 					t.Fatalf("error %v, want %v; the service was reached: %v", err, test.want, reached)
 				}
-				var refusal *transport.Refusal
-				if test.want != nil && (!errors.Is(err, transport.ErrRefused) || !errors.As(err, &refusal) || refusal.Text == "") {
+				var rejection *transport.RejectedError
+				if test.want != nil && (!errors.Is(err, transport.ErrRefused) || !errors.As(err, &rejection) || rejection.Text == "") {
 					t.Fatalf("%v is not a refusal", err)
 				}
 			})
@@ -91,7 +91,7 @@ func TestRefusals(t *testing.T) {
 
 func noCluster(c *transport.Config) { c.Self.Cluster = transport.ClusterID{} }
 
-func TestStrangersAreAnsweredAndClosed(t *testing.T) {
+func TestMalformedPreambleIsRejectedImmediately(t *testing.T) {
 	for name, bytes := range map[string]string{
 		"another protocol": "GET / HTTP/1.1\r\nHost: b\r\n\r\n",
 		"another version":  "PHND\x02" + strings.Repeat("\x01", 100),
@@ -118,7 +118,7 @@ func TestStrangersAreAnsweredAndClosed(t *testing.T) {
 	}
 }
 
-func TestSlowStrangersHoldNothingForLong(t *testing.T) {
+func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		limit := func(c *transport.Config) { c.Limits.Handshakes = 20 }

@@ -31,9 +31,9 @@ func (id Identity) check(secure bool) error {
 	return nil
 }
 
-// Certified returns the identity in a certificate, which must contain exactly one, in the canonical form of
+// IdentityFromCert returns the identity in a certificate, which must contain exactly one, in the canonical form of
 // [Identity.URI]. Errors wrap ErrIdentity.
-func Certified(cert *x509.Certificate) (Identity, error) {
+func IdentityFromCert(cert *x509.Certificate) (Identity, error) {
 	var id Identity
 	for _, uri := range cert.URIs {
 		if uri.Scheme != "phonond" {
@@ -54,12 +54,12 @@ func Certified(cert *x509.Certificate) (Identity, error) {
 	return id, nil
 }
 
-// security holds the TLS configurations for accepted and dialled connections.
-type security struct{ accept, dial *tls.Config }
+// tlsConfigs holds the TLS configurations for accepted and dialled connections.
+type tlsConfigs struct{ accept, dial *tls.Config }
 
-// newSecurity derives both configurations from base. They require TLS 1.3 and a peer certificate signed by the
+// newTLSConfigs derives both configurations from base. They require TLS 1.3 and a peer certificate signed by the
 // cluster's CAs.
-func newSecurity(base *tls.Config) (*security, error) {
+func newTLSConfigs(base *tls.Config) (*tlsConfigs, error) {
 	if base.RootCAs == nil {
 		// Without RootCAs, Go would trust the system CAs, from which anyone can get a certificate.
 		return nil, errors.New("transport: the TLS configuration has no RootCAs")
@@ -101,14 +101,14 @@ func newSecurity(base *tls.Config) (*security, error) {
 		})
 		return err
 	}
-	return &security{accept, dial}, nil
+	return &tlsConfigs{accept, dial}, nil
 }
 
 // Renew replaces the certificates and CAs for new connections. A Mux created without TLS stays without it.
 func (m *Mux) Renew(conf *tls.Config) error {
-	s, err := newSecurity(conf)
+	s, err := newTLSConfigs(conf)
 	if err == nil {
-		m.security.Store(s)
+		m.tlsConfigs.Store(s)
 	}
 	return err
 }

@@ -70,7 +70,7 @@ func (a *authority) config(t *testing.T, uris ...string) *tls.Config {
 	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
 }
 
-func TestTLSIdentity(t *testing.T) {
+func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 	const a, b = "phonond://prod/us/a", "phonond://prod/us/b"
 	for name, test := range map[string]struct {
 		dialler  string // the URI in its certificate
@@ -115,7 +115,7 @@ func TestTLSIdentity(t *testing.T) {
 }
 
 // The certificate identifies the node, while a Raft connection is addressed to one of its replicas.
-func TestTLSReplicas(t *testing.T) {
+func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		with := func(uri string) func(*transport.Config) {
@@ -137,7 +137,7 @@ func TestTLSReplicas(t *testing.T) {
 	})
 }
 
-func TestTLSTwoNamesInOneCertificate(t *testing.T) {
+func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		a := start(t, n, "a", func(c *transport.Config) {
@@ -153,7 +153,7 @@ func TestTLSTwoNamesInOneCertificate(t *testing.T) {
 	})
 }
 
-func TestTLSWithoutTheClustersCertificate(t *testing.T) {
+func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca, foreign := simnet.New(), newAuthority(t), newAuthority(t)
 		b := start(t, n, "b", func(c *transport.Config) {
@@ -214,7 +214,7 @@ func TestTLSWithoutTheClustersCertificate(t *testing.T) {
 	})
 }
 
-func TestTLSConfigurationIsChecked(t *testing.T) {
+func TestNewRejectsInvalidTLSConfig(t *testing.T) {
 	ca := newAuthority(t)
 	for name, spoil := range map[string]func(*transport.Config){
 		"no authorities": func(c *transport.Config) { c.TLS.RootCAs = nil },

@@ -82,10 +82,10 @@ type Config struct {
 
 // Mux owns the node's cluster port and all its connections to other nodes.
 type Mux struct {
-	cfg      Config
-	limits   Limits
-	security atomic.Pointer[security] // nil without TLS
-	listener net.Listener
+	cfg        Config
+	limits     Limits
+	tlsConfigs atomic.Pointer[tlsConfigs] // nil without TLS
+	listener   net.Listener
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
@@ -245,18 +245,18 @@ func (m *Mux) endHandshake() {
 func (m *Mux) handshake(raw net.Conn) {
 	c := &conn{Conn: raw, raw: raw, mux: m}
 	deadline := time.Now().Add(m.limits.Handshake)
-	l, err := m.greet(c, deadline)
+	l, err := m.acceptHandshake(c, deadline)
 	if err != nil {
 		c.Close()
-		m.logRefused(c, err)
+		m.logHandshakeFailure(c, err)
 		return
 	}
 	l.deliver(c, deadline)
 }
 
-// logRefused logs a failed inbound handshake. Unidentified peers are logged at a low level, because they can
+// logHandshakeFailure logs a failed inbound handshake. Unidentified peers are logged at a low level, because they can
 // connect at any rate.
-func (m *Mux) logRefused(c *conn, err error) {
+func (m *Mux) logHandshakeFailure(c *conn, err error) {
 	log := m.cfg.Log.With("addr", c.raw.RemoteAddr(), "err", err)
 	switch p := c.peer; {
 	case m.ctx.Err() != nil:
@@ -275,14 +275,14 @@ func (m *Mux) logRefused(c *conn, err error) {
 	}
 }
 
-// greet performs the acceptor's side of the handshake. On error it tries to send the reason to the peer, and
+// acceptHandshake performs the acceptor's side of the handshake. On error it tries to send the reason to the peer, and
 // the caller must close the connection.
-func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
+func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	if err := c.raw.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
 	var caller *x509.Certificate
-	if s := m.security.Load(); s != nil {
+	if s := m.tlsConfigs.Load(); s != nil {
 		secure := tls.Server(c.raw, s.accept)
 		if err := secure.HandshakeContext(m.ctx); err != nil {
 			return nil, err
@@ -294,14 +294,14 @@ func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
 	// connection reset instead of the reason.
 	p, err := readPreamble(c.Conn)
 	if errors.Is(err, errPreamble) {
-		return nil, m.answer(c, refuse(ErrBadPreamble, "%v", err))
+		return nil, m.sendRejection(c, reject(ErrBadPreamble, "%v", err))
 	} else if err != nil {
 		return nil, err
 	}
 	c.peer = p
-	l, refusal := m.admit(c, caller)
-	if refusal != nil {
-		return nil, m.answer(c, refusal)
+	l, rejection := m.admit(c, caller)
+	if rejection != nil {
+		return nil, m.sendRejection(c, rejection)
 	}
 	if _, err := c.Conn.Write([]byte{0}); err != nil {
 		return nil, err
@@ -309,33 +309,33 @@ func (m *Mux) greet(c *conn, deadline time.Time) (*listener, error) {
 	return l, c.raw.SetDeadline(time.Time{})
 }
 
-// answer sends a rejection and returns it as the error to log.
-func (m *Mux) answer(c *conn, r *Refusal) error {
+// sendRejection sends a rejection and returns it as the error to log.
+func (m *Mux) sendRejection(c *conn, r *RejectedError) error {
 	_, err := c.Conn.Write(r.append(nil))
 	return errors.Join(r, err)
 }
 
 // admit validates a preamble. An admitted connection counts towards Limits.PerPeer until it is closed.
-func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
+func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedError) {
 	self, p := m.cfg.Self, c.peer
 	if caller != nil {
-		id, err := Certified(caller)
+		id, err := IdentityFromCert(caller)
 		if err != nil {
-			return nil, refuse(ErrIdentity, "%v", err)
+			return nil, reject(ErrIdentity, "%v", err)
 		}
 		if id.ClusterName != self.ClusterName || id.Region != p.Region || id.Node != p.From {
-			return nil, refuse(ErrIdentity, "the certificate is for %s", id.URI())
+			return nil, reject(ErrIdentity, "the certificate is for %s", id.URI())
 		}
 	}
 	ours := m.clusterID()
 	stranger := p.Service == Hello && (ours.IsZero() || p.Cluster.IsZero())
 	switch {
 	case p.Cluster != ours && !stranger:
-		return nil, refuse(ErrWrongCluster, "node %s belongs to cluster %s", self.Node, ours)
+		return nil, reject(ErrWrongCluster, "node %s belongs to cluster %s", self.Node, ours)
 	case ours.IsZero() && p.Service != Hello:
-		return nil, refuse(ErrWrongCluster, "node %s belongs to no cluster yet", self.Node)
+		return nil, reject(ErrWrongCluster, "node %s belongs to no cluster yet", self.Node)
 	case placement.ReplicaNode(p.To) != self.Node && p.To != "":
-		return nil, refuse(ErrWrongNode, "this is node %s", self.Node)
+		return nil, reject(ErrWrongNode, "this is node %s", self.Node)
 	}
 	want := service{p.Service, p.Group, ""}
 	if p.Service == Raft {
@@ -345,17 +345,17 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 	l := m.services[want]
 	m.mu.Unlock()
 	if l == nil {
-		return nil, refuse(ErrUnknownService, "node %s has no %v", self.Node, want)
+		return nil, reject(ErrUnknownService, "node %s has no %v", self.Node, want)
 	}
 	if m.cfg.Trust != nil && p.Service == Raft {
 		if err := m.cfg.Trust(m.ctx, p.From); err != nil {
-			return nil, refuse(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v", self.Node, p.From, err)
+			return nil, reject(ErrUnknownService, "node %s does not accept Raft messages from node %s yet: %v", self.Node, p.From, err)
 		}
 	}
 	if m.cfg.EpochOf != nil {
 		epoch, known := m.cfg.EpochOf(p.Group)
 		if known && p.Epoch < epoch {
-			r := refuse(ErrStaleEpoch, "group %s is in epoch %d, not %d", p.Group, epoch, p.Epoch)
+			r := reject(ErrStaleEpoch, "group %s is in epoch %d, not %d", p.Group, epoch, p.Epoch)
 			r.Epoch = epoch
 			return nil, r
 		}
@@ -366,7 +366,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *Refusal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.peers[p.From] >= m.limits.PerPeer {
-		return nil, refuse(ErrBusy, "node %s has reached the limit of %d connections", p.From, m.limits.PerPeer)
+		return nil, reject(ErrBusy, "node %s has reached the limit of %d connections", p.From, m.limits.PerPeer)
 	}
 	m.peers[p.From]++
 	c.counted = true

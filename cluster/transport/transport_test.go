@@ -108,7 +108,7 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 	})
 }
 
-func TestBothSidesHearOfAHigherEpoch(t *testing.T) {
+func TestHandshakeReportsHigherEpochToEitherSide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		heard := make(map[string]uint64) // by the node whose callback ran
@@ -133,7 +133,7 @@ func TestBothSidesHearOfAHigherEpoch(t *testing.T) {
 	})
 }
 
-func TestNodeJoinsItsClusterLater(t *testing.T) {
+func TestMuxAcceptsConnectionsAfterSetCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", noCluster)
@@ -151,7 +151,7 @@ func TestNodeJoinsItsClusterLater(t *testing.T) {
 	})
 }
 
-func TestDialErrors(t *testing.T) {
+func TestDialFailsForUnknownUnreachableOrSilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
@@ -182,7 +182,7 @@ func TestDialErrors(t *testing.T) {
 	})
 }
 
-func TestConnectionThatNobodyTakesIsClosed(t *testing.T) {
+func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
@@ -200,7 +200,7 @@ func TestConnectionThatNobodyTakesIsClosed(t *testing.T) {
 }
 
 // synctest fails the test if a goroutine leaks.
-func TestCloseEndsEverything(t *testing.T) {
+func TestMuxCloseClosesAllConnectionsAndListeners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
@@ -264,7 +264,7 @@ func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
 	})
 }
 
-func TestAcceptGoesOnAfterErrors(t *testing.T) {
+func TestAcceptLoopBacksOffAfterErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := start(t, n, "a", nil)
@@ -307,7 +307,7 @@ func (l *failingListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestManyAtOnceOverTCP(t *testing.T) {
+func TestMuxServesConcurrentDialsOverTCP(t *testing.T) {
 	real := func(c *transport.Config) { c.Network, c.Addr = transport.TCP(), "127.0.0.1:0" }
 	n := simnet.New()
 	b := start(t, n, "b", real)

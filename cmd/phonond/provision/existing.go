@@ -81,7 +81,7 @@ func (m *certGenerator) issued() (map[string]transport.Identity, error) {
 		if cert == nil {
 			continue
 		}
-		if id, err := transport.Certified(cert); err == nil { // a certificate without an identity is unusable anyway
+		if id, err := transport.IdentityFromCert(cert); err == nil { // a certificate without an identity is unusable anyway
 			all[e.Name()] = id
 		}
 	}

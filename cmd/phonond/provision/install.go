@@ -150,8 +150,8 @@ func (in installer) checkRenewal(from string) error {
 	if next == nil { // the configuration check reports a missing certificate
 		return err
 	}
-	was, _ := transport.Certified(old) // the zero identity differs from every valid one
-	now, _ := transport.Certified(next)
+	was, _ := transport.IdentityFromCert(old) // the zero identity differs from every valid one
+	now, _ := transport.IdentityFromCert(next)
 	authorities, err := os.ReadFile(filepath.Join(in.to, "cluster-ca.crt"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
