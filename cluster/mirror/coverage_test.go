@@ -12,9 +12,7 @@ import (
 // verified runs a comparison and fails the test if it finds differences.
 func verified(t *testing.T, m *Mirror) Comparison {
 	t.Helper()
-	m.Verify()
-	await(t, "the comparison", func() bool { list := m.Verified(); return len(list) == 1 && !list[0].Running })
-	c := m.Verified()[0]
+	c := verifyGroups(t, m)[0]
 	if !c.Equal() {
 		t.Fatalf("comparison = %+v, want no differences", c)
 	}

@@ -333,13 +333,8 @@ func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 		c.do(3, "RPUSH", fmt.Sprintf("l.%d", i), "1", "2")
 	}
 	m, r := c.start("a", Target{Addresses: []string{addr}})
-	verify := func() Comparison {
-		m.Verify()
-		await(t, "the comparison", func() bool { v := m.Verified(); return len(v) == 1 && !v[0].Running })
-		return m.Verified()[0]
-	}
 	expectEqual(t, r, addr, "")
-	if v := verify(); !v.Equal() || v.Compared != 400 {
+	if v := verifyGroups(t, m)[0]; !v.Equal() || v.Compared != 400 {
 		t.Errorf("comparison = %+v, want 400 equal keys", v)
 	}
 	ctx := t.Context()
@@ -349,7 +344,7 @@ func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 	target.Persist(ctx, "k.4")
 	target.Set(ctx, "extra.1", "1", 0)
 	target.Set(ctx, "not-mine", "1", 0)
-	if v := verify(); v.Missing != 1 || v.Different != 1 || v.TTL != 2 || v.Extra != 1 || len(v.Examples) != 5 {
+	if v := verifyGroups(t, m)[0]; v.Missing != 1 || v.Different != 1 || v.TTL != 2 || v.Extra != 1 || len(v.Examples) != 5 {
 		t.Errorf("comparison = %+v, want 1 missing, 1 different, 2 TTL and 1 extra", v)
 	}
 	if err := m.Resync("east"); err != nil {
@@ -357,7 +352,7 @@ func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 	}
 	await(t, "the resync", func() bool { return target.Exists(ctx, "extra.1").Val() == 0 && target.Exists(ctx, "k.1").Val() == 1 })
 	await(t, "the resync to finish", func() bool { s := m.Status()[0]; return s.State == OK })
-	if v := verify(); !v.Equal() {
+	if v := verifyGroups(t, m)[0]; !v.Equal() {
 		t.Errorf("comparison after resync = %+v, want no differences", v)
 	}
 }

@@ -106,7 +106,7 @@ func (g *gate) forward(from net.Conn, target string) {
 			sent, g.during = i, nil
 		}
 		g.mu.Unlock()
-		if _, errReply := to.Write(b[sent:n]); err != nil || errReply != nil {
+		if _, writeErr := to.Write(b[sent:n]); err != nil || writeErr != nil {
 			to.Close() // only after forwarding everything that was read
 			return
 		}

@@ -46,6 +46,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -200,12 +201,7 @@ func (m *Mirror) Add(s Source, c *fsm.Changes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := newCopier(m, s, c)
-	at, _ := slices.BinarySearchFunc(m.copiers, s.Name(), func(c *copier, name string) int {
-		if c.group < name {
-			return -1
-		}
-		return 1
-	})
+	at, _ := slices.BinarySearchFunc(m.copiers, s.Name(), func(c *copier, name string) int { return strings.Compare(c.group, name) })
 	m.copiers = slices.Insert(m.copiers, at, k)
 	ctx, stop := context.WithCancel(m.ctx)
 	k.stop = stop

@@ -3,6 +3,8 @@ package mirror
 import (
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"phonond/fsm"
 	"phonond/scripts/harness/proctest"
 )
@@ -16,12 +18,7 @@ func TestIdleWriterRefillsFlushedTarget(t *testing.T) {
 	c.do(0, "SET", "User.1", "x")
 	r.follow(0)
 	target := connect(t, addr)
-	await(t, "the cursor to catch up", func() bool {
-		version, _ := target.HGet(t.Context(), cursorKey+"east", "version").Uint64()
-		var last uint64
-		r.View(func(m *fsm.Machine) { last = m.StateVersion() })
-		return version == last
-	})
+	awaitCursor(t, target, r)
 	if err := target.FlushAll(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -38,12 +35,7 @@ func TestStandbyReplacesDeadWriterWhileIdle(t *testing.T) {
 	r.follow(0)
 	expectEqual(t, r, addr, "")
 	target := connect(t, addr)
-	await(t, "the cursor to arrive", func() bool {
-		version, _ := target.HGet(t.Context(), cursorKey+"east", "version").Uint64()
-		var last uint64
-		r.View(func(m *fsm.Machine) { last = m.StateVersion() })
-		return version == last
-	})
+	awaitCursor(t, target, r)
 	if err := target.HSet(t.Context(), cursorKey+"east", "writer", "dead", "beat", 1000).Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -66,4 +58,14 @@ func TestStandbyIgnoresResyncRequest(t *testing.T) {
 	if second.all()[0].resync.Load() {
 		t.Error("the standby node kept the resync request")
 	}
+}
+
+// awaitCursor waits until the cursor in the target has reached the replica's state version.
+func awaitCursor(t *testing.T, target *redis.Client, r *replica) {
+	t.Helper()
+	await(t, "the cursor to catch up", func() (reached bool) {
+		version, _ := target.HGet(t.Context(), cursorKey+"east", "version").Uint64()
+		r.View(func(m *fsm.Machine) { reached = version == m.StateVersion() })
+		return reached
+	})
 }

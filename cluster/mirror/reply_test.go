@@ -30,21 +30,9 @@ func TestErrorInsideTransactionKeepsRepliesInSync(t *testing.T) {
 
 // dialFake connects to a server whose transactions fail in their first command.
 func dialFake(t *testing.T, errReply string) *connection {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		serveFake(c, errReply)
-	}()
-	target := Target{Addresses: []string{l.Addr().String()}}
-	conn, err := target.dialTo(t.Context(), l.Addr().String(), "cursor")
+	addr := closingServer(t, func(c net.Conn) { serveFake(c, errReply) })
+	target := Target{Addresses: []string{addr}}
+	conn, err := target.dialTo(t.Context(), addr, "cursor")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,13 +19,13 @@ import (
 )
 
 var (
-	stressDuration = flag.Duration("torture", 4*time.Second, "how long TestTorture keeps trying new seeds")
-	stressSeed     = flag.Uint64("seed", 1, "the first seed of TestTorture")
+	stressDuration = flag.Duration("torture", 4*time.Second, "how long the torture test keeps trying new seeds")
+	stressSeed     = flag.Uint64("seed", 1, "the first seed of the torture test")
 )
 
 // Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
 // in the target may ever revert to an older value, and the target must converge in the end.
-func TestTargetNeverRegressesUnderRandomFaults(t *testing.T) {
+func TestTortureNeverRevertsTargetValues(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	for seed := *stressSeed; seed == *stressSeed || time.Since(began) < *stressDuration; seed++ {

@@ -59,11 +59,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectEqual(t, r, addr, "live:")
-	m.Verify()
-	await(t, "the comparison", func() bool { v := m.Verified(); return len(v) == 1 && !v[0].Running })
-	if v := m.Verified()[0]; !v.Equal() {
-		t.Errorf("comparison = %+v, want no differences", v)
-	}
+	verified(t, m)
 
 	ctx, end := context.WithTimeout(t.Context(), testTimeout)
 	defer end()

@@ -70,6 +70,11 @@ func (a *authority) config(t *testing.T, uris ...string) *tls.Config {
 	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
 }
 
+// node returns an option for start that joins cluster "prod" with a certificate for the URIs.
+func (a *authority) node(t *testing.T, uris ...string) func(*transport.Config) {
+	return func(c *transport.Config) { c.Self.ClusterName, c.TLS = "prod", a.config(t, uris...) }
+}
+
 func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 	const a, b = "phonond://prod/us/a", "phonond://prod/us/b"
 	for name, test := range map[string]struct {
@@ -90,16 +95,8 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n, ca := simnet.New(), newAuthority(t)
-				with := func(uri string) func(*transport.Config) {
-					return func(c *transport.Config) {
-						c.Self.ClusterName = "prod"
-						c.TLS = ca.config(t)
-						if uri != "" {
-							c.TLS = ca.config(t, uri)
-						}
-					}
-				}
-				dialler, acceptor := start(t, n, "a", with(test.dialler)), start(t, n, "b", with(test.acceptor))
+				dialler := start(t, n, "a", ca.node(t, strings.Fields(test.dialler)...))
+				acceptor := start(t, n, "b", ca.node(t, test.acceptor))
 				go echo(acceptor.Handle(transport.Raft, "us"))
 				c, err := dialler.DialNode(t.Context(), "b", transport.Raft, "us", 0)
 				if !errors.Is(err, test.want) || err != nil && !errors.Is(err, transport.ErrIdentity) {
@@ -118,10 +115,7 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
-		with := func(uri string) func(*transport.Config) {
-			return func(c *transport.Config) { c.Self.ClusterName, c.TLS = "prod", ca.config(t, uri) }
-		}
-		a, b := start(t, n, "a", with("phonond://prod/us/a")), start(t, n, "b", with("phonond://prod/us/b"))
+		a, b := start(t, n, "a", ca.node(t, "phonond://prod/us/a")), start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		go echo(b.HandleReplica("us", "b#7"))
 		c, err := a.DialNode(t.Context(), "b#7", transport.Raft, "us", 0)
 		if err != nil {
@@ -140,12 +134,8 @@ func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
-		a := start(t, n, "a", func(c *transport.Config) {
-			c.Self.ClusterName, c.TLS = "prod", ca.config(t, "phonond://prod/us/a", "phonond://prod/us/c")
-		})
-		b := start(t, n, "b", func(c *transport.Config) {
-			c.Self.ClusterName, c.TLS = "prod", ca.config(t, "phonond://prod/us/b")
-		})
+		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a", "phonond://prod/us/c"))
+		b := start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		b.Handle(transport.Link, "")
 		if _, err := a.DialNode(t.Context(), "b", transport.Link, "", 0); !errors.Is(err, transport.ErrRefused) || !errors.Is(err, transport.ErrIdentity) {
 			t.Fatal(err)
@@ -156,9 +146,7 @@ func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
 func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ca, foreign := simnet.New(), newAuthority(t), newAuthority(t)
-		b := start(t, n, "b", func(c *transport.Config) {
-			c.Self.ClusterName, c.TLS = "prod", ca.config(t, "phonond://prod/us/b")
-		})
+		b := start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		ln := b.Handle(transport.Hello, "")
 		served := make(chan struct{})
 		go func() {
@@ -178,9 +166,7 @@ func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
 			t.Errorf("dial with an untrusted client certificate = %v, want a TLS error", err)
 		}
 		// This node does not trust b's CA.
-		wary := start(t, n, "c", func(c *transport.Config) {
-			c.Self.ClusterName, c.TLS = "prod", foreign.config(t, "phonond://prod/us/c")
-		})
+		wary := start(t, n, "c", foreign.node(t, "phonond://prod/us/c"))
 		var unknown x509.UnknownAuthorityError
 		if _, err := wary.DialNode(t.Context(), "b", transport.Hello, "", 0); !errors.As(err, &unknown) {
 			t.Errorf("dial to an untrusted server = %v, want UnknownAuthorityError", err)

@@ -8,6 +8,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -15,7 +16,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,18 +45,10 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	if l.Handshakes == 0 {
-		l.Handshakes = 256
-	}
-	if l.PerPeer == 0 {
-		l.PerPeer = 512
-	}
-	if l.Handshake == 0 {
-		l.Handshake = 5 * time.Second
-	}
-	if l.Dial == 0 {
-		l.Dial = 10 * time.Second
-	}
+	l.Handshakes = cmp.Or(l.Handshakes, 256)
+	l.PerPeer = cmp.Or(l.PerPeer, 512)
+	l.Handshake = cmp.Or(l.Handshake, 5*time.Second)
+	l.Dial = cmp.Or(l.Dial, 10*time.Second)
 	return l
 }
 
@@ -167,10 +162,7 @@ func (m *Mux) Close() error {
 	m.cancel()
 	err := m.listener.Close()
 	m.mu.Lock()
-	services := make([]*listener, 0, len(m.services))
-	for _, l := range m.services {
-		services = append(services, l)
-	}
+	services := slices.Collect(maps.Values(m.services))
 	for raw := range m.open {
 		m.work.Go(func() { raw.Close() }) // in parallel, because closing a delayed connection takes a while
 	}
