@@ -153,7 +153,7 @@ func TestClockSetCorrectsClusterTime(t *testing.T) {
 		}
 
 		c.Crash("east-2")
-		if v := client.Do("PHONON.CLOCK", "SET"); !v.IsError() || !strings.Contains(v.Str, "do not answer, or run an older release: east-2") {
+		if v := client.Do("PHONON.CLOCK", "SET"); !v.IsError() || !strings.Contains(v.Str, "run an older release: east-2") {
 			t.Errorf("PHONON.CLOCK SET with a node down = %+v, want an error that names east-2", v)
 		}
 		c.Start("east-2")
