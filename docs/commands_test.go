@@ -51,9 +51,9 @@ var own = []section{{"lock", "Locks and semaphores"}, {"session", "Sessions"}, {
 // sections are the others, in the order of the page.
 var sections = []section{
 	{"string", "Strings"}, {"bitmap", "Bitmaps"}, {"hyperloglog", "HyperLogLogs"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"},
-	{"sorted-set", "Sorted sets"}, {"geo", "Points on the earth"}, {"stream", "Streams"},
+	{"sorted-set", "Sorted sets"}, {"geo", "Geospatial"}, {"stream", "Streams"},
 	{"generic", "Keys"}, {"scripting", "Scripts"},
-	{"transactions", "Transactions"}, {"pubsub", "Messages"}, {"connection", "Connections"}, {"server", "Server"}, {"cluster", "Cluster"},
+	{"transactions", "Transactions"}, {"pubsub", "Pub/Sub"}, {"connection", "Connections"}, {"server", "Server"}, {"cluster", "Cluster"},
 }
 
 // connectionRows are the files with the rows of connections, and the group of each.
@@ -142,7 +142,7 @@ func commands(t *testing.T) string {
 		}
 		b.WriteString("\n" + prose[section.group])
 	}
-	missing(&b, prose["not there"])
+	missing(&b, prose["unsupported"])
 	differences(&b, prose["differences"])
 	var scattered []string
 	for _, list := range byGroup {
@@ -211,7 +211,7 @@ func later(version string) bool {
 
 // missing lists the commands of Redis 7.0 that there are not.
 func missing(b *strings.Builder, prose string) {
-	b.WriteString("\n## Not there\n\n" + prose + "\n| kind | commands | why |\n|---|---|---|\n")
+	b.WriteString("\n## Unsupported commands\n\n" + prose + "\n| kind | commands | why |\n|---|---|---|\n")
 	for _, a := range command.Missing {
 		fmt.Fprintf(b, "| %s | %s | %s |\n", a.Kind, names(a.Commands), a.Why)
 	}

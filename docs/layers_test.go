@@ -5,29 +5,20 @@ package docs_test
 import (
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// TestLayers compares the imports of all packages in the workspace with the "layers" block in
-// architecture.md, in which a package may import only those listed below it.
+// TestLayers compares the imports of all packages in the workspace with layers.txt, in which a package
+// may import only those listed below it.
 func TestLayers(t *testing.T) {
-	page, err := os.ReadFile("architecture.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	block := regexp.MustCompile("(?s)```layers\n(.*?)```").FindSubmatch(page)
-	if block == nil {
-		t.Fatal("architecture.md has no \"layers\" block")
-	}
 	out := goList(t, "../scripts", "-f", "{{if .GoFiles}}{{.ImportPath}}:{{range .Imports}} {{.}}{{end}}{{end}}", "work")
 	code, _ := layers(out, strings.TrimSpace(goList(t, "..", "-m"))+"/")
-	allowed, order := layers(string(block[1]), "")
+	allowed, order := layers(read(t, "layers.txt"), "")
 	for pkg, imports := range code {
 		if !slices.Contains(order, pkg) {
-			t.Errorf("package %s is not in architecture.md", pkg)
+			t.Errorf("package %s is not in layers.txt", pkg)
 		}
 		for _, i := range imports {
 			if !slices.Contains(allowed[pkg], i) {
@@ -37,14 +28,14 @@ func TestLayers(t *testing.T) {
 	}
 	for at, pkg := range order {
 		if _, ok := code[pkg]; !ok {
-			t.Errorf("architecture.md lists package %s, which does not exist", pkg)
+			t.Errorf("layers.txt lists package %s, which does not exist", pkg)
 		}
 		for _, i := range allowed[pkg] {
 			switch {
 			case !slices.Contains(code[pkg], i):
-				t.Errorf("%s does not import %s: remove the import from architecture.md", pkg, i)
+				t.Errorf("%s does not import %s: remove the import from layers.txt", pkg, i)
 			case slices.Index(order, i) <= at:
-				t.Errorf("%s is above %s in architecture.md: a package may import only those listed below it", i, pkg)
+				t.Errorf("%s is above %s in layers.txt: a package may import only those listed below it", i, pkg)
 			}
 		}
 	}

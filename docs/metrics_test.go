@@ -16,9 +16,8 @@ func TestMetricsAreWhatTheTableSays(t *testing.T) {
 
 <!-- Made from the table of metrics: make gen -->
 
-Each node serves these at ` + "`/metrics`" + ` of its [HTTP port](operate.md#probes-and-metrics). They are about this node: add up the
-nodes for the whole cluster. Counters begin with the start of the node. Besides, there are the usual metrics of a process
-and of Go, ` + "`process_*` and `go_*`" + `.
+Each node serves these at ` + "`/metrics`" + ` of its [HTTP port](monitoring.md#prometheus). They describe one node, so sum them
+for the cluster. Counters reset when the node restarts. It also exports the standard process and Go metrics, ` + "`process_*` and `go_*`" + `.
 
 | metric | kind | labels | |
 |---|---|---|---|

@@ -196,7 +196,7 @@ cluster:
 
   # Mutual TLS 1.3. The certificate carries the URI
   # phonond://phonond/us-east-1/use1-a: the cluster's name, the region and the
-  # node. docs/deploy.md shows how to make one.
+  # node. docs/security.md shows how to create one.
   tls:
     cert: /etc/phonond/node.crt
     key: /etc/phonond/node.key

@@ -68,7 +68,7 @@ Lists are ` + "`a,b`" + ` in a flag or variable, and ` + "`[a, b]`" + ` in the f
 form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can see flags in the process
 list, so keep passwords and keys in files.
 
-A running node reloads [certificates and secrets](operate.md#renew-certificates-and-secrets) soon after their files change,
+A running node reloads [certificates and secrets](security.md#rotation) soon after their files change,
 and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart.
 `)
 	b.WriteString(strings.ReplaceAll(spellings, "'", "`"))

@@ -115,10 +115,10 @@ func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
 
 // TestViewerRoleIsReadOnly tests the ACL rules that the manual gives for a console viewer.
 func TestViewerRoleIsReadOnly(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/users.md")
+	manual, err := os.ReadFile("../../../docs/security.md")
 	row := regexp.MustCompile("a viewer of the console.*`on >PASSWORD (.*)`").FindSubmatch(manual)
 	if row == nil {
-		t.Fatalf("docs/users.md has no rules for a viewer: %v", err)
+		t.Fatalf("docs/security.md has no rules for a viewer: %v", err)
 	}
 	harmless := strings.Fields(`auth hello quit reset ping phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list
 		phonon.mirror|status lock.top lock.list lock.info lock.audit session.list ref.list ref.pending ref.info`)

@@ -280,13 +280,13 @@ var Table = []Difference{
 	{
 		Commands: []string{"readonly", "readwrite"},
 		What:     "They are accepted whether or not the server presents itself as a Redis Cluster. After READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
-		Why:      "Every client may read [in its own region](reads.md#accept-old-replies).",
+		Why:      "Every client may read [in its own region](reads.md#bounded-staleness).",
 		Is:       func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
 	},
 	{
 		Commands: []string{"append", "setrange", "setbit", "getbit", "bitfield", "bitfield_ro", "restore"},
 		What:     "A string has at most 16 MiB. Beyond that, clients get the errors that Redis gives at 512 MiB.",
-		Why:      "Every replica holds all strings in memory, and a command's arguments must fit into one log entry. The other [limits](operate.md#limits) are settings, with narrower defaults than Redis's.",
+		Why:      "Every replica holds all strings in memory, and a command's arguments must fit into one log entry. The other [limits](limits.md) are settings, with narrower defaults than Redis's.",
 	},
 	{
 		Commands: []string{"lcs"},

@@ -32,7 +32,7 @@ func readManual(path string) (m manual, err error) {
 		return m, err
 	}
 	for heading, commands := range map[string]*[]string{
-		"Make the files": &m.create, "Start the nodes": &m.start, "Check the cluster": &m.status, "Give clients their files": &m.client,
+		"Generate the files": &m.create, "Start the nodes": &m.start, "Check the cluster": &m.status, "Connect clients": &m.client,
 		"Add a node": &m.add, "Renew the certificates": &m.renew,
 	} {
 		_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
