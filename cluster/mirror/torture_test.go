@@ -155,7 +155,7 @@ func (r *stressTest) fail() {
 	switch r.IntN(18) {
 	case 16, 17:
 		r.load = r.IntN(2) * 20
-		what = fmt.Sprint("up to ", r.load, " commands at once")
+		what = fmt.Sprint("up to ", r.load, " commands per iteration")
 	case 0, 1:
 		what = n.name + " is partitioned, its packets are delayed"
 		n.gate.set(true)
@@ -167,7 +167,7 @@ func (r *stressTest) fail() {
 		r.target.ClientKillByFilter(r.ctx, "TYPE", "normal")
 	case 6:
 		n.speed = r.IntN(3) * r.IntN(200)
-		what = fmt.Sprint(n.name, " applies ", n.speed, " entries at once")
+		what = fmt.Sprint(n.name, " applies ", n.speed, " entries per iteration")
 	case 7:
 		what = n.name + " gets a snapshot"
 		n.replica.install(r.lead)

@@ -30,7 +30,7 @@ func (m *Mux) DialNode(ctx context.Context, node string, s Service, group string
 // Dial connects to service s on node to at addr. group and epoch apply to per-group services. For Hello, to may
 // be empty, which matches any node.
 //
-// Dial returns once the peer has accepted the connection. If the peer rejects it, the error is a *Refusal;
+// Dial returns once the peer has accepted the connection. If the peer rejects it, the error is a *RejectedError;
 // after any other error, the peer may or may not be up. Either way, nothing was sent to the service.
 //
 // The caller should close the connection; otherwise it is closed with the Mux.

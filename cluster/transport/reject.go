@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// ErrRefused matches every *Refusal: the peer responded and rejected the connection without reading any service
-// data. The *Refusal also wraps one of the reasons below.
+// ErrRefused matches every *RejectedError: the peer responded and rejected the connection without reading any service
+// data. The *RejectedError also wraps one of the reasons below.
 var ErrRefused = errors.New("transport: connection refused by the node")
 
 var (
@@ -72,7 +72,7 @@ func (r *RejectedError) append(b []byte) []byte {
 	return append(b, text...)
 }
 
-// readHandshakeReply reads the handshake reply. It returns nil if the connection is accepted, a *Refusal, or a read
+// readHandshakeReply reads the handshake reply. It returns nil if the connection is accepted, a *RejectedError, or a read
 // error.
 func readHandshakeReply(r io.Reader) error {
 	var code [1]byte

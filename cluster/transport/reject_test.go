@@ -82,7 +82,7 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 				}
 				var rejection *transport.RejectedError
 				if test.want != nil && (!errors.Is(err, transport.ErrRefused) || !errors.As(err, &rejection) || rejection.Text == "") {
-					t.Fatalf("%v is not a refusal", err)
+					t.Fatalf("%v is not a RejectedError", err)
 				}
 			})
 		})

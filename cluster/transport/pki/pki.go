@@ -31,9 +31,9 @@ type Validity struct{ From, To time.Time }
 const clockSkew = time.Hour
 
 // For returns the validity period of a certificate issued now with the given lifetime.
-func For(life time.Duration) Validity {
+func For(lifetime time.Duration) Validity {
 	now := time.Now()
-	return Validity{now.Add(-clockSkew), now.Add(life)}
+	return Validity{now.Add(-clockSkew), now.Add(lifetime)}
 }
 
 // Authority is a certificate authority.
