@@ -1,8 +1,8 @@
-"""The same for programs with an event loop: from phonond.asyncio import Process.
+"""The asyncio API: from phonond.asyncio import Process.
 
-Each call that may wait runs in a thread of its own, so that the loop goes on. So does the renewal of the session: a
-loop that is blocked for a while does not lose its locks. Callbacks, and the methods merge and execute of updates, are
-called in threads, too. If they are coroutine functions, they run in the loop.
+Each blocking call runs in its own thread, so it never blocks the event loop. The session is renewed in a thread too, so
+a blocked loop does not lose its locks. Callbacks and the merge and execute methods of updates also run in threads,
+unless they are coroutine functions, which run in the loop.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ logger = logging.getLogger("phonond")
 
 
 class Reference:
-    """A reference to a resource. Make it by Process.reference, and use it in async with, or after await."""
+    """A reference to a resource. Create it with Process.reference, and acquire it with async with or await."""
 
     def __init__(self, make: Callable[[], reference.Reference]) -> None:
         self._make = make
@@ -68,7 +68,7 @@ class Reference:
         return self._reference.released
 
     def error(self) -> Optional[PhononError]:
-        """Returns why the reference has ended, None if it has not."""
+        """Returns why the reference is not held, or None if it is held."""
         return self._reference.error()
 
     def lock(self, block: Optional[bool] = None, *, blocking_timeout: Optional[float] = None) -> Lock:
@@ -80,11 +80,11 @@ class Reference:
         return await call(self._reference.count)
 
     async def modified(self) -> int:
-        """Increments the number of modifications of the resource, and returns it."""
+        """Increments and returns the resource's modification count."""
         return await call(self._reference.modified)
 
     async def times_modified(self) -> int:
-        """Returns the number of modifications of the resource in this generation."""
+        """Returns the resource's modification count in this generation."""
         return await call(self._reference.times_modified)
 
     async def release(self, complete: Optional[Complete] = None) -> bool:
@@ -99,7 +99,7 @@ class Reference:
         return await call(self._reference.dereference, callback, args, kwargs, adds_updates=True)
 
     async def refresh_session(self) -> None:
-        """Says that the reference is still in use."""
+        """Marks the reference as still in use."""
         await call(self._reference.refresh_session)
 
     increment_times_modified = modified
@@ -107,13 +107,13 @@ class Reference:
 
 
 async def end_session(update: Update, force: bool = False) -> None:
-    """Does the same as the update's end_session, or with force as its force_expiry."""
+    """Calls update.end_session, or update.force_expiry if force is set, without blocking the loop."""
     update._process._session.loop = asyncio.get_running_loop()
     await call(lambda: update.force_expiry() if force else update.end_session(), adds_updates=True)
 
 
 class LruCache:
-    """Collects updates, like phonond.LruCache. A call whose task is cancelled still comes to its end."""
+    """The asyncio version of phonond.LruCache. A call runs to completion even if its task is cancelled."""
 
     def __init__(self, max_entries: int = 10000, **options: Any) -> None:
         self._of = cache.LruCache(max_entries, **options)
@@ -167,15 +167,15 @@ class LruCache:
 
 
 class Election:
-    """An election of one leader. Make it by Process.election."""
+    """A leader election. Create it with Process.election."""
 
     def __init__(self, make: Callable[[], Lock], of: election.Election) -> None:
         self._make = make
         self._of = of
 
     async def campaign(self, lead: Callable[[Lock], Any]) -> None:
-        """Waits until this process is the leader, and awaits lead. If the leadership is lost, lead is cancelled, and
-        the campaign starts again."""
+        """Waits until this process is the leader, then awaits lead. If leadership is lost, cancels lead and campaigns
+        again."""
         while True:
             leadership, leads = self._make(), False
             try:
@@ -183,7 +183,7 @@ class Election:
                     try:
                         await lead(leadership)
                     except LostError:
-                        leads = not leadership.lost  # something else was lost
+                        leads = not leadership.lost  # the error is about some other lock or reference
                         raise
                 return
             except LostError:
@@ -196,12 +196,12 @@ class Election:
                 await asyncio.sleep(LONGEST_PAUSE)
 
     async def leader(self) -> Optional[str]:
-        """Returns the value of the leader, None if there is none."""
+        """Returns the leader's value, or None if there is no leader."""
         return await call(self._of.leader)
 
 
 class Process:
-    """Holds locks, permits and references for this program. The arguments are those of phonond.Process."""
+    """The asyncio version of phonond.Process. It takes the same arguments."""
 
     AlreadyLocked = process.Process.AlreadyLocked
 
@@ -211,7 +211,7 @@ class Process:
         self._bound()
 
     def _bound(self) -> process.Process:
-        """Returns the process, whose coroutines run in the caller's loop from now on."""
+        """Binds the blocking Process to the running loop, for its coroutine callbacks, and returns it."""
         self.sync._session.loop = running_loop() or self.sync._session.loop
         return self.sync
 
@@ -221,7 +221,7 @@ class Process:
 
     @property
     def client(self) -> Client:
-        """The connections, whose calls block: use them by call."""
+        """The blocking Client. Wrap its calls in phonond.asyncio.call."""
         return self.sync.client
 
     def unknown(self, clear: bool = False) -> List[Update]:
@@ -235,7 +235,7 @@ class Process:
         await self.close()
 
     async def close(self) -> None:
-        """Flushes the process's updates from all caches, and releases all that it holds."""
+        """Flushes the process's updates from all caches, and releases everything it holds."""
         await after_detached(self._bound().close)
 
     stop = close
@@ -245,7 +245,7 @@ class Process:
         return Lock(self._bound().lock(name, *more, **options))
 
     def semaphore(self, name: str, limit: int, **options: Any) -> Semaphore:
-        """Returns permits for use in async with. The arguments are those of phonond.Process.semaphore."""
+        """Returns a semaphore for use in async with. The arguments are those of phonond.Process.semaphore."""
         return Semaphore(self._bound().semaphore(name, limit, **options))
 
     def reference(self, resource: str) -> Reference:
@@ -254,14 +254,14 @@ class Process:
         return Reference(lambda: sync.reference(resource))
 
     def create_reference(self, resource: str, block: bool = True) -> Reference:
-        """Does the same as reference, under the lock of the resource: see phonond.Process.create_reference."""
+        """Like reference, but acquires it under the resource's lock: see phonond.Process.create_reference."""
         sync = self._bound()
         return Reference(lambda: sync.create_reference(resource, block))
 
     def election(self, name: str, value: str = "") -> Election:
-        """Returns an election, in which this process can be a candidate."""
+        """Returns a leader election in which this process can campaign."""
         return Election(lambda: self.lock(name, meta=value), self.sync.election(name, value))
 
     def on_completion(self, wants: Any, complete: Complete) -> None:
-        """Calls complete for completions that no process executes."""
+        """Registers complete as the handler of orphaned completions: see phonond.Process.on_completion."""
         self._bound().on_completion(wants, complete)

@@ -1,4 +1,4 @@
-"""Locks and permits for event loops. Programs get them from phonond.asyncio."""
+"""The asyncio locks and semaphores. Import them from phonond.asyncio."""
 
 import asyncio
 import threading
@@ -18,7 +18,7 @@ def _release(got: Optional[grant.Grant]) -> None:
 
 
 def _task() -> Any:
-    """Returns the running task, None in a thread without a loop."""
+    """Returns the running task, or None in a thread without an event loop."""
     try:
         return asyncio.current_task()
     except RuntimeError:
@@ -26,23 +26,23 @@ def _task() -> Any:
 
 
 class Holder:
-    """A lock or permits, for use in async with. Tasks can share it; each then has a grant of its own.
+    """The base class of Lock and Semaphore, for use in async with. Tasks can share it; each gets its own grant.
 
-    If it is lost, the task in the async with is cancelled, and async with raises LostError.
+    If the grant is lost, the task inside async with is cancelled, and async with raises LostError.
     """
 
     def __init__(self, of: lock.Holder) -> None:
         self._of = of
         self._grants: Dict[Any, _Held] = {}
-        self.entered = False  # whether it was ever acquired
+        self.entered = False  # whether acquire has ever succeeded
 
     async def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
-        """Waits until it is free, and returns True. The arguments are those of phonond.Lock.acquire."""
+        """Acquires the lock or permits, and returns whether it succeeded: see phonond.Lock.acquire."""
         cancelled = threading.Event()
         try:
             got = await call(self._of.get, blocking, blocking_timeout, cancelled, undo=_release)
         except asyncio.CancelledError:
-            cancelled.set()  # the thread gives back what it still gets
+            cancelled.set()  # the thread releases a grant that arrives late
             raise
         if got is not None:
             self.entered = True
@@ -50,13 +50,13 @@ class Holder:
         return got is not None
 
     async def release(self) -> None:
-        """Releases it, also if the task is cancelled meanwhile. If it was lost before, this raises LostError."""
+        """Releases the grant, even if the task is cancelled meanwhile. Raises LostError if it was already lost."""
         held = self._pop()
         await call(held.grant.release)
 
     def _pop(self) -> "_Held":
         task: Any = _task()
-        if task not in self._grants:  # another task has acquired it
+        if task not in self._grants:  # acquired by another task
             task = next(reversed(list(self._grants)), None)
         held = self._grants.pop(task, None)
         if held is None:
@@ -80,7 +80,7 @@ class Holder:
         return token
 
     def error(self) -> Optional[PhononError]:
-        """Returns why it is not held, or None if it is held."""
+        """Returns why the grant is not held, or None if it is held."""
         try:
             return self._latest().grant.error()
         except LostError as error:
@@ -88,11 +88,11 @@ class Holder:
 
     @property
     def lost(self) -> bool:
-        """Whether it is not held, or not any more."""
+        """Whether the grant was lost, released or never acquired."""
         return self.error() is not None
 
     def check(self) -> None:
-        """Raises LostError if it is not held any more."""
+        """Raises LostError unless the grant is held."""
         error = self.error()
         if error is not None:
             raise error
@@ -102,7 +102,7 @@ class Holder:
         return self._of.key
 
     async def renew(self, ttl: float) -> None:
-        """Sets for how long it is still held, in seconds."""
+        """Resets the grant's TTL, in seconds from now."""
         await call(self._latest().grant.renew, ttl)
 
     async def __aenter__(self: H) -> H:
@@ -117,7 +117,7 @@ class Holder:
         held = self._pop()
         if held.cancelled and not isinstance(error, asyncio.CancelledError):
             try:
-                await asyncio.sleep(0)  # the task has ended its work before it was cancelled
+                await asyncio.sleep(0)  # absorb the pending cancellation: the block finished before it was delivered
             except asyncio.CancelledError:
                 pass
         if held.unguard():
@@ -143,12 +143,12 @@ class _Held:
             try:
                 loop.call_soon_threadsafe(self._look)
             except RuntimeError:
-                pass  # the loop has ended
+                pass  # the loop is closed
         self.grant.notify = notify
         self._look()
 
     def _look(self) -> None:
-        """Cancels the task if the grant is lost. A grant with a time to live is looked at again when that is over."""
+        """Cancels the task if the grant is lost. If the grant has a TTL, schedules another check at its expiry."""
         if self._task is None or self.cancelled:
             return
         if self.grant.error() is not None:
@@ -162,7 +162,7 @@ class _Held:
             self._timer = asyncio.get_running_loop().call_later(left + 0.001, self._look)
 
     def unguard(self) -> bool:
-        """Returns whether the task was cancelled because the grant is lost, and for no other reason."""
+        """Stops watching the grant, and returns whether its loss was the only reason the task was cancelled."""
         task, self._task = self._task, None
         if self._timer is not None:
             self._timer.cancel()
@@ -172,7 +172,7 @@ class _Held:
 
 
 class Lock(Holder):
-    """A lock of the cluster. Make it by Process.lock."""
+    """A distributed lock. Create it with Process.lock."""
 
     _of: lock.Lock
 
@@ -181,12 +181,12 @@ class Lock(Holder):
         return self.key
 
     async def extend(self, additional_time: float) -> bool:
-        """Does the same as renew: the time counts from now on."""
+        """Alias for renew: the time counts from now."""
         await self.renew(additional_time)
         return True
 
     async def locked(self) -> bool:
-        """Whether anybody holds the lock."""
+        """Returns whether any client holds the lock."""
         return await call(self._of.locked)
 
     def owned(self) -> bool:
@@ -195,4 +195,4 @@ class Lock(Holder):
 
 
 class Semaphore(Holder):
-    """A number of permits. Make it by Process.semaphore."""
+    """A distributed counting semaphore. Create it with Process.semaphore."""

@@ -1,4 +1,4 @@
-"""LruCache keeps the updates of this process until they are merged into records of the cluster."""
+"""LruCache buffers this process's updates until they are merged into their records in the cluster."""
 
 import logging
 import os
@@ -20,21 +20,21 @@ __all__ = ["CacheError", "LruCache"]
 
 logger = logging.getLogger("phonond")
 
-# A full cache evicts this fraction of its entries at once, in one pipeline, and at least one.
+# A full cache evicts this fraction of its entries (at least one) in a single pipeline.
 EVICTED = 0.01
 
-# The bounds of the time between two looks for expired updates, in seconds.
+# Bounds of the interval between scans for expired updates, in seconds.
 SHORTEST_INTERVAL, LONGEST_INTERVAL = 0.01, 5.0
 
 
 class LruCache:
-    """Collects updates, and merges those of the same key. Threads can share it.
+    """A thread-safe write-back cache that merges updates with the same key.
 
-    An update leaves the cache when it was not changed for its soft_session, when its hard_session is over, when there
-    are more than max_entries and it was used least recently, by expire, or when its process is closed.
+    An update is flushed when it has been unchanged for its soft_session, when its hard_session elapses, when it is the
+    least recently used of more than max_entries, when expire is called, or when its process is closed.
 
-    :param on_error: is called with the key and the exception if an update could not be merged, or its record could not
-        be executed. Both are tried again.
+    :param on_error: called with the key and the exception if merging an update or executing its record fails. Both
+        are retried.
     """
 
     def __init__(self, max_entries: int = 10000, *, on_error: Optional[Callable[[Any, Exception], object]] = None):
@@ -45,16 +45,16 @@ class LruCache:
         forks.watch(self)
 
     def _reset(self) -> None:
-        self._mu = threading.RLock()  # never held while the program's code runs, or while waiting for the cluster
+        self._mu = threading.RLock()  # never held during user callbacks or network calls
         self._entries: "OrderedDict[Any, Delivery]" = OrderedDict()
         self._given_up: List[Delivery] = []
-        # The keys that force_expiry has removed. Programs for phonon and earlier releases still call expire for them.
+        # Keys removed by force_expiry. Code written for phonon or earlier releases still calls expire on them.
         self._forced: "OrderedDict[Any, None]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
-        self._thread: Optional[threading.Thread] = None  # expires updates in time
+        self._thread: Optional[threading.Thread] = None  # flushes expired updates
         self._interval = LONGEST_INTERVAL
 
-    _forked = _reset  # the updates belong to the parent, who merges them
+    _forked = _reset  # the parent process owns the updates and merges them
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -65,16 +65,16 @@ class LruCache:
     size = __len__
 
     def set(self, key: Any, val: Update) -> Optional[bool]:
-        """Merges an update into that of the same key, or adds it.
+        """Merges an update into the cached update with the same key, or adds it.
 
-        It returns True if it was added, False if it was merged, and None if the key has left the cache. After an
-        error of the cluster or the encoding, the cache has not taken the update.
+        Returns True if it was added, False if it was merged, and None if the key was flushed from the cache. After a
+        cluster or encoding error, the cache has not accepted the update.
         """
         if val._id is None:
             val._id = key
         val._check_mergeable()
         own = val._delivery
-        if own is not None and own.frozen:  # merging it into another one could count it twice
+        if own is not None and own.frozen:  # merging it into another update could count it twice
             self._expire([own])
             return None
         if own is not None and own.outcome is Outcome.MERGED and val._sent_by_force:
@@ -114,7 +114,7 @@ class LruCache:
         return False
 
     def _add(self, key: Any, val: Update) -> bool:
-        """Adds an update, unless another thread has added its key."""
+        """Adds an update. Returns False if another thread added the key first."""
         delivery = val._delivery
         if delivery is None or delivery.outcome is not None or delivery.cache is not None:
             delivery = val._new_delivery()
@@ -122,9 +122,9 @@ class LruCache:
         with claim.running:
             if not delivery.mutex.take(claim):
                 raise PhononError(f"another call is working on {val.resource_id}")
-            if delivery.outcome is not None:  # close has withdrawn it
+            if delivery.outcome is not None:  # withdrawn by Process.close
                 return False
-            # The entry comes first: after an interrupt, a reference without an entry would never be released.
+            # Add the entry before acquiring the reference, which an interrupt would otherwise leak.
             delivery.prepare()
             self._outboxes.add(delivery.outbox)
             with self._mu:
@@ -145,13 +145,13 @@ class LruCache:
         return True
 
     def _combine(self, entry: Delivery, val: Update) -> bool:
-        """Merges an update into an entry, unless that is in use or on its way to the cluster."""
+        """Merges an update into an entry. Returns False if the entry is in use or being flushed."""
         claim = Claim()
         with claim.running:
             if not entry.mutex.take(claim) or entry.outcome is not None:
                 return False
             entry.cache = self
-            if entry.outbox.session.closed:  # it could not be flushed then
+            if entry.outbox.session.closed:  # its process failed to flush it on close
                 self._outboxes.add(val._process._outbox)
                 entry.move_to(val)
             if entry.frozen:
@@ -169,7 +169,7 @@ class LruCache:
         self._demote(entry)
 
     def _demote(self, entry: Delivery) -> None:
-        """Makes an entry the last one to be evicted."""
+        """Marks an entry as most recently used."""
         with self._mu:
             if self._entries.get(entry.key) is entry:
                 self._entries.move_to_end(entry.key)
@@ -178,12 +178,12 @@ class LruCache:
         count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTED))
         with self._mu:
             oldest = list(islice(self._entries.values(), min(max(count, 1), merging.BATCH)))
-        if len(self._entries) > self.max_entries:  # some cannot leave: do not try them again for each new key
+        if len(self._entries) > self.max_entries:  # some evictions failed: do not retry them for every new key
             oldest = [each for each in oldest if each.retry_at <= now()]
         for entry, error in self._flush(oldest, wait=False).items():
             if entry.outcome is None:
                 if isinstance(error, PhononError) and not isinstance(error, (EncodingError, TooLargeError)):
-                    raise error  # the cluster takes no updates, and the cache is full
+                    raise error  # the cache is full and the cluster is not accepting updates
                 self._demote(entry)
 
     def _remove(self, delivery: Delivery) -> None:
@@ -206,19 +206,19 @@ class LruCache:
             return list(self._entries.values())
 
     def get(self, key: Any) -> Update:
-        """Returns the update of this process, and counts as a use. It raises KeyError if there is none."""
+        """Returns the cached update and marks it as used. Raises KeyError if there is none."""
         entry = self._entries[key]
         self._touch(entry)
         return entry.update
 
     def items(self) -> List[Tuple[Any, Update]]:
-        """Returns the keys and the updates that are known not to be merged."""
+        """Returns the (key, update) pairs that are certainly not merged yet."""
         return [(each.key, each.update) for each in self._snapshot() if each.outcome is None and not each.frozen]
 
     def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
-        """Returns the keys and the updates that may have been merged or not.
+        """Returns the (key, update) pairs whose merge outcome is unknown.
 
-        :param clear: whether to forget those that the cache has given up, because their receipts have expired
+        :param clear: whether to forget the updates that are not retried because their receipts have expired
         """
         with self._mu:
             found = self._given_up + [each for each in self._snapshot() if each.frozen]
@@ -227,7 +227,7 @@ class LruCache:
         return [(each.key, each.update) for each in found]
 
     def pop(self, key: Any) -> Update:
-        """Removes an update without merging it, and returns it. It raises KeyError if there is none."""
+        """Removes and returns an update without merging it. Raises KeyError if there is none."""
         entry = self._entries[key]
         claim = Claim()
         with claim.running:
@@ -241,13 +241,13 @@ class LruCache:
         return entry.update
 
     def expire(self, key: Any) -> None:
-        """Merges an update into the record, and removes it from the cache. If nobody else has a reference, this
-        executes the record. If an exception is raised before the update was merged, it stays in the cache."""
+        """Merges an update into its record and removes it from the cache. If it held the last reference, executes the
+        record. If an exception is raised before the merge, the update stays cached."""
         if key in self._entries or key not in self._forced:
             self._expire([self._entries[key]])
 
     def expire_oldest(self) -> None:
-        """Expires the update that was used least recently."""
+        """Expires the least recently used update."""
         with self._mu:
             oldest = list(islice(self._entries.values(), 1))
         self._expire(oldest)
@@ -255,16 +255,16 @@ class LruCache:
     def expire_all(self) -> None:
         """Expires all updates, and waits for those that other threads are expiring.
 
-        It goes on after an exception, and raises the first one at the end.
+        Continues after an exception, and raises the first one at the end.
         """
         entries = self._snapshot()
-        # Updates without a cache are included if they were interrupted: they may hold references to the same records.
+        # Include interrupted updates that belong to no cache: they may hold references to the same records.
         leaving = [each for box in list(self._outboxes) if not box.session.closed for each in box.active()
                    if each.cache is self or each.cache is None and not each.raised and not each.mutex.taken()]
         self._expire(list(dict.fromkeys(leaving + entries)))
 
     def purge(self) -> None:
-        """Expires the updates whose time is over."""
+        """Expires the updates whose soft_session or hard_session has elapsed."""
         self._expire([each for each in self._snapshot() if each.update.is_expired()])
 
     def _expire(self, deliveries: Sequence[Delivery]) -> None:
@@ -292,11 +292,11 @@ class LruCache:
                 logger.exception("on_error failed")
 
     def get_last_failed(self) -> Optional[Update]:
-        """Returns the last update whose end has raised an exception."""
+        """Returns the last update whose flush raised an exception."""
         return self._failed
 
     def _expire_in_time(self, update: Update) -> None:
-        """Has a thread expire updates whose time is over, as long as there are any."""
+        """Starts the expiry thread if needed. It runs until the cache has nothing left to flush."""
         with self._mu:
             self._interval = max(min(self._interval, update.soft_session / 4, update.hard_session / 4),
                                  SHORTEST_INTERVAL)

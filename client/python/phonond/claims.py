@@ -1,7 +1,7 @@
-"""Synchronization that survives KeyboardInterrupt and signal handlers.
+"""Synchronization primitives that are safe against KeyboardInterrupt and signal handlers.
 
-Python can raise an exception, or run a signal handler, between any two instructions of the main thread. That can leave
-the lock inside a threading.Event or Condition locked, or skip a finally block. The classes here need neither.
+Python can raise an exception or run a signal handler between any two instructions of the main thread. That can leave
+the internal lock of a threading.Event or Condition held, or skip a finally block. These classes rely on neither.
 """
 
 import sys
@@ -12,7 +12,7 @@ from typing import List, Optional
 
 
 class Latch:
-    """An event that is set once."""
+    """A one-shot event."""
 
     def __init__(self) -> None:
         self._set = False
@@ -25,20 +25,20 @@ class Latch:
             self._gate.release()
 
     def wait(self, seconds: float) -> bool:
-        """Returns whether it is set, after the given time at the latest."""
+        """Waits up to the given time, and returns whether the latch is set."""
         if not self._set and self._gate.acquire(timeout=seconds):
-            self.set()  # for the next waiter
+            self.set()  # wake the next waiter
         return self._set
 
 
 class Claim:
-    """The exclusive use of any number of objects by one call. It ends with the call, so nothing has to be undone:
+    """One call's exclusive ownership of any number of mutexes. It lapses with the call, so nothing needs unlocking:
 
         claim = Claim()
         with claim.running:
             mine = [each for each in objects if each.mutex.take(claim)]
 
-    The variable has to be named claim: see active.
+    The variable must be named claim, because active searches the stack for that name.
     """
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class Claim:
             return False
         if self.thread != threading.get_ident():
             return True
-        # Either the call is further up the stack, or an interrupt has skipped the end of its with statement.
+        # Either the call is further up the stack, or an interrupt skipped the exit of its with statement.
         frame: Optional[FrameType] = sys._getframe(1)
         while frame is not None:
             if "claim" in frame.f_code.co_varnames + frame.f_code.co_cellvars and frame.f_locals.get("claim") is self:
@@ -61,7 +61,7 @@ class Claim:
 
 
 class Mutex:
-    """Belongs to the earliest active claim that has asked for it."""
+    """A non-blocking mutex, owned by the earliest active Claim that requested it."""
 
     def __init__(self) -> None:
         self._claims: List[Claim] = []
@@ -77,7 +77,7 @@ class Mutex:
         return self._holder() is not None
 
     def taken_by_caller(self) -> bool:
-        """Whether a call further up the stack has it. Waiting for that call would deadlock."""
+        """Whether a call further up this thread's stack holds the mutex, so that waiting would deadlock."""
         holder = self._holder()
         return holder is not None and holder.thread == threading.get_ident()
 

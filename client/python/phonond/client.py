@@ -18,10 +18,10 @@ from .exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError
 from .link import TRANSIENT, Command, Link
 from .nodes import DEFAULT_PORT, Address, Nodes
 
-# The first and the longest pause between two attempts, in seconds. Each pause is twice as long as the one before.
+# Initial and maximum retry delay, in seconds. The delay doubles after each attempt.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
-# The number of connections that are kept while nobody needs them.
+# Maximum number of idle connections in the pool.
 SPARE_CONNECTIONS = 10
 
 # Every node accepts arguments of this size, in bytes.
@@ -29,21 +29,21 @@ SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 
 def _takes(kind: Any, option: str) -> bool:
-    """Whether the constructor of a class, or of one that it inherits from, has an option."""
+    """Whether the constructor of a class or of one of its bases accepts an option."""
     return any(option in inspect.signature(each.__init__).parameters for each in kind.__mro__)
 
 
 class Client:
-    """Connections to a cluster, which threads can share. It also has the commands of redis-py, such as get and set.
+    """A thread-safe connection pool for a cluster. It also has redis-py's command methods, such as get and set.
 
-    :param hosts: the nodes: one address such as "localhost:6379", a list of them, or a list for each region
-    :param region: the region of this program. Its nodes are preferred.
-    :param db: the number of the database
-    :param ssl: whether the nodes use TLS
-    :param connect_timeout: how long one node may take to accept a connection, in seconds
-    :param reply_timeout: how long one node may take to reply, in seconds. Then another one is asked.
-    :param timeout: how long a command may take with all attempts, in seconds
-    :param options: username, password, ssl_ca_certs and other options of redis-py's connections
+    :param hosts: the nodes: one address such as "localhost:6379", a list of addresses, or a list per region
+    :param region: the local region, whose nodes are preferred
+    :param db: the database number
+    :param ssl: whether to use TLS
+    :param connect_timeout: the connect timeout per node, in seconds
+    :param reply_timeout: how long to wait for a reply before failing over to another node, in seconds
+    :param timeout: the total timeout of a command including retries, in seconds
+    :param options: username, password, ssl_ca_certs and other redis-py connection options
     """
 
     def __init__(
@@ -63,13 +63,13 @@ class Client:
             "db": db, "socket_connect_timeout": connect_timeout, "socket_timeout": connect_timeout,
             "socket_keepalive": True, "retry": Retry(NoBackoff(), 0), **options,
         }
-        if _takes(self._class, "protocol"):  # older versions of redis-py know only this version of the protocol
+        if _takes(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
             self._options["protocol"] = 2
         try:
-            self._class(**self._options)  # does not connect
+            self._class(**self._options)  # validates the options without connecting
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
-        self.has_merge = False  # whether REF.MERGE has worked. A cluster never loses it.
+        self.has_merge = False  # whether REF.MERGE has succeeded; a cluster never drops support for it
         self._accepted_size = SMALLEST_ARGUMENT_LIMIT
         self._commands: Optional[Commands] = None
         self._mu = threading.RLock()
@@ -88,7 +88,7 @@ class Client:
 
     @property
     def client(self) -> "Client":
-        """Itself, because phonon's connect returns an object with this attribute."""
+        """This client. Exists because phonon's connect returns an object with a client attribute."""
         return self
 
     def __enter__(self) -> "Client":
@@ -98,7 +98,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections. Close the processes that use the client before."""
+        """Closes the connections. Close every Process that uses the client first."""
         with self._mu:
             self._closed = True
             spare, self._spare = self._spare, []
@@ -112,25 +112,25 @@ class Client:
         self._nodes._forked()
         spare, self._spare = self._spare, []
         for link in spare:
-            link.close()  # closes the copy of the socket. The parent's connection stays open.
+            link.close()  # closes only the child's copy of the socket
 
     def execute(self, *args: Any) -> Any:
-        """Sends a command once, and returns the reply.
+        """Sends a command without retrying, and returns the reply.
 
-        The exception says whether the command may have been applied: NotAppliedError or UnknownOutcomeError.
+        NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
         """
         with self.link() as link:
             return link.call(*args)
 
     def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Sends a command to one node after the other until the cluster answers.
+        """Sends a command, retrying on other nodes until one replies.
 
-        Use it only for commands that may be applied twice, and late.
+        Use it only for commands that are safe to apply twice, or late.
         """
         return self.attempts(*args, waits=waits, within=within)[0]
 
     def attempts(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Tuple[Any, int]:
-        """Does the same as persist, and also returns how many attempts may have reached a node."""
+        """Like persist, but also returns how many attempts may have reached a node."""
         end = now() + waits + (self.timeout if within is None else within)
         pause, sent = FIRST_PAUSE, 0
         while True:
@@ -149,9 +149,9 @@ class Client:
             pause = min(2 * pause, LONGEST_PAUSE)
 
     def persist_all(self, commands: Sequence[Command], on_unknown: Callable[[], None] = lambda: None) -> List[Any]:
-        """Does the same as persist for a pipeline. Error replies are returned as exceptions.
+        """Like persist, for a pipeline. Error replies are returned as exceptions.
 
-        :param on_unknown: is called when the outcome of an attempt is unknown
+        :param on_unknown: called when the outcome of an attempt is unknown
         """
         results: List[Any] = [None] * len(commands)
         todo, backoff, unknown = list(range(len(commands))), Backoff(self.timeout), False
@@ -177,23 +177,23 @@ class Client:
         return results
 
     def check_key(self, key: str) -> None:
-        """Raises EncodingError if a key cannot be sent, which would fail every pipeline that contains it."""
+        """Raises EncodingError if a key cannot be encoded. Such a key would fail every pipeline that contains it."""
         try:
             key.encode(self._options.get("encoding", "utf-8"), self._options.get("encoding_errors", "strict"))
         except UnicodeError as error:
             raise EncodingError(f"{key!r} cannot be a key: {error}") from error
 
     def check_size(self, key: str, size: int) -> None:
-        """Raises TooLargeError if a node would disconnect at a value of this size, which would hide the outcome."""
+        """Raises TooLargeError if a value exceeds the nodes' limit. A node would disconnect, hiding the outcome."""
         if size <= self._accepted_size:
             return
         try:
             limit = int(self.persist("CONFIG", "GET", "proto-max-bulk-len")[1])
-        except redis.ResponseError:  # this user may not read it: try a command without an effect
+        except redis.ResponseError:  # this user may not run CONFIG GET: probe the limit with PING
             try:
                 self.persist("PING", bytes(size), within=self.patience)
             except (redis.ResponseError, UnknownOutcomeError) as error:
-                self.persist("PING")  # raises if the cluster is to blame
+                self.persist("PING")  # raises if the cause is an outage rather than the size
                 raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
             limit = size
         if size > limit:
@@ -202,7 +202,7 @@ class Client:
 
     @contextmanager
     def link(self, within: Optional[float] = None) -> Iterator[Link]:
-        """Lends a connection, for commands that have to use the same one."""
+        """Borrows a pooled connection, for commands that must share one."""
         link = self._take() or self.connect(within)
         try:
             yield link
@@ -218,10 +218,10 @@ class Client:
             self._give(link)
 
     def connect(self, within: Optional[float] = None, each: Optional[float] = None) -> Link:
-        """Opens a connection to the first node that answers in the time for each."""
+        """Connects to the first node that responds. within is the total timeout, each the timeout per node."""
         end = now() + (self.timeout if within is None else within)
         options = dict(self._options)
-        if each is not None:  # redis-py waits for the replies to AUTH and SELECT as long as for others
+        if each is not None:  # redis-py applies socket_timeout to its AUTH and SELECT too
             for name in "socket_connect_timeout", "socket_timeout":
                 options[name] = min(options[name], max(each, 0.001))
         failures: List[str] = []
@@ -235,11 +235,11 @@ class Client:
             link = Link(address, connection, options["socket_connect_timeout"])
             try:
                 connection.connect()
-                link.call("PING")  # a node may accept connections and still hang, or refuse commands
+                link.call("PING")  # a node may accept connections but hang or reject commands
             except (redis.RedisError, NotAppliedError, UnknownOutcomeError, OSError) as error:
                 link.close()
                 if isinstance(error, redis.AuthenticationError) or str(error).startswith(("WRONGPASS", "NOPERM")):
-                    raise  # other nodes have the same users
+                    raise  # all nodes have the same users, so failing over would not help
                 self._nodes.failed(address)
                 failures.append(f"{address}: {error}")
                 cause = error
@@ -270,7 +270,7 @@ class Client:
         link.close()
 
     def leave(self, address: Address) -> None:
-        """Turns to other nodes, because this one has failed."""
+        """Marks a node as failed, and closes the idle connections to it."""
         self._nodes.failed(address)
         with self._mu:
             left = [link for link in self._spare if link.address == address]

@@ -15,7 +15,7 @@ _capture = _Capture()
 
 
 class Commands(redis.Redis):  # type: ignore[misc]
-    """Sends commands through a Client. Only pipelines and subscriptions use the pool, which leads to one node."""
+    """Sends commands through a Client. Only pipelines and subscriptions use the pool, which connects to one node."""
 
     def __init__(self, execute: Callable[..., Any], pool: redis.ConnectionPool) -> None:
         super().__init__(connection_pool=pool)
@@ -33,7 +33,7 @@ class Commands(redis.Redis):  # type: ignore[misc]
 
 
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:
-    """Calls a function, and returns the value that it sets for a key, instead of sending it."""
+    """Calls write, intercepts its SET of key, and returns the value that it would have sent."""
     try:
         _capture.key, _capture.value = key, None
         write()

@@ -12,39 +12,39 @@ from .session import Session
 
 logger = logging.getLogger("phonond")
 
-# Executed completions are reported after this time, in seconds, even if their batch goes on. It bounds the work that
-# is repeated after a crash.
+# Executed completions are acknowledged at least this often within a batch, in seconds. This bounds the work that is
+# repeated after a crash.
 REPORT_INTERVAL = 1.0
 
 
 class Completion(NamedTuple):
     """The work to do after the last reference of a generation was released.
 
-    One process at a time executes a completion; those of one resource are executed in the order of their generations.
-    If the process dies after it has stored the result and before the cluster knows, another process executes the
-    completion again. To count each result exactly once, store the generation with the result, and skip a completion
-    whose generation is not larger than the stored one.
+    One process at a time executes a completion, and those of a resource run in generation order. Execution is at least
+    once: if the process dies after storing the result but before acknowledging it, another process executes the
+    completion again. To count each result exactly once, store the generation with the result, and skip completions
+    whose generation is not greater than the stored one.
     """
 
     resource: str
     generation: int
     times_modified: int
-    payload: Optional[bytes]  # the value of the key with the resource's name, which is deleted
-    token: Optional[int]  # identifies this execution. Each later execution has a larger token.
+    payload: Optional[bytes]  # the value of the key named after the resource; the key is deleted
+    token: Optional[int]  # the fencing token of this execution; later executions have greater ones
 
 
 Complete = Callable[[Completion], object]
 
-# Returns the function for a completion, given the type of its record ("" if it has none). None leaves it to others.
+# Maps a record type ("" if untyped) to its completion handler. None leaves the completion to other processes.
 Select = Callable[[str], Optional[Complete]]
 
 
 class NotMineError(PhononError):
-    """Is raised by a Complete that leaves the completion to other processes."""
+    """Raised by a completion handler to leave the completion to other processes."""
 
 
 class _Election(NamedTuple):
-    """The right to execute a completion, which ends with the lease."""
+    """The exclusive right to execute a completion. It expires with the lease."""
 
     done: Completion
     lease: Optional[Lease]
@@ -54,19 +54,19 @@ class _Election(NamedTuple):
 class Job:
     """Executes the completions of a resource, oldest first, up to a generation.
 
-    Each step is recorded by a single assignment, and can be repeated. So advance continues an interrupted job.
+    Each step is idempotent and recorded by a single assignment, so advance can resume an interrupted job.
     """
 
     def __init__(self, resource: str, owner: str, select: Select) -> None:
         self.resource = resource
         self.owner = owner
         self.select = select
-        self.generation: Optional[int] = None  # None: all that no process executes
-        self.own: Optional[Complete] = None  # for that generation, instead of select
+        self.generation: Optional[int] = None  # the last one to execute; None for all orphaned completions
+        self.own: Optional[Complete] = None  # the handler for self.generation; overrides select
         self.election: Optional[_Election] = None
-        self.executed = 0  # the last generation for which the program's function has returned
+        self.executed = 0  # the last generation whose handler has returned
         self.executing = False
-        self.error: Optional[Exception] = None  # pauses the job until it is reset
+        self.error: Optional[Exception] = None  # pauses the job until cleared
         self.finished = False
         self.pid = os.getpid()
 
@@ -74,7 +74,7 @@ class Job:
     def after_release(
         cls, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select, own: Optional[Complete],
     ) -> Optional["Job"]:
-        """Returns the job that a reply of REF.RELEASE leaves, None if the generation goes on."""
+        """Returns the job that follows from a REF.RELEASE reply, or None if the generation still has references."""
         if reply is None or reply[1] != 1:
             return None
         _, _, modified, generation, token, payload = reply
@@ -95,7 +95,7 @@ class Job:
 
 
 def advance(session: Session, jobs: Sequence[Job]) -> None:
-    """Does all that the jobs can do without waiting for another executor, in pipelines."""
+    """Runs the jobs, pipelined, as far as possible without waiting for another executor."""
     while jobs := [job for job in jobs if job.runnable()]:
         _elect(session, [job for job in jobs if not job.elected()])
         jobs = [job for job in jobs if job.election is not None]
@@ -112,7 +112,7 @@ def advance(session: Session, jobs: Sequence[Job]) -> None:
 
 
 def _elect(session: Session, jobs: List[Job]) -> None:
-    """Requests the oldest completion for each job that wants it."""
+    """Claims the oldest pending completion for each job that can handle it."""
     kinds: Dict[Job, Dict[int, str]] = {}
     for job, info in zip(jobs, session.client.persist_all([("REF.INFO", job.resource) for job in jobs])):
         job.election = None
@@ -124,7 +124,7 @@ def _elect(session: Session, jobs: List[Job]) -> None:
         if not waiting or job.generation is not None and job.generation not in known:
             job.finished = True
         elif replies.text(waiting[0]["executor"]) not in ("", job.owner):
-            job.finished = job.generation in (None, waiting[0]["generation"])  # else it waits for an older one
+            job.finished = job.generation in (None, waiting[0]["generation"])  # else wait for the older one
         elif job.choose(*next(iter(known.items()))) is None:
             _decline(job, "a completion of another type comes first")
         else:
@@ -173,7 +173,7 @@ def _execute(session: Session, job: Job) -> None:
 
 
 def _report(session: Session, jobs: List[Job]) -> None:
-    """Ends the completions that were executed, and leaves the others to any process."""
+    """Acknowledges the executed completions with REF.DONE, and hands the others back with REF.YIELD."""
     held = [(job, job.election.done) for job in jobs if job.election is not None]
     found = session.client.persist_all(
         [("REF.DONE" if job.executed == done.generation else "REF.YIELD", job.resource, done.token)
@@ -182,7 +182,7 @@ def _report(session: Session, jobs: List[Job]) -> None:
         if isinstance(reply, Exception):
             job.error = job.error or reply
             continue
-        # After a reply of 0, the next election shows whether the completion is still there.
+        # After a reply of 0, the next _elect finds out whether the completion is still pending.
         if reply == 1 and job.executed == job.generation:
             job.finished = True
         job.election = None

@@ -1,4 +1,4 @@
-"""The connections that processes use if none are given to them."""
+"""The default Client, for processes that are created without one."""
 
 import logging
 from typing import Any, List, Mapping, Optional, Sequence, Union
@@ -6,12 +6,12 @@ from typing import Any, List, Mapping, Optional, Sequence, Union
 from .client import Client
 from .exceptions import ConfigError
 
-# phonon keeps its keys in this database, and not in 0.
+# phonon uses this database rather than 0.
 PHONON_DB = 1
 
 Hosts = Union[str, Sequence[str], Mapping[str, Sequence[str]]]
 
-connection: Optional[Client] = None  # that of configure
+connection: Optional[Client] = None  # set by configure
 
 
 def configure(
@@ -19,10 +19,10 @@ def configure(
     shards: Optional[int] = None, log_level: Optional[int] = None, *, config: Optional[Hosts] = None,
     region: Optional[str] = None, db: int = PHONON_DB, **options: Any,
 ) -> Client:
-    """Says which cluster processes use: {"region": ["host:port", ...], ...}. All hosts lead to the same keys.
+    """Sets the default cluster: {"region": ["host:port", ...], ...}. Every host serves all keys.
 
-    The options are those of Client. But the database is 1 by default, as in phonon. config is phonon's name for hosts.
-    Its quorum_size, shard_size and shards have no effect, because the cluster replicates the keys.
+    The options are those of Client, except that db defaults to 1, as in phonon. config is phonon's name for hosts.
+    phonon's quorum_size, shard_size and shards are ignored, because the cluster replicates the keys.
     """
     global connection
     connection = Client(hosts or config or [], region=region, db=db, **options)
@@ -32,7 +32,7 @@ def configure(
 
 
 def client(**options: Any) -> Client:
-    """Returns the client of configure, or a new one for the given options. The default is a node on localhost."""
+    """Returns a new client if options are given, else the default client, which is localhost unless configured."""
     if options:
         if connection is not None and "host" not in options and "port" not in options:
             raise ConfigError(f"give {', '.join(options)} to phonond.configure, or name a host as well")
@@ -42,5 +42,5 @@ def client(**options: Any) -> Client:
 
 
 def connect(hosts: Optional[List[str]] = None, port: int = 6379, db: int = PHONON_DB) -> Client:
-    """Does the same as configure, in the words of phonon 2."""
+    """Like configure, with the signature of phonon 2."""
     return configure(hosts or ["localhost"], port=port, db=db)

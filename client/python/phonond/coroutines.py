@@ -1,4 +1,4 @@
-"""Awaits what the program's callbacks return."""
+"""Runs the coroutines that user callbacks return."""
 
 import asyncio
 import concurrent.futures
@@ -8,7 +8,7 @@ from typing import Any, Awaitable, Optional
 
 Loop = Optional[asyncio.AbstractEventLoop]
 
-# Whether a thread of the package waits for the current task.
+# Whether one of this package's threads is blocked on the current task.
 in_callback = ContextVar("in_callback", default=False)
 
 
@@ -20,7 +20,7 @@ def running_loop() -> Loop:
 
 
 def resolve(result: Any, loop: Loop) -> None:
-    """If a callback's result is awaitable, runs it to its end: in the program's loop, or in a new one if none runs."""
+    """Runs an awaitable result to completion: in the application's event loop, or in a new one if none is running."""
     if result is None or not inspect.isawaitable(result):
         return
     if running_loop() is not None:

@@ -1,7 +1,7 @@
-"""Delivery is the state of one update on its way into a record.
+"""Delivery tracks the progress of merging one update into its record.
 
-An interrupt can end a call anywhere. So each fact is recorded by one assignment before the request that depends on it
-is sent, and every step can be repeated. Whoever holds the mutex next continues from the recorded state.
+An interrupt can abort a call anywhere. So each fact is recorded by a single assignment before the request that depends
+on it is sent, and every step is idempotent. The next holder of the mutex resumes from the recorded state.
 """
 
 import enum
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 class Outcome(enum.Enum):
     MERGED = enum.auto()
     UNKNOWN = enum.auto()  # the receipt may have expired, so the update must not be sent again
-    WITHDRAWN = enum.auto()  # it is not to be merged, and its reference is to be released
+    WITHDRAWN = enum.auto()  # the update must not be merged; its reference must still be released
 
 
 class Delivery:
@@ -32,23 +32,23 @@ class Delivery:
         self.pid = update._pid
         self.mutex = Mutex()
         self.cache: Optional["LruCache"] = None
-        self.key: Any = None  # in the cache
+        self.key: Any = None  # the cache key
         self.reference: Optional[Reference] = None  # its owner name is the idempotency key of the merge
-        self.encoded = b""  # the update when it was frozen
-        # While an attempt may have been applied: the earliest time at which it may have been, else None.
+        self.encoded = b""  # the update's encoding, fixed while it is frozen
+        # The earliest time at which an attempt with unknown outcome may have been applied; None if there is none.
         self.in_doubt_since: Optional[float] = None
-        self.fallback = False  # whether that attempt was a transaction instead of REF.MERGE
+        self.fallback = False  # whether the attempt used the MULTI fallback instead of REF.MERGE
         self.outcome: Optional[Outcome] = None
         self.released = False  # whether the cluster has released the reference
-        self.job: Optional[Job] = None  # if the reference was the last one
+        self.job: Optional[Job] = None  # set if the released reference was the last one
         self.finished = False
-        self.retry_at = 0.0  # background work skips it until then
+        self.retry_at = 0.0  # no background retry before this time
         self.reported: Optional[Exception] = None  # the last error given to the cache's on_error
-        self.raised = False  # whether a call has raised an error about it
+        self.raised = False  # whether its error has been raised to a caller
 
     @property
     def frozen(self) -> bool:
-        """Whether the update may have been merged, so that neither it nor its owner name may change."""
+        """Whether the update may already be merged. If so, neither it nor its owner name may change."""
         return self.outcome is None and self.in_doubt_since is not None
 
     def check_process(self) -> None:
@@ -56,7 +56,7 @@ class Delivery:
             raise LostError(f"{self.update.resource_id} belongs to the process from which this one was forked")
 
     def prepare(self) -> Reference:
-        """Returns the reference, which may not be acquired yet."""
+        """Returns the reference, creating it if needed, without acquiring it."""
         self.check_process()
         if self.reference is None or self.reference.released and not self.frozen:
             self.outbox.session.client.check_key(self.update.resource_id)
@@ -65,7 +65,7 @@ class Delivery:
         return self.reference
 
     def move_to(self, other: "Update") -> None:
-        """Continues in the process of another update. The owner name stays, and with it a receipt."""
+        """Moves the delivery to the Process of another update. It keeps its owner name, and thus any receipt."""
         self.update._process, self.update._given_process = other._process, other._given_process
         if self.reference is not None:
             self.reference.session = other._process._session
@@ -73,7 +73,7 @@ class Delivery:
         self.outbox = other._process._outbox
 
     def withdraw(self) -> None:
-        """Gives up an update that is known not to be merged."""
+        """Abandons the update, unless it may already be merged."""
         if self.outcome is None and not self.frozen:
             self.outbox.activate(self)
             self.outcome = Outcome.WITHDRAWN

@@ -1,11 +1,11 @@
-"""Records as JSON that keeps Python's types.
+"""Encodes records as JSON that preserves Python types.
 
-A record is an object with "class" and the attributes as plain JSON, which is all that older versions of the package and
-other programs read. Attributes that plain JSON would change are repeated in "__types__", where each value that is not a
-JSON scalar is a list that begins with its type. Reading it imports nothing, and calls only the constructors below.
+A record is an object with "class" and the attributes as plain JSON, which is all that older releases and other clients
+read. Attributes that would not survive a JSON round trip are repeated in "__types__", where each non-scalar value is a
+list that starts with its type name. Decoding imports nothing, and calls only the constructors below.
 
-Older versions drop "__types__" when they merge. Such a record is plain: its keys are strings and its tuples are lists,
-and so they are in all that is merged into it.
+Older releases drop "__types__" when they merge. Such a record is "plain": its keys are strings and its tuples are
+lists, and updates are converted the same way before they are merged into it.
 """
 
 import base64
@@ -29,14 +29,14 @@ _PLAIN_END = b',"__plain__":true}'
 _SCALARS = frozenset((str, int, float, bool, type(None)))
 _SEQUENCES = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
 _MAPPINGS: Dict[str, Any] = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
-_FACTORIES = {kind.__name__: kind for kind in (int, float, str, list, set, dict, Counter, Decimal)}  # of a defaultdict
+_FACTORIES = {kind.__name__: kind for kind in (int, float, str, list, set, dict, Counter, Decimal)}  # for defaultdict
 
 
 def _base64(value: bytes) -> str:
     return base64.b64encode(value).decode()
 
 
-# Types that are written as a string, with the functions to write and read it.
+# Types that are encoded as strings, with their encoder and decoder.
 _TEXTS: Dict[type, Tuple[Callable[[Any], str], Callable[[str], Any]]] = {
     bytes: (_base64, base64.b64decode),
     bytearray: (_base64, lambda text: bytearray(base64.b64decode(text))),
@@ -62,7 +62,7 @@ def dumps(name: str, state: State) -> bytes:
 
 
 def loads(data: bytes, default_name: str) -> Tuple[str, State]:
-    """Returns the name of the class, and the attributes."""
+    """Returns the class name and the attributes."""
     state = json.loads(data)
     state.pop(_PLAIN, None)
     state.update({name: _untagged(value) for name, value in state.pop(_TYPES, {}).items()})
@@ -86,7 +86,7 @@ def mark_plain(data: bytes) -> bytes:
 
 
 def align(own: bytes, stored: bytes) -> Tuple[bytes, bytes]:
-    """Makes an update and a plain record fit: both get plain keys and lists, and the update's classes of mappings."""
+    """Makes an update and a plain record mergeable: both get string keys, lists, and the update's mapping classes."""
     (name, ours), (_, plain) = loads(own, ""), loads(stored, "")
     return dumps(name, _flattened(ours)), dumps(name, {key: _like(each, ours.get(key)) for key, each in plain.items()})
 
@@ -108,7 +108,7 @@ def _like(value: Any, model: Any) -> Any:
 
 
 def _refilled(model: Dict[Any, Any], items: Dict[Any, Any]) -> Dict[Any, Any]:
-    """Returns a mapping of the model's class."""
+    """Returns items in a mapping of the same class as model."""
     result = copy.copy(model)
     result.clear()
     for key, each in items.items():
@@ -117,7 +117,7 @@ def _refilled(model: Dict[Any, Any], items: Dict[Any, Any]) -> Dict[Any, Any]:
 
 
 def _exact(value: Any) -> bool:
-    """Whether plain JSON returns the value as it is."""
+    """Whether the value survives a plain JSON round trip."""
     kind = type(value)
     if kind is dict:
         return all(type(key) is str and _exact(each) for key, each in value.items())
@@ -158,7 +158,7 @@ def _tagged(value: Any) -> Any:
         return [name, value.days, value.seconds, value.microseconds]
     if kind in (datetime.datetime, datetime.time):
         zone = value.tzinfo.key if isinstance(value.tzinfo, zoneinfo.ZoneInfo) else None
-        if zone or value.tzinfo is None or value.tzinfo.utcoffset(None) is not None:  # the last is a fixed offset
+        if zone or value.tzinfo is None or value.tzinfo.utcoffset(None) is not None:  # or a fixed UTC offset
             return [name, value.isoformat(), zone, value.fold]
     if isinstance(value, enum.Enum):
         return ["enum", _tagged(value.value), *_path(kind)]
@@ -183,7 +183,7 @@ def _path(kind: type) -> Tuple[str, str]:
 
 
 def _find(module: str, name: str, base: type = object) -> Any:
-    """Returns a class of a module that is already imported, None if there is none."""
+    """Looks up a class in an already imported module. Returns None if there is none."""
     found: Any = sys.modules.get(module)
     for part in name.split("."):
         found = getattr(found, "__dict__", {}).get(part)
@@ -208,7 +208,7 @@ def _untagged(value: Any) -> Any:
     if name in ("datetime", "time"):
         moment = getattr(datetime, name).fromisoformat(content).replace(fold=more[1])
         return moment.replace(tzinfo=zoneinfo.ZoneInfo(more[0])) if more[0] else moment
-    # A program that lacks the class gets the value without it.
+    # If this process does not have the class, return the underlying value.
     if name == "enum":
         return (_find(more[0], more[1], enum.Enum) or (lambda plain: plain))(_untagged(content))
     if name == "namedtuple":

@@ -1,4 +1,4 @@
-"""Election has one of many processes do a job."""
+"""Leader election among processes."""
 
 import logging
 import time
@@ -14,7 +14,7 @@ logger = logging.getLogger("phonond")
 
 
 class Election:
-    """An election of one leader. Make it by Process.election."""
+    """A leader election. Create it with Process.election."""
 
     def __init__(self, session: Session, name: str, value: str) -> None:
         self._session = session
@@ -23,9 +23,10 @@ class Election:
         self._value = value
 
     def campaign(self, lead: Callable[[Lock], object]) -> None:
-        """Waits until this process is the leader, and calls lead. If the leadership is lost, it starts again.
+        """Waits until this process is the leader, then calls lead. If leadership is lost, campaigns again.
 
-        lead has to end when the lock that it gets is lost. The next candidate leads as soon as lead returns.
+        lead receives the leadership lock, and must return when that lock is lost. The next candidate becomes leader as
+        soon as lead returns.
         """
         while True:
             lock = Lock(self._session, (self._name,), meta=self._value)
@@ -51,7 +52,7 @@ class Election:
                 return
 
     def leader(self) -> Optional[str]:
-        """Returns the value of the leader, None if there is none."""
+        """Returns the leader's value, or None if there is no leader."""
         info = self._session.client.persist("LOCK.INFO", self._name)
         if info is None:
             return None

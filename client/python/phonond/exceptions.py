@@ -1,7 +1,7 @@
 """The exceptions of phonond.
 
-A command that the server refuses raises redis-py's ResponseError. Other failures of the cluster are a PhononError,
-which has the exception of redis-py as its cause.
+A command that the server rejects raises redis-py's ResponseError. Other cluster failures raise a PhononError with the
+redis-py exception as its cause.
 """
 
 
@@ -14,23 +14,23 @@ class ConfigError(PhononError, ValueError):
 
 
 class NotAppliedError(PhononError):
-    """No node has applied the command. It may be sent again."""
+    """The command was not applied, and is safe to retry."""
 
 
 class UnknownOutcomeError(PhononError):
-    """The command may have been applied or not, because no reply has arrived."""
+    """No reply arrived, so the command may or may not have been applied."""
 
 
 class NotAcquiredError(PhononError):
-    """Others hold the lock or the permits."""
+    """Another client holds the lock or the permits."""
 
 
 class LostError(PhononError):
-    """A lock, permits or a reference were taken away, or their time is over. Others may have them now."""
+    """A lock, permits or a reference expired or were revoked. Another client may hold them."""
 
 
 class SessionLostError(LostError):
-    """The session has ended, and with it all that the process held."""
+    """The session expired or was closed, which released everything the process held."""
 
 
 class ClosedError(PhononError):
@@ -38,21 +38,21 @@ class ClosedError(PhononError):
 
 
 class EncodingError(PhononError, TypeError):
-    """An update has a value that its encoding would change, or a stored record cannot be read."""
+    """An update contains a value that its encoding cannot preserve, or a stored record cannot be decoded."""
 
 
 class TooLargeError(PhononError, ValueError):
-    """A record is larger than the nodes accept."""
+    """A record exceeds the nodes' size limit."""
 
 
 class ReentrantCallError(RuntimeError):
-    """A signal handler or a callback needs an update that the call it has interrupted is working on.
+    """A signal handler or callback needs an update that the interrupted call is working on.
 
-    It is no PhononError, and the package never catches it: it has to get through the interrupted call to the program.
+    It is not a PhononError, and this package never catches it: it must propagate to the application.
     """
 
 
-# The names that phonon has for them.
+# Aliases for compatibility with phonon.
 ArgumentError = ConfigError
 AlreadyLocked = NotAcquiredError
 CacheError = DisRefError = PhononError

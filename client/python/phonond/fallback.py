@@ -1,4 +1,4 @@
-"""REF.MERGE as a transaction, for clusters that lack the command. The receipt is a key with a time to live."""
+"""Emulates REF.MERGE with WATCH and MULTI, for clusters that lack it. The receipt is a key with a TTL."""
 
 import re
 from typing import Any, Callable, Optional, Sequence
@@ -13,7 +13,7 @@ RECEIPT_MS = 600_000
 
 
 def receipt(reference: Reference) -> str:
-    """Returns a key in the group of the resource, "" if no hash tag can place one there."""
+    """Returns the receipt key, hash-tagged into the resource's group, or "" if the name cannot be used as a tag."""
     name = reference.resource
     tagged = re.match(r"[^{]*\{[^}]+\}", name) is not None
     if not tagged and "}" in name:
@@ -24,19 +24,19 @@ def receipt(reference: Reference) -> str:
 def merge(
     client: Client, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
 ) -> Any:
-    """Makes one attempt, and returns what REF.MERGE would: its reply or an exception.
+    """Makes one attempt, and returns what REF.MERGE would: a reply or an exception.
 
-    If there is no receipt key, or the user may not use it, noref vouches for no time at all: a lost reply then ends as
-    an unknown outcome.
+    If there is no receipt key, or the user may not access it, "noref" reports a receipt lifetime of 0, so a lost reply
+    results in an unknown outcome.
 
-    :param change: returns the new payload, given the stored one. If it returns None, so does merge.
+    :param change: maps the stored payload to the new one. If it returns None, so does merge.
     """
     resource, owner, key = reference.resource, reference.owner, receipt(reference)
     nodelist = f"phonon_{resource}.nodelist"
     try:
         with client.link() as link:
             try:
-                # The reference is read before the receipt: if both are missing, no attempt was applied in between.
+                # Read the reference before the receipt: if both are missing, no attempt was applied in between.
                 *found, merged = link.pipeline([
                     ("WATCH", resource, nodelist), ("HEXISTS", nodelist, owner), ("GET", resource), ("GET", key)])
                 if not key or isinstance(merged, redis.exceptions.NoPermissionError):
@@ -45,7 +45,7 @@ def merge(
             except redis.ResponseError:
                 link.call("UNWATCH")
                 raise
-            if merged:  # the last owner gets the reply to its release again
+            if merged:  # repeating REF.RELEASE gives the last owner the same reply
                 return ["merged", *(link.calls(("UNWATCH",), ("REF.RELEASE", resource, owner))[1] or ())]
             payload = change(stored) if held else None
             if payload is None:

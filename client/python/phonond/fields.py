@@ -1,4 +1,4 @@
-"""The fields of a Model: what their values are, and how two of them are merged."""
+"""Field types for Model. Each defines a default value and how two values are merged."""
 
 import operator
 from typing import Any, Callable, List, Optional, Sequence, Tuple
@@ -8,31 +8,31 @@ class Field:
     """A field of a Model."""
 
     def default(self) -> Any:
-        """Returns the value of a field that is not given."""
+        """Returns the field's default value."""
         raise NotImplementedError
 
     def merge(self, a: Any, b: Any) -> Any:
-        """Returns both values together."""
+        """Returns the merge of two values."""
         raise NotImplementedError
 
     def dump(self, value: Any) -> Any:
-        """Converts a value to one that JSON has."""
+        """Converts a value to a JSON-serializable one."""
         return value
 
     def load(self, value: Any) -> Any:
-        """Converts it back."""
+        """Reverses dump."""
         return value
 
 
 class ID(Field):
-    """The name of the record. Every model has one, called id."""
+    """The record's identifier. Every model has one, named id."""
 
     def merge(self, a: Any, b: Any) -> Any:
         return a
 
 
 class Sum(Field):
-    """A number to which others are added."""
+    """A number that is merged by addition."""
 
     def __init__(self, data_type: Callable[[Any], Any] = int) -> None:
         self.data_type = data_type
@@ -45,14 +45,14 @@ class Sum(Field):
 
 
 class Diff(Sum):
-    """A number from which all later ones are subtracted."""
+    """A number from which all later values are subtracted."""
 
     def merge(self, a: Any, b: Any) -> Any:
         return a - b
 
 
 class ListAppend(Field):
-    """A list to which others are appended."""
+    """A list that is merged by concatenation."""
 
     def default(self) -> List[Any]:
         return []
@@ -62,7 +62,7 @@ class ListAppend(Field):
 
 
 class SetAppend(Field):
-    """A set to which the elements of others are added."""
+    """A set that is merged by union."""
 
     def default(self) -> Any:
         return set()
@@ -78,7 +78,7 @@ class SetAppend(Field):
 
 
 class WindowedList(Field):
-    """Pairs of a time and a value, of which the latest are kept."""
+    """A list of (timestamp, value) pairs that keeps only the latest window_length."""
 
     def __init__(self, window_length: Optional[int] = None) -> None:
         self.window_length = window_length or 10

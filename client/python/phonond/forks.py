@@ -1,6 +1,6 @@
-"""Tells objects that they are in a forked process.
+"""Notifies objects in the child process after a fork.
 
-A child of os.fork, such as a worker of gunicorn or Celery, has copies of its parent's connections, locks and session,
+A child of os.fork, such as a gunicorn or Celery worker, inherits copies of its parent's connections, locks and session,
 but none of its threads. It must not use these copies.
 """
 
@@ -11,7 +11,7 @@ from typing import Protocol
 
 class Forkable(Protocol):
     def _forked(self) -> None:
-        """Is called in the child, before any of its code runs."""
+        """Called in the child before any application code runs."""
 
 
 _watched: "weakref.WeakSet[Forkable]" = weakref.WeakSet()
@@ -26,5 +26,5 @@ def _in_child() -> None:
         what._forked()
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows, where nothing forks
+if hasattr(os, "register_at_fork"):  # Windows has no fork
     os.register_at_fork(after_in_child=_in_child)

@@ -1,4 +1,4 @@
-"""What a process holds with one fencing token: a lock, several locks, or permits."""
+"""A grant is what a process holds under one fencing token: a lock, several locks, or semaphore permits."""
 
 import threading
 import uuid
@@ -10,13 +10,13 @@ from .exceptions import LostError, PhononError
 from .lease import Held, Lease
 from .session import Session
 
-# A waiting client asks again after this time, in seconds, under the same name, and so keeps its place in the queue.
-# It thus notices soon that nobody waits for the lock any more, or that its node hangs.
+# A waiter repeats its request at this interval, in seconds, under the same owner name, which keeps its place in the
+# queue. Short waits let it notice promptly that the caller has cancelled or that its node hangs.
 STEP = 2.0
 
 
 def name_of(key: Any) -> str:
-    """Returns the key of a lock or the like as text."""
+    """Returns the name of a lock, semaphore or resource as a str."""
     if isinstance(key, bytes):
         return key.decode()
     if not isinstance(key, str):
@@ -25,9 +25,9 @@ def name_of(key: Any) -> str:
 
 
 class Claim(NamedTuple):
-    """What is asked for."""
+    """The parameters of an acquire request."""
 
-    kind: str  # of commands: LOCK or SEM
+    kind: str  # the command prefix: LOCK or SEM
     keys: Tuple[str, ...]
     ttl: Optional[float]  # None: as long as the session
     options: Sequence[Any]
@@ -48,7 +48,7 @@ class Grant(Held):
         self._until: Optional[float] = None
 
     def limit(self, ttl: float, sent: float) -> None:
-        """Ends the grant after its own time to live, counted from before the request was sent."""
+        """Sets the grant's local expiry, counted from before the request was sent."""
         self._until = sent + valid_for(ttl)
 
     def error(self) -> Optional[PhononError]:
@@ -57,11 +57,11 @@ class Grant(Held):
         return super().error()
 
     def left(self) -> Optional[float]:
-        """Returns how much of its own time to live is left, None if it has none."""
+        """Returns the grant's remaining TTL, or None if it lasts as long as the session."""
         return None if self._until is None else self._until - now()
 
     def renew(self, ttl: float) -> None:
-        """Sets for how long the grant is still held."""
+        """Resets the grant's TTL, in seconds from now."""
         self.check()
         sent = now()
         for key in self.keys:
@@ -76,7 +76,7 @@ class Grant(Held):
             raise error
 
     def release(self) -> None:
-        """Releases the grant. If it was lost before, this raises the reason."""
+        """Releases the grant. If it was already lost, raises the reason."""
         if not self._session.drop(self):
             self._session.forget(self.owner)
             raise self.error() or LostError(f"{self.keys[0]} was released before")
@@ -86,7 +86,7 @@ class Grant(Held):
             self._session.forget(self.owner)
             raise error
         try:
-            # Because of the token, a release that arrives late cannot release a newer grant.
+            # The token prevents a delayed release from releasing a newer grant.
             reply, sent = self._session.client.attempts(
                 self._kind + ".RELEASE", self.keys[0], self.token, *self.keys[1:])
         except BaseException:
@@ -94,29 +94,29 @@ class Grant(Held):
             raise
         finally:
             self._session.forget(self.owner)
-        if reply is None and sent == 1:  # else an earlier attempt has released it
+        if reply is None and sent == 1:  # after a retry, nil may mean that an earlier attempt released it
             raise LostError(f"{self.keys[0]} was taken away")
 
 
 def acquire(
     session: Session, claim: Claim, wait: Optional[float], cancelled: Optional[threading.Event] = None,
 ) -> Optional[Grant]:
-    """Gets a grant. If others hold it, this waits for the given time (None: without a limit), and returns None then.
+    """Acquires a grant, waiting up to wait seconds (None: forever).
 
-    If cancelled is set meanwhile, it returns None as well.
+    Returns None if the wait times out or cancelled is set.
     """
     owner = f"{session.name}/{uuid.uuid4().hex}"
     end = None if wait is None else now() + wait
     sent = 0.0
 
     def within() -> Optional[float]:
-        """Returns for how long nodes are asked. One of them always gets time to answer."""
+        """Returns the timeout of a request including retries. It always allows for one full attempt."""
         return None if end is None else min(max(end - now(), session.client.patience), session.client.timeout)
 
     def ask(lease: Lease) -> Optional[List[int]]:
         nonlocal sent
         command = claim.command(owner, lease)
-        step = 0.0  # the first request does not wait, so that its reply shows when the grant began
+        step = 0.0  # the first request does not block, so that its send time bounds the grant's start
         while True:
             sent = now()
             options = ["WAIT", milliseconds(step)] if step > 0 else []
@@ -138,6 +138,6 @@ def acquire(
         return None
     if claim.ttl is not None:
         grant.limit(claim.ttl, sent)
-        if now() - sent > claim.ttl / 10:  # it is unknown when the grant began
+        if now() - sent > claim.ttl / 10:  # the grant's start time is too uncertain
             grant.renew(claim.ttl)
     return grant

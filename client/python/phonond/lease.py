@@ -1,4 +1,4 @@
-"""A Lease is one session in the cluster, and Held is something that depends on it."""
+"""Lease is the client's view of one server-side session. Held is a lock, permit or reference tied to it."""
 
 import os
 import threading
@@ -11,37 +11,37 @@ from .link import Link
 
 
 class Lease:
-    """One session in the cluster."""
+    """One server-side session, with its local expiry time."""
 
     def __init__(self, name: str, ttl: float) -> None:
         self.id = name
         self.ttl = ttl
         self.losses = 0
-        self.over = Latch()  # wakes threads that depend on the lease
+        self.over = Latch()  # set on expiry or close; wakes the threads that depend on the lease
         self.pid = os.getpid()
-        self.links: List[Link] = []  # those of the thread that renews it
-        self.threads: Dict[object, threading.Thread] = {}  # by the function that each runs
+        self.links: List[Link] = []  # the keepalive thread's connections
+        self.threads: Dict[object, threading.Thread] = {}  # by thread function
         self.started = False  # whether all its threads were started
         self._mu = threading.RLock()
         self._until = 0.0
         self._error: Optional[PhononError] = None
 
     def renewed(self, sent: float) -> None:
-        """Records that a node has confirmed the session. Its time counts from before the request was sent."""
+        """Records a successful keepalive. The TTL counts from before the request was sent."""
         with self._mu:
-            # A lease that was over once stays so: others may have got its locks before the cluster answered again.
+            # An expired lease is never revived: other clients may have acquired its locks in the meantime.
             if self._until == 0 or now() < self._until:
                 self._until = max(self._until, sent + valid_for(self.ttl))
 
     def left(self) -> float:
-        """Returns for how long the lease is known to last, in seconds."""
+        """Returns how long the lease is still guaranteed to be valid, in seconds."""
         return 0.0 if self._error else self._until - now()
 
     def error(self) -> Optional[PhononError]:
-        """Returns why the lease has ended, None if it has not ended.
+        """Returns why the lease is invalid, or None if it is valid.
 
-        This compares times, and does not rely on a thread that may not have run: so a process that was stopped for a
-        while finds out before it uses a lock.
+        It reads the clock rather than relying on the keepalive thread, so a process that was paused notices the expiry
+        before it uses a lock.
         """
         if self._error is None and now() >= self._until:
             self.end(SessionLostError(f"no node has confirmed the session for {self.ttl:g} s"))
@@ -54,19 +54,19 @@ class Lease:
 
 
 class Held:
-    """Something that a lease holds for an owner: a lock, permits or a reference."""
+    """A lock, permits or a reference that an owner holds under a lease."""
 
     def __init__(self, lease: Lease, owner: str, keys: Tuple[str, ...], token: Optional[int] = None) -> None:
         self.lease = lease
         self.owner = owner
         self.keys = keys
         self.token = token
-        self.notify: Optional[Callable[[], object]] = None  # is called soon after it was lost
+        self.notify: Optional[Callable[[], object]] = None  # called soon after a loss
         self._error: Optional[PhononError] = None
 
     def lose(self, error: PhononError) -> None:
         self._error = self._error or error
 
     def error(self) -> Optional[PhononError]:
-        """Returns why it is lost, None if it is not."""
+        """Returns why the lock, permits or reference were lost, or None if they are still held."""
         return self._error or self.lease.error()

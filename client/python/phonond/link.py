@@ -12,12 +12,12 @@ from .nodes import Address
 
 Command = Sequence[Any]
 
-# A connection is used for this time, in seconds. A program that uses another region because its own was down returns
-# after this time at the latest.
+# Maximum age of a pooled connection, in seconds. It bounds how long a client stays on a remote region after its own has
+# recovered.
 CONNECTION_LIFETIME = 300.0
 
-# The first words of errors by which a node says that it has not applied a command. redis-py removes some of them, and
-# has classes of its own for these; version 4.0 lacks the last two.
+# Error prefixes that mean that the command was not applied. redis-py strips some of them and raises its own exception
+# classes instead; version 4.0 lacks the last two classes.
 _REFUSALS = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF")
 _REFUSED = tuple(getattr(redis.exceptions, name)
                  for name in ("BusyLoadingError", "ReadOnlyError", "ClusterDownError", "TryAgainError")
@@ -39,19 +39,19 @@ class Link:
         self._pid = os.getpid()
 
     def call(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Sends a command, and returns the reply. The command itself may wait for the given time.
+        """Sends a command and returns the reply. waits is how long the command may block on the server.
 
-        Errors of the server are redis-py's. After any other exception the connection is closed.
+        Error replies raise redis-py's exceptions. After any other exception the connection is closed.
         """
         limit = self._timeout if within is None else min(self._timeout, max(within, 0.001))
         return checked(self.pipeline([args], waits + limit))[0]
 
     def calls(self, *commands: Command) -> List[Any]:
-        """Sends several commands together, and returns their replies, or raises the first error."""
+        """Pipelines commands and returns their replies, or raises the first error."""
         return checked(self.pipeline(commands))
 
     def pipeline(self, commands: Sequence[Command], timeout: Optional[float] = None) -> List[Any]:
-        """Sends several commands together, and returns a reply or an exception for each."""
+        """Pipelines commands and returns a reply or an exception for each."""
         timeout = timeout or self._timeout
         packed = self._connection.pack_commands(commands)
         found: List[Any] = []
@@ -70,15 +70,15 @@ class Link:
             if isinstance(error, (redis.AuthenticationError, *_REFUSED)):  # replies after which redis-py disconnects
                 found.append(_classified(error))
             return found + [self._broken(error)] * (len(commands) - len(found))
-        except BaseException:  # such as KeyboardInterrupt: the reply may still come
+        except BaseException:  # such as KeyboardInterrupt: an unread reply may still arrive
             self.close()
             raise
         if any(isinstance(each, TRANSIENT) for each in found):
-            self.close()  # another node may do better
+            self.close()  # fail over to another node
         return found
 
     def hears(self, seconds: float) -> bool:
-        """Waits for something that the node sends by itself, and reads it."""
+        """Waits for a Pub/Sub message and discards it. Returns whether one arrived."""
         try:
             if not self._readable(seconds):
                 return False
@@ -89,7 +89,7 @@ class Link:
             raise self._broken(error)
 
     def fresh(self) -> bool:
-        """Reports whether the connection can be used again."""
+        """Whether the connection can be reused."""
         try:
             return now() - self.made < CONNECTION_LIFETIME and not self._readable(0)
         except (redis.RedisError, OSError):
@@ -100,7 +100,7 @@ class Link:
         self._connection.disconnect()
 
     def _check(self) -> None:
-        if self.closed:  # redis-py would reconnect, without the connection's WATCH
+        if self.closed:  # redis-py would reconnect silently, losing the WATCH
             raise redis.ConnectionError("it is closed")
         if self._pid != os.getpid():  # gevent's threads survive a fork
             raise redis.ConnectionError("it belongs to the parent process")
@@ -124,7 +124,7 @@ def checked(replies: List[Any]) -> List[Any]:
 
 
 def _classified(error: Exception) -> Exception:
-    """Returns the exception for an error reply: that of redis-py, unless it says something about the outcome."""
+    """Maps an error reply to NotAppliedError or UnknownOutcomeError. Other errors are returned unchanged."""
     known: Exception
     if isinstance(error, _REFUSED) or str(error).startswith(_REFUSALS):
         known = NotAppliedError(str(error))
@@ -137,6 +137,6 @@ def _classified(error: Exception) -> Exception:
 
 
 def unsupported(error: object) -> bool:
-    """Whether an error reply says that the cluster, or this user, lacks a command or an option."""
+    """Whether an error reply means that a command or option is unsupported, or forbidden to this user."""
     return isinstance(error, redis.exceptions.NoPermissionError) or isinstance(error, redis.ResponseError) and (
         str(error).startswith(("unknown command", "this command can be used when", "syntax error")))

@@ -1,4 +1,4 @@
-"""Lock is a lock with a fencing token."""
+"""Distributed locks with fencing tokens."""
 
 import logging
 import threading
@@ -14,12 +14,9 @@ logger = logging.getLogger("phonond")
 
 
 class Holder:
-    """The common part of Lock and Semaphore: something that is acquired, used and released.
+    """The base class of Lock and Semaphore. Threads can share an instance; each thread has its own grants."""
 
-    Threads can share it. Each thread then has grants of its own.
-    """
-
-    _any_thread = False  # whether a thread may release what another has acquired
+    _any_thread = False  # whether a thread may release another thread's grant
 
     def __init__(self, session: Session, claim: grant.Claim, blocking: bool, blocking_timeout: Optional[float]) -> None:
         self._session = session
@@ -28,28 +25,27 @@ class Holder:
         self._blocking = blocking
         self._blocking_timeout = blocking_timeout
         self._thread = threading.local()
-        self._all: List[Tuple[object, grant.Grant]] = []  # each with the mark of its thread, the latest at the end
+        self._all: List[Tuple[object, grant.Grant]] = []  # (thread marker, grant), oldest first
 
     def _mark(self) -> object:
-        """Returns an object that stands for this thread. Python uses the numbers of threads again."""
+        """Returns a unique marker for this thread. Thread ids will not do, because Python reuses them."""
         if not hasattr(self._thread, "mark"):
             self._thread.mark = object()
         return self._thread.mark
 
     def _own(self) -> List[Tuple[object, grant.Grant]]:
-        """Returns the grants of this thread, the latest at the end."""
+        """Returns this thread's grants, oldest first."""
         mark = self._mark()
         return [each for each in self._all if each[0] is mark]
 
     def _grant(self) -> Optional[grant.Grant]:
-        """Returns the latest grant of this thread, or of any: a holder may have other threads work."""
+        """Returns this thread's latest grant, or else any thread's: a holder may delegate work to other threads."""
         grants = self._own() or list(self._all)
         return grants[-1][1] if grants else None
 
     def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
-        """Waits until it is free, in the order of arrival, and returns True. It returns False if others hold it for
-        longer than blocking_timeout, in seconds; without blocking, at once. Defaults are those of the constructor.
-        """
+        """Acquires the lock or permits, in FIFO order, and returns True. Returns False after blocking_timeout seconds,
+        or immediately if it would have to wait and blocking is false. The defaults come from the constructor."""
         got = self.get(blocking, blocking_timeout, None)
         if got is None:
             return False
@@ -59,7 +55,7 @@ class Holder:
     def get(
         self, blocking: Optional[bool], blocking_timeout: Optional[float], cancelled: Optional[threading.Event],
     ) -> Optional[grant.Grant]:
-        """Does the work of acquire, but the caller keeps the grant. The wait ends soon after cancelled is set."""
+        """Like acquire, but returns the grant instead of storing it. Setting cancelled aborts the wait."""
         wait = self._blocking_timeout if blocking_timeout is None else blocking_timeout
         if not (self._blocking if blocking is None else blocking):
             wait = 0
@@ -73,7 +69,7 @@ class Holder:
         return NotAcquiredError(f"others hold {', '.join(self._claim.keys)}")
 
     def release(self) -> None:
-        """Releases it. If it was lost before, this raises LostError: others may have had it meanwhile."""
+        """Releases the grant. Raises LostError if it was already lost: another client may have held it since."""
         grants = self._own() or (list(self._all) if self._any_thread else [])
         if not grants:
             raise LostError(f"{self._claim.keys[0]} is not held" + (" by this thread" if self._all else ""))
@@ -82,8 +78,8 @@ class Holder:
 
     @property
     def token(self) -> int:
-        """The fencing token. It is larger than those of all earlier holders. Send it with each write to the storage
-        that the lock protects, which should refuse a token smaller than the largest that it has seen."""
+        """The fencing token, greater than that of every earlier holder. Send it with each write to the storage that the
+        lock protects, which should reject a token lower than the highest it has seen."""
         held = self._grant()
         if held is None or held.token is None:
             raise LostError(f"{self._claim.keys[0]} is not held")
@@ -91,22 +87,22 @@ class Holder:
 
     @property
     def lost(self) -> bool:
-        """Whether it is not held, or not any more."""
+        """Whether the grant was lost, released or never acquired."""
         return self.error() is not None
 
     def error(self) -> Optional[PhononError]:
-        """Returns why it is not held, or None if it is held."""
+        """Returns why the grant is not held, or None if it is held."""
         held = self._grant()
         return LostError(f"{self._claim.keys[0]} is not held") if held is None else held.error()
 
     def check(self) -> None:
-        """Raises LostError if it is not held any more. Call it between the steps of long work."""
+        """Raises LostError unless the grant is held. Call it between the steps of long-running work."""
         error = self.error()
         if error is not None:
             raise error
 
     def renew(self, ttl: float) -> None:
-        """Sets for how long it is still held, in seconds. It still ends with the session."""
+        """Resets the grant's TTL, in seconds from now. The grant still expires with the session."""
         self.check()
         held = self._grant()
         assert held is not None
@@ -120,14 +116,13 @@ class Holder:
         except PhononError as lost:
             if error is None or isinstance(error, Exception):
                 raise
-            logger.warning("%s: %s", self.key, lost)  # the program is being ended, as by KeyboardInterrupt
+            logger.warning("%s: %s", self.key, lost)  # do not mask KeyboardInterrupt or SystemExit
 
 
 class Lock(Holder):
-    """A lock of the cluster. Make it by Process.lock.
+    """A distributed lock. Create it with Process.lock.
 
-    It is the same lock that Redis clients take with SET NX. Like a threading.Lock, it cannot be acquired again while
-    this process holds it.
+    It is the same lock that Redis clients take with SET NX. Like threading.Lock, it is not reentrant.
     """
 
     def __init__(
@@ -153,15 +148,15 @@ class Lock(Holder):
             raise self.refused()
         return self
 
-    # redis-py's names
+    # Compatibility with redis-py
 
     def extend(self, additional_time: float) -> bool:
-        """Does the same as renew: the time counts from now on."""
+        """Alias for renew: the time counts from now."""
         self.renew(additional_time)
         return True
 
     def locked(self) -> bool:
-        """Whether anybody holds the lock."""
+        """Returns whether any client holds the lock."""
         return bool(self._session.client.persist("EXISTS", self.name))
 
     def owned(self) -> bool:

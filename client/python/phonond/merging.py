@@ -1,7 +1,7 @@
-"""Merges updates into their records exactly once, by pipelines of REF.MERGE.
+"""Merges updates into their records exactly once, with pipelined REF.MERGE commands.
 
-REF.MERGE stores a payload, releases the reference and writes a receipt in one step. A repeated request with the same
-owner name gets the receipt, so after a lost reply the same update is sent again until the cluster answers.
+REF.MERGE atomically stores a payload, releases the reference and writes a receipt. A retry with the same owner name
+gets the receipt, so after a lost reply the same update is resent until the cluster replies.
 """
 
 import hashlib
@@ -17,15 +17,15 @@ from .recordlocks import locked
 from .reference import acquire_all
 from .session import Session
 
-# The number of deliveries in a pipeline.
+# Maximum number of deliveries per pipeline.
 BATCH = 1000
 
-# A pipeline ends with the payload that brings it to this size, in bytes.
+# A pipeline is sent once its payloads reach this size, in bytes.
 PIPELINE_BYTES = 2 << 20
 
 
 def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
-    """Acquires the references that the deliveries lack, or raises the first error."""
+    """Acquires the deliveries' missing references, or raises the first error."""
     backoff = Backoff(session.wait_limit, 0.001, 0.05)
     while todo := [each for each in deliveries if each.prepare().lost]:
         failures: Failures = {}
@@ -42,7 +42,7 @@ def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
 class Batch:
     """Merges deliveries whose mutexes the caller holds.
 
-    An error that concerns one delivery goes to failures. One that concerns the cluster is raised.
+    Errors that affect one delivery are recorded in failures. Cluster-wide errors are raised.
     """
 
     def __init__(self, session: Session, failures: Failures) -> None:
@@ -51,8 +51,8 @@ class Batch:
         self._failures = failures
         self._stored: Dict[Delivery, Optional[bytes]] = {}  # the records as last seen
         self._transient: Optional[Exception] = None
-        # The length of a pipeline. Each reply may carry a record, and a node disconnects a client with too many unread
-        # replies, so it shrinks after a broken connection.
+        # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
+        # disconnects a client with too many unread replies.
         self._window = BATCH
 
     def run(self, deliveries: Sequence[Delivery]) -> None:
@@ -61,7 +61,7 @@ class Batch:
             try:
                 if not each.frozen:
                     each.encoded = each.update._to_payload()
-                self._session.remember(each.prepare().owner)  # it may come from a closed process
+                self._session.remember(each.prepare().owner)  # the delivery may come from a closed Process
             except ReentrantCallError:
                 raise
             except Exception as error:
@@ -115,15 +115,15 @@ class Batch:
         self._send(pipeline)
 
     def _acquire(self, deliveries: List[Delivery]) -> None:
-        """Acquires missing references. For a frozen update only noref permits that: its receipt may have expired."""
+        """Acquires missing references. A frozen update's receipt may have expired, so it needs a "noref" first."""
         missing = [each for each in deliveries
                    if (each.prepare().missing if each.frozen else each.prepare().lost or each.prepare().missing)]
         for each, error in zip(missing, acquire_all(self._session, [each.prepare() for each in missing])):
-            if error is not None and not str(error).startswith("MERGED"):  # else REF.MERGE returns the receipt
+            if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
                 self._failures[each] = error
 
     def _probe(self, resource: str) -> bool:
-        """Returns whether to use REF.MERGE. Nothing depends on the outcome of the probe, whose owner is unknown."""
+        """Returns whether REF.MERGE is available. The probe uses a random owner, so it has no effect."""
         if self._client.has_merge:
             return True
         reply, = self._client.persist_all([("REF.MERGE", resource, uuid.uuid4().hex, "", "")])
@@ -132,7 +132,7 @@ class Batch:
         return not unsupported(reply)
 
     def _payload(self, delivery: Delivery, stored: Optional[bytes]) -> Optional[bytes]:
-        """Returns the record with the update, None after a failure."""
+        """Returns the stored record with the update merged in, or None after recording a failure."""
         try:
             payload = delivery.encoded if stored is None else delivery.update._merged(delivery.encoded, stored)
             self._client.check_size(delivery.update.resource_id, len(payload))
@@ -190,7 +190,7 @@ class Batch:
             delivery.outcome = Outcome.UNKNOWN
             self._failures[delivery] = expired(delivery)
             return
-        # Not merged so far. An earlier attempt may still arrive, and its receipt would date from after this request.
+        # Not merged yet. An earlier attempt may still arrive, but its receipt would be newer than this request.
         delivery.in_doubt_since = None if before is None else sent
         if status == "noref":
             delivery.prepare().missing = True

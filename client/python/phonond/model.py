@@ -1,4 +1,4 @@
-"""Model is an update whose fields say how they are merged."""
+"""Model is an Update whose declared fields define how it is merged."""
 
 from typing import Any, Dict, TypeVar, Union
 
@@ -10,12 +10,12 @@ from .update import AsyncProcess, Update
 
 M = TypeVar("M", bound="Model")
 
-# After this time, in seconds, a model with the default TTL is complete even if it is still being changed.
+# A model with the default TTL completes after this many seconds, even if it is still changing.
 HARD_SESSION = 3600.0
 
 
 class Model(Update):
-    """A record with fields that many processes add to. Give its objects to registry.register.
+    """A record with declared fields that many processes contribute to. Pass instances to registry.register.
 
         class Visit(Model):
             id = ID()
@@ -25,8 +25,8 @@ class Model(Update):
                 store(self.id, self.pages)
     """
 
-    # In seconds: a model that was not changed for this time is complete. If a class sets it, a model that is still
-    # being changed is complete after twice the time.
+    # A model completes after this many seconds without a change. If a subclass overrides TTL, a model that keeps
+    # changing completes after twice the TTL.
     TTL = 30.0
     _fields: Dict[str, Field] = {}
 
@@ -44,17 +44,17 @@ class Model(Update):
         for name, field in self._fields.items():
             setattr(self, name, values[name] if name in values else field.default())
         self._id = self.id
-        self._diff_totals: Dict[str, Any] = {}  # from each Diff so far
-        self._on_complete_args: Any = (), {}  # of on_complete
+        self._diff_totals: Dict[str, Any] = {}  # the total subtracted so far, per Diff field
+        self._on_complete_args: Any = (), {}  # args and kwargs
         self._begin(process, True, HARD_SESSION if self.TTL is Model.TTL else 2 * self.TTL, self.TTL)
 
     id: Any
 
     def on_complete(self, *args: Any, **kwargs: Any) -> Any:
-        """Stores the record, which is complete. After an exception it is called again later."""
+        """Stores the completed record. If it raises, it is retried later."""
 
     def __getattr__(self, name: str) -> Reference:
-        """Returns phonon's attribute reference. A property would take the name from the program's own attributes."""
+        """Provides phonon's reference attribute. A property would prevent subclasses from using that name."""
         if name != "reference":
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
         return self.ref
@@ -65,7 +65,7 @@ class Model(Update):
     def merge(self, other: Any) -> None:
         for name, field in self._fields.items():
             theirs = getattr(other, name)
-            if isinstance(field, Diff):  # subtract all that the other has seen, however the models were grouped
+            if isinstance(field, Diff):  # subtract all of other's values, so that the merge is associative
                 theirs += 2 * other._diff_totals.get(name, 0)
                 self._diff_totals = {**self._diff_totals, name: self._diff_totals.get(name, 0) + theirs}
             setattr(self, name, field.merge(getattr(self, name), theirs))
@@ -75,11 +75,11 @@ class Model(Update):
         return self.on_complete(*args, **kwargs)
 
     def _join_stored(self: M, stored: M) -> M:
-        self._process._session.call(stored.merge, self)  # the stored values came first
+        self._process._session.call(stored.merge, self)  # the stored values are the older ones
         return stored
 
     def _writes_itself(self) -> bool:
-        return False  # in phonon, cache changes a key for each field, which cannot be part of an atomic merge
+        return False  # phonon's cache writes one key per field, which cannot be part of an atomic merge
 
     def _prefix(self) -> str:
         return type(self).__name__ + "."

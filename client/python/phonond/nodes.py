@@ -1,4 +1,4 @@
-"""Which node to ask next. All nodes are doors to one cluster, so any of them will do."""
+"""Node addresses and their failover order. Any node can serve any command."""
 
 import random
 import threading
@@ -9,8 +9,7 @@ from .exceptions import ConfigError
 
 DEFAULT_PORT = 6379
 
-# A node that has failed is tried after all others for this time, in seconds. So a region that is down costs one
-# time-out, not one for every connection.
+# A failed node is tried last for this many seconds, so that a region outage costs one timeout, not one per connection.
 SHUN_TIME = 5.0
 
 
@@ -23,7 +22,7 @@ class Address(NamedTuple):
 
 
 def parse(text: str, port: int = DEFAULT_PORT) -> Address:
-    """Reads HOST, HOST:PORT, or [IPV6]:PORT."""
+    """Parses HOST, HOST:PORT or [IPV6]:PORT."""
     if "://" in text:
         raise ConfigError("an address is host:port, not a URL: give db, password and ssl as options")
     host, colon, digits = text.rpartition(":")
@@ -39,7 +38,7 @@ def _addresses(hosts: Union[str, Sequence[str]], port: int) -> List[Address]:
 
 
 class Nodes:
-    """The nodes in the order of preference: those of the own region first."""
+    """The nodes in order of preference, local region first."""
 
     def __init__(self, regions: Mapping[str, Sequence[str]], region: Optional[str], port: int = DEFAULT_PORT) -> None:
         if region is not None and region not in regions:
@@ -58,7 +57,7 @@ class Nodes:
 
     def _add(self, addresses: Iterable[Address]) -> None:
         new = [a for a in dict.fromkeys(addresses) if a not in self._all]
-        random.shuffle(new)  # so that programs spread over the nodes
+        random.shuffle(new)  # spread clients across the nodes
         self._all += new
 
     def order(self) -> List[Address]:

@@ -1,4 +1,4 @@
-"""Outbox has the unfinished deliveries of a process, and drives them: merge, execute, report."""
+"""Outbox tracks a process's unfinished deliveries, and drives each through merge, execute and acknowledgement."""
 
 import logging
 import os
@@ -20,7 +20,7 @@ from .takeover import Takeover
 
 logger = logging.getLogger("phonond")
 
-# How often close flushes updates that have arrived meanwhile, from execute or other threads, before it refuses them.
+# How many extra flushes close makes for updates added meanwhile, by execute or other threads, before rejecting them.
 CLOSING_ROUNDS = 5
 
 
@@ -34,12 +34,12 @@ class Outbox:
         forks.watch(self)
 
     def _reset(self) -> None:
-        self._all: Dict[Delivery, None] = {}  # in the order of their arrival
-        self._active: Dict[Delivery, None] = {}  # those that may need work even if the program does not ask for it
-        self.given_up: List[Delivery] = []  # those with Outcome.UNKNOWN and without a cache
-        self._sealed = False  # whether close has begun its last flush
+        self._all: Dict[Delivery, None] = {}  # in insertion order
+        self._active: Dict[Delivery, None] = {}  # deliveries that may need background work
+        self.given_up: List[Delivery] = []  # deliveries with Outcome.UNKNOWN that belong to no cache
+        self._sealed = False  # whether close has started its final flush
 
-    _forked = _reset  # the updates belong to the parent, who merges them
+    _forked = _reset  # the parent process owns the updates and merges them
 
     def add(self, delivery: Delivery) -> None:
         if self.session.closed:
@@ -49,7 +49,7 @@ class Outbox:
         self._takeover.start()
         if delivery not in self._all:
             self._all[delivery] = None
-            if self._sealed:  # in this order, either close sees the delivery or it is refused
+            if self._sealed:  # checked after the insert, so that close either sees the delivery or it is rejected
                 self._all.pop(delivery, None)
                 raise ClosedError("the process is being closed")
 
@@ -57,14 +57,14 @@ class Outbox:
         self._active[delivery] = None
 
     def active(self) -> List[Delivery]:
-        """Returns the deliveries that have begun to leave the process."""
+        """Returns the unfinished deliveries that are frozen or already have an outcome."""
         return [each for each in list(self._active) if each.frozen or each.outcome is not None]
 
     def flush(self, deliveries: Sequence[Delivery], wait: bool, execute: bool = True) -> Failures:
-        """Merges updates, and executes the records whose last reference they had.
+        """Merges updates, and executes the records for which they held the last reference.
 
-        :param wait: whether to wait for other threads that work on them, and for older generations of their records
-        :param execute: whether to execute records now. Else the next flush or the background thread does.
+        :param wait: whether to wait for other threads working on them, and for older generations of their records
+        :param execute: whether to execute records in this call, rather than in the next flush or in the background
         """
         failures: Failures = {}
         for each in deliveries:
@@ -88,7 +88,7 @@ class Outbox:
                 return failures
             nested = [each for each in left if each.mutex.taken_by_caller()]
             left = [each for each in left if not each.mutex.taken_by_caller()]
-            # execute itself may flush. The records of its batch are merged, and are executed after it.
+            # execute may itself call flush. The records of its batch are already merged, and are executed afterwards.
             executing = any(each.job is not None and each.job.executing for each in nested)
             if any(each.outcome is None or not executing for each in nested):
                 report({**failures, **self.flush(left, wait)})
@@ -101,7 +101,7 @@ class Outbox:
             todo = left
 
     def _unblock(self, waiting: List[Delivery]) -> None:
-        """Continues interrupted deliveries of this process that hold older generations of the same records."""
+        """Resumes this process's interrupted deliveries that hold older generations of the same records."""
         names = {each.job.resource for each in waiting if each.job is not None}
         if names:
             self._background([each for each in self.active() if each.job is not None and each.job.resource in names
@@ -165,7 +165,7 @@ class Outbox:
         for (each, ref), reply in zip(held, found):
             if not isinstance(reply, Exception):
                 each.record_release(reply)
-            elif ref.held is not None:  # else its acquisition was refused, too, and the caller has got that error
+            elif ref.held is not None:  # otherwise the acquire failed too, and the caller already has that error
                 failures[each] = reply
                 self.session.unsure()
 
@@ -181,7 +181,7 @@ class Outbox:
         delivery.finished = True
 
     def resume(self) -> List[str]:
-        """Continues what an error or an interrupt has left, and returns the resources that are still unfinished."""
+        """Resumes deliveries stopped by an error or interrupt, and returns the resources that remain unfinished."""
         self._background([each for each in self.active() if each.retry_at <= now()])
         return [each.update.resource_id for each in self.active()]
 
@@ -190,7 +190,7 @@ class Outbox:
             report(self.flush(deliveries, wait=False))
 
     def close(self) -> Optional[Exception]:
-        """Flushes all, and takes no more. It returns the first error that no call has raised yet."""
+        """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
         tried: Set[Delivery] = set()
         failures = self.drain(tried)
         self._takeover.stop()
@@ -201,7 +201,7 @@ class Outbox:
         return next((error for each, error in failures.items() if not each.raised), None)
 
     def drain(self, tried: Set[Delivery]) -> Failures:
-        """Flushes the deliveries that are not in tried, and adds them to it."""
+        """Flushes the deliveries that are not in tried, and adds them to tried."""
         deliveries = [each for each in {**self._all, **self._active} if each not in tried]
         if any(each.mutex.taken_by_caller() for each in deliveries):
             raise _reentrant()
@@ -222,7 +222,7 @@ class Outbox:
 
 
 def _withdraw_uncached(delivery: Delivery) -> bool:
-    """Withdraws an update without a cache. It returns False while another thread may be adding it to one."""
+    """Withdraws an update that belongs to no cache. Returns False while another thread may be adding it to one."""
     if delivery.cache is not None or delivery.outcome is not None:
         return True
     claim = Claim()
@@ -235,7 +235,7 @@ def _withdraw_uncached(delivery: Delivery) -> bool:
 
 
 def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:
-    """Flushes deliveries of any processes. An update of a cache whose class overrides end_session gets that call."""
+    """Flushes deliveries across processes. If a cached update's class overrides end_session, calls that first."""
     failures: Failures = {}
     groups: Dict[Outbox, List[Delivery]] = {}
     for each in deliveries:
@@ -247,7 +247,7 @@ def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:
             except Exception as error:
                 failures[each] = error
                 continue
-            each.withdraw()  # if it has not called the method of Update
+            each.withdraw()  # in case the override did not call Update.end_session
         groups.setdefault(each.outbox, []).append(each)
     for outbox, group in groups.items():
         failures.update(outbox.flush(group, wait))
@@ -255,7 +255,7 @@ def expire(deliveries: Sequence[Delivery], wait: bool) -> Failures:
 
 
 def report(failures: Failures) -> None:
-    """Logs each error once, and gives it to the caches' on_error."""
+    """Logs each error once, and passes it to the caches' on_error callbacks."""
     names: Dict[str, List[Delivery]] = {}
     for each, error in failures.items():
         each.retry_at = now() + min(each.outbox.session.ttl / 4, 5)
@@ -285,7 +285,7 @@ def _reentrant() -> ReentrantCallError:
 
 
 def _about(delivery: Delivery, error: Exception) -> Exception:
-    """Returns an error of the cluster in the form that tells the truth about one update."""
+    """Converts a cluster-wide error to the exception that describes this update's actual outcome."""
     known: Exception
     if delivery.frozen and not isinstance(error, UnknownOutcomeError):
         known = UnknownOutcomeError(f"the update may have been merged: {error}")

@@ -1,7 +1,7 @@
-"""Pickles that phonon's clients on Python 2 read and write.
+"""Encodes records as pickles, for compatibility with phonon's Python 2 clients.
 
-Who can write a pickle can have a careless reader run any code. This one makes no objects but plain values, containers,
-dates and decimals, and returns the attributes of the update instead of an update.
+Unrestricted unpickling lets the writer run arbitrary code. This reader creates only plain values, containers, dates and
+decimals, and returns the update's attributes rather than an update.
 """
 
 import datetime
@@ -16,11 +16,11 @@ from .exceptions import EncodingError
 
 
 class _Bytes(bytes):
-    """Bytes of Python 3. Other bytes in a pickle are a str of Python 2."""
+    """A Python 3 bytes value. Any other bytes in a pickle are a Python 2 str."""
 
 
 def _bytes(text: str = "", encoding: Any = None) -> _Bytes:
-    """Takes the place of the calls by which Python 3 writes bytes for Python 2."""
+    """Replaces the calls that Python 3 emits to pickle bytes for Python 2."""
     return _Bytes(text.encode("latin1"))
 
 
@@ -40,7 +40,7 @@ def _timezone(offset: datetime.timedelta, *name: Any) -> datetime.timezone:
     return datetime.timezone(offset, *map(_text, name))
 
 
-# What a pickle may name, by module and name.
+# The globals that a pickle may reference, by module and name.
 _SAFE: Dict[Tuple[str, str], Any] = {
     **{(kind.__module__, kind.__name__): kind for kind in (
         set, frozenset, complex, object, int, float, str, list, dict, Counter, OrderedDict, defaultdict, deque,
@@ -53,7 +53,7 @@ _SAFE: Dict[Tuple[str, str], Any] = {
 
 
 class _Shell:
-    """Takes the place of an update, and keeps its attributes."""
+    """A placeholder for an unpickled update that only stores its attributes."""
 
     name = ""
     state: Dict[str, Any] = {}
@@ -63,7 +63,7 @@ class _Shell:
 
 
 def _rebuild(kind: Any, *_: Any) -> Any:
-    """Takes the place of copyreg._reconstructor, by which the oldest kind of pickles makes objects."""
+    """Replaces copyreg._reconstructor, which the oldest pickle protocols use to create objects."""
     if not (isinstance(kind, type) and issubclass(kind, _Shell)):
         raise pickle.UnpicklingError(f"{kind!r} is not an update")
     return kind()
@@ -75,7 +75,7 @@ _RENAMED = {"copy_reg": "copyreg", "__builtin__": "builtins"}
 
 class _Reader(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
-        """Returns what a pickle names. Nothing is imported: an unknown name becomes a shell."""
+        """Resolves a global without importing anything. An unknown name becomes a _Shell subclass."""
         module = _RENAMED.get(module, module)
         if (module, name) == ("copyreg", "_reconstructor"):
             return _rebuild
@@ -83,7 +83,7 @@ class _Reader(pickle.Unpickler):
 
 
 def dumps(update: Any) -> bytes:
-    """Returns a pickle that loads reads unchanged. Version 2 is the latest that Python 2 reads."""
+    """Pickles an update and checks that it round-trips. Protocol 2 is the highest that Python 2 reads."""
     name = type(update).__name__
     try:
         data = pickle.dumps(update, protocol=2)
@@ -97,16 +97,16 @@ def dumps(update: Any) -> bytes:
 
 
 def loads(data: bytes) -> Tuple[str, Dict[str, Any]]:
-    """Returns the name of the class, and the attributes."""
+    """Returns the class name and the attributes."""
     shell = _Reader(io.BytesIO(data), encoding="bytes").load()
     if not isinstance(shell, _Shell):
         raise pickle.UnpicklingError(f"{type(shell).__name__} is not an update")
-    python3 = data[0] == 0x80 and data[1] > 2  # these versions have bytes of their own
+    python3 = data[0] == 0x80 and data[1] > 2  # protocols 3 and later have a native bytes type
     return shell.name, _text(shell.state, python3)
 
 
 def _text(value: Any, keep_bytes: bool = False) -> Any:
-    """Converts the strings of Python 2, which are mostly UTF-8."""
+    """Recursively decodes Python 2 strings, as UTF-8 if possible."""
     if isinstance(value, bytes):
         if keep_bytes or isinstance(value, _Bytes):
             return bytes(value)

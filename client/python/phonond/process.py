@@ -1,4 +1,4 @@
-"""Process is a program, or a part of it, that holds locks, permits and references."""
+"""Process owns the locks, permits and references of an application, or of a part of one."""
 
 import atexit
 import logging
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("phonond")
 
-# phonon takes a process for dead when this many of its heartbeats are missing.
+# phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
 
 _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
@@ -33,7 +33,7 @@ _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
 
 @atexit.register
 def _close_all() -> None:
-    """Flushes the caches at the end of the program, and releases what it holds."""
+    """Flushes all caches and closes all sessions at interpreter exit."""
     for session in list(_sessions):
         process = session.owner()
         try:
@@ -45,32 +45,32 @@ def _close_all() -> None:
 
 
 def _abandon(session: Session) -> None:
-    """Is called when nobody has a process any more. The garbage collector may call it anywhere, so it takes no lock."""
+    """Finalizes an unreferenced Process. The garbage collector may call it anywhere, so it takes no lock."""
     session.abandoned = True
 
 
 class Process:
-    """Holds locks, permits and references for this program. Threads can share it.
+    """Holds an application's locks, permits and references. It is thread-safe.
 
-    The first of them opens a session in the cluster, which a thread renews. If the program dies, or no node hears from
-    it for the time to live, the cluster gives all that it held to others. The process can still be used after that,
-    but each lock that it held is lost for good.
+    The first acquisition opens a session in the cluster, which a background thread keeps alive. If the application
+    dies, or reaches no node for the session TTL, the cluster releases everything it held. The Process remains usable
+    after that, but the locks that it held stay lost.
 
-    In a forked child, the process holds nothing, and opens a session of its own.
+    In a forked child, the Process holds nothing and opens its own session.
 
-    :param client: the connections. Default: those of phonond.configure. A number is phonon's process_ttl.
-    :param host: one node, for a Client of its own
-    :param hosts: several nodes, for a Client of its own
-    :param name: is shown to operators
-    :param ttl: the time to live, in seconds
-    :param meta: is shown to operators, too
-    :param on_lost: is called in a thread of its own with the reason, if the process loses anything that it holds
-    :param on_jeopardy: is called with True when no node has confirmed the session for half of the time to live, and
-        with False when a node confirms it again
-    :param heartbeat_interval: phonon's way to give ttl, which is five times as long
-    :param recover_failed_processes: whether to execute the records of updates that other processes have left
-    :param process_ttl: has no effect, because a reference lasts as long as the session. Nor has session_length.
-    :param options: the options of a Client of its own, such as port
+    :param client: the Client to use. Default: the one from phonond.configure. A number is phonon's process_ttl.
+    :param host: a node address, to create a dedicated Client
+    :param hosts: several node addresses, to create a dedicated Client
+    :param name: shown to operators
+    :param ttl: the session TTL, in seconds
+    :param meta: free text shown to operators
+    :param on_lost: called with the reason, in its own thread, when the process loses anything it holds
+    :param on_jeopardy: called with True when no keepalive has succeeded for half of the TTL, and with False when one
+        succeeds again
+    :param heartbeat_interval: phonon's alternative to ttl, which is five times this value
+    :param recover_failed_processes: whether to execute records that other processes left behind
+    :param process_ttl: ignored, like session_length, because a reference lasts as long as the session
+    :param options: options for the dedicated Client, such as port
     """
 
     AlreadyLocked = NotAcquiredError
@@ -99,9 +99,9 @@ class Process:
         self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
         self._session = Session(client, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
         self._session.owner = weak = weakref.ref(self)
-        self._facade: Callable[[], Any] = lambda: None  # returns its Process of phonond.asyncio
+        self._facade: Callable[[], Any] = lambda: None  # returns the phonond.asyncio.Process that wraps this one
 
-        # The threads of the session must not keep the process alive.
+        # Use a weak reference: the session's threads must not keep the Process alive.
         def execute(kind: Type["Update"], done: Completion) -> object:
             process = weak()
             if process is None:
@@ -120,14 +120,14 @@ class Process:
 
     @property
     def id(self) -> str:
-        """The name of the process, by which operators see it."""
+        """The process name that operators see."""
         return self._session.name
 
     def close(self) -> None:
-        """Flushes the process's updates from all caches, and releases all that it holds. It cannot be used any more.
+        """Flushes the process's updates from all caches, and releases everything it holds. It is unusable afterwards.
 
-        Updates that could not be merged stay in their caches. The first error is raised, unless an earlier call has
-        raised one about the same update.
+        Updates that could not be merged stay in their caches. Raises the first error, unless an earlier call already
+        raised one for the same update.
         """
         if self._session.closed:
             return
@@ -137,7 +137,7 @@ class Process:
             raise error
 
     def unknown(self, clear: bool = False) -> List["Update"]:
-        """Does the same as LruCache.unknown for updates without a cache."""
+        """Like LruCache.unknown, for updates that belong to no cache."""
         found = self._outbox.unknown()
         if clear:
             self._outbox.given_up = [each for each in self._outbox.given_up if each not in found]
@@ -155,17 +155,17 @@ class Process:
         self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
         meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
     ) -> Lock:
-        """Returns a lock for use in a with statement, which waits for it.
+        """Returns a lock, which a with statement acquires.
 
-        :param name: the key. phonon adds ".lock" to it, and this does not.
-        :param more: further keys, which are acquired in the same step, with the same token
-        :param ttl: how long the lock is held at most, in seconds. Default: as long as the session
-        :param shared: whether others can hold the lock at the same time, if they share it, too
-        :param delay: for how many seconds nobody gets the lock after it was lost rather than released
-        :param meta: is shown to operators
-        :param blocking: whether to wait if others hold the lock. Without waiting, with raises NotAcquiredError.
-        :param blocking_timeout: how long to wait, in seconds. Default: without a limit
-        :param block: phonon's name for blocking, which may also be the second argument
+        :param name: the key. Unlike phonon, this does not append ".lock".
+        :param more: further keys, acquired atomically with the same token
+        :param ttl: the maximum hold time, in seconds. Default: as long as the session
+        :param shared: whether other shared holders may hold the lock concurrently
+        :param delay: how long the lock stays unavailable after it is lost rather than released, in seconds
+        :param meta: free text shown to operators
+        :param blocking: whether to wait for the lock. If false, with raises NotAcquiredError when the lock is held.
+        :param blocking_timeout: how long to wait, in seconds. Default: forever
+        :param block: phonon's name for blocking, also accepted as the second positional argument
         """
         if len(more) == 1 and isinstance(more[0], bool):
             block, more = more[0], ()
@@ -176,37 +176,37 @@ class Process:
         self, name: str, limit: int, *, permits: int = 1, blocking: bool = True,
         blocking_timeout: Optional[float] = None,
     ) -> Semaphore:
-        """Returns permits for use in a with statement, which waits for them.
+        """Returns a semaphore, whose permits a with statement acquires.
 
-        :param limit: the number of permits that there are. All users have to give the same one.
+        :param limit: the total number of permits. All clients must pass the same value.
         :param permits: how many to acquire
         """
         return Semaphore(self._session, name, limit, permits=permits, blocking=blocking,
                          blocking_timeout=blocking_timeout)
 
     def election(self, name: str, value: str = "") -> Election:
-        """Returns an election, in which this process can be a candidate.
+        """Returns a leader election in which this process can campaign.
 
-        :param value: what the others learn of the leader, such as its address
+        :param value: what other processes see while this one is the leader, such as its address
         """
         return Election(self._session, name, value)
 
     def reference(self, resource: str) -> Reference:
-        """Acquires a reference to a resource. Each reference counts, and has to be released."""
+        """Acquires a reference to a resource. Each reference is counted separately and must be released."""
         return Reference(self._session, resource)
 
     def create_reference(self, resource: str, block: bool = True) -> Reference:
-        """Acquires a reference as phonon does: under the lock of the resource, for fleets with phonon's old clients.
+        """Acquires a reference under the resource's lock, for deployments that still run phonon clients.
 
-        :param block: whether to wait for the lock. Else this raises AlreadyLocked if others hold it.
+        :param block: whether to wait for the lock. If false, raises AlreadyLocked when the lock is held.
         """
         with Lock(self._session, (resource + ".lock",), blocking=block):
             return Reference(self._session, resource)
 
     def on_completion(self, wants: Union[str, Callable[[str], bool]], complete: Complete) -> None:
-        """Calls complete for completions that no process executes, for example because their process has died.
+        """Registers complete as the handler of orphaned completions, such as those whose process has died.
 
-        :param wants: the beginning of the names of the resources, or a function that accepts a name
+        :param wants: a prefix of resource names, or a predicate on the name
         """
         if isinstance(wants, str):
             prefix = wants
@@ -220,7 +220,7 @@ _default_mu = threading.RLock()
 
 
 def default_process() -> Process:
-    """Returns the process of updates and references that are made without one."""
+    """Returns the Process for updates and references that are created without one."""
     global _default
     with _default_mu:
         if _default is None or _default._session.closed:

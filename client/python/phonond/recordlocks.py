@@ -1,4 +1,4 @@
-"""The locks of pickled records. phonon's clients change a record without a transaction, but under its lock."""
+"""Locks pickled records during a merge, because phonon's clients modify them under a lock, without a transaction."""
 
 from contextlib import contextmanager
 from typing import Dict, Iterator, List, Sequence
@@ -9,18 +9,18 @@ from .lease import Lease
 from .link import Command
 from .session import Session
 
-# If a single lock is wanted, the request waits in its queue for this time, in milliseconds. Polling could starve.
+# A request for a single lock waits this long in the lock's queue, in milliseconds, because polling could starve.
 WAIT_MS = 1000
 
 
 def owner(delivery: Delivery) -> str:
-    """Returns a name that stays the same, so that a lock left by an interrupt does not block the next attempt."""
+    """Returns a stable owner name, so that a lock leaked by an interrupt does not block the next attempt."""
     return delivery.prepare().owner + "/lock"
 
 
 @contextmanager
 def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures) -> Iterator[List[Delivery]]:
-    """Takes the locks that are free, in one pipeline. It yields the deliveries that have their lock or need none."""
+    """Acquires the free locks in one pipeline. Yields the deliveries that got their lock or need none."""
     first: Dict[str, Delivery] = {}
     for each in deliveries:
         if each.update.pickled:

@@ -1,4 +1,4 @@
-"""Which class executes a record that another process has left."""
+"""Selects the Update class that executes a record left behind by another process."""
 
 import hashlib
 from functools import partial
@@ -12,35 +12,35 @@ if TYPE_CHECKING:
 
 PREFIX = "phonon_Update."
 
-# The longest type that REF.MERGE accepts, in bytes.
+# Maximum length of REF.MERGE's TYPE argument, in bytes.
 LONGEST_TYPE = 256
 
 _MAIN = "py:__main__."
 
 
 def type_of(kind: Type["Update"]) -> str:
-    """Returns the type that the records of a class carry."""
-    module = "__main__" if kind.__module__ == "__mp_main__" else kind.__module__  # its name in multiprocessing
+    """Returns the record type of an Update class."""
+    module = "__main__" if kind.__module__ == "__mp_main__" else kind.__module__  # multiprocessing renames it
     name = "py:" + (vars(kind).get("phonond_type") or f"{module}.{kind.__name__}")
     return name if len(name.encode()) <= LONGEST_TYPE else "py:" + hashlib.sha256(name.encode()).hexdigest()
 
 
 def type_option(kind: Type["Update"]) -> Tuple[str, ...]:
-    """Returns the option of REF.MERGE. A pickle names its class itself, and phonon's clients, which may end its
-    generation, would leave the type behind."""
+    """Returns the TYPE option for REF.MERGE. Pickles get none: they name their own class, and a phonon client that
+    completes the generation would leave a stale type behind."""
     return () if kind.pickled else ("TYPE", type_of(kind))
 
 
 def _ambiguous(ours: str, theirs: str) -> bool:
-    """Whether two types may name one class. Every script is __main__, and has another name where it is imported."""
+    """Whether two types may name the same class. A script is __main__ when run, but has another name when imported."""
     return (ours.startswith(_MAIN) or theirs.startswith(_MAIN)) and theirs.startswith("py:") and (
         ours.rpartition(".")[2] == theirs.rpartition(".")[2])
 
 
 class Classes:
-    """The classes of updates that a process has used, each with the prefixes of the resources that it has used.
+    """The Update classes that a process has used, with the resource prefixes used by each.
 
-    :param execute: executes a record without an update of this process
+    :param execute: executes a record for which this process has no update object
     """
 
     def __init__(self, execute: Callable[[Type["Update"], Completion], object]) -> None:
@@ -55,7 +55,7 @@ class Classes:
                    for _, prefix in list(self._used))
 
     def select(self, resource: str, theirs: str) -> Optional[Complete]:
-        """Returns the function that executes a record with the given type, None if it is another program's."""
+        """Returns the handler for a record of the given type, or None if it belongs to another application."""
         used = list(self._used.items())
         local = [(ours, kind) for (ours, prefix), kind in used if resource.startswith(prefix)]
         if not theirs:
@@ -66,7 +66,7 @@ class Classes:
         return partial(self._execute, matches[0]) if matches else None
 
     def _untyped(self, kinds: List[Type["Update"]], done: Completion) -> object:
-        """Executes a record of an older client or server, whose payload names the class."""
+        """Executes an untyped record from an older client or server, using the class name in its payload."""
         payload = replies.payload(done.payload)
         if payload is None:
             return None
@@ -86,7 +86,7 @@ def accepts(kind: Type["Update"], theirs: str) -> bool:
 
 
 def is_record(done: Completion) -> bool:
-    """Whether a payload without a type is the record of an Update or a Model."""
+    """Whether an untyped payload is the record of an Update or a Model."""
     payload = replies.payload(done.payload)
     return payload is not None and (done.resource.startswith(PREFIX) or payload.startswith(
         b'{"class":"%s",' % done.resource.partition(".")[0].encode("utf-8", "surrogateescape")))

@@ -1,4 +1,4 @@
-"""Reference says that a process works on a resource."""
+"""Distributed reference counting. A Reference declares that a process is using a resource."""
 
 import logging
 import uuid
@@ -19,18 +19,18 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("phonond")
 
-# How many completions without a payload may wait for an executor, in a cluster that cannot defer them.
+# How many completions without a payload may stay pending in a cluster that does not support DEFER.
 MOST_LEFT = 100
 
 
 class Reference:
-    """A reference to a resource. Make it by Process.reference, or as in phonon by Reference(resource).
+    """A reference to a resource. Create it with Process.reference or, as in phonon, with Reference(resource).
 
-    The cluster counts the references of all processes, also those of phonon's clients and of the Go client. The key
-    with the name of the resource may hold its payload, the data that the processes build together. A reference ends
-    with the session of its process at the latest.
+    The cluster counts the references of all processes, including phonon's clients and the Go client. The key named
+    after the resource may hold its payload, the data that the processes build together. A reference is released at the
+    latest when its process's session expires.
 
-    phonon's clients remove references that were not used for half an hour. If such clients use the same resource, call
+    phonon's clients remove references that have been unused for half an hour. If such clients share the resource, call
     refresh_session regularly to keep a reference for longer.
     """
 
@@ -38,7 +38,7 @@ class Reference:
         self, session: Union[Session, "Process", str, bytes, None] = None, resource: Union[str, bytes, None] = None,
         block: bool = True,
     ) -> None:
-        from .process import default_process  # that module imports this one
+        from .process import default_process  # avoids an import cycle
         if session is None or isinstance(session, (str, bytes)):
             resource = resource if session is None else session
             session = default_process()
@@ -53,7 +53,7 @@ class Reference:
 
     @classmethod
     def prepared(cls, session: Session, resource: str) -> "Reference":
-        """Returns a reference that has its owner name, and is not acquired yet."""
+        """Returns a reference that has an owner name but is not acquired yet."""
         reference = cls.__new__(cls)
         reference._prepare(session, resource)
         return reference
@@ -63,15 +63,15 @@ class Reference:
         self.session = session
         self._process: Any = session.owner()
         self.owner = f"{session.name}/{uuid.uuid4().hex}"
-        self.block = True  # the default of lock
-        self.force_expiry = False  # whether the release ends the generation even if others have references
-        self.missing = False  # whether the cluster has said that it does not exist
+        self.block = True  # the default for lock()
+        self.force_expiry = False  # whether release completes the generation even if other references remain
+        self.missing = False  # whether the cluster has reported that the reference does not exist
         self.released = False
         self.held: Optional[Held] = None
         self._generation = 0
 
     def take(self) -> None:
-        """Acquires the reference. If it still exists, the owner gets the same one again."""
+        """Acquires the reference. It is idempotent while the reference exists."""
         checked(acquire_all(self.session, [self]))
 
     def __enter__(self) -> "Reference":
@@ -82,8 +82,7 @@ class Reference:
 
     @property
     def generation(self) -> int:
-        """The number of the generation to which the reference belongs. A new one, with a larger number, begins when a
-        resource without references gets one."""
+        """The reference's generation. A new, higher generation starts when an unreferenced resource is acquired."""
         return self._generation
 
     def count(self) -> int:
@@ -91,20 +90,20 @@ class Reference:
         return int(self.session.client.persist("REF.COUNT", self.resource))
 
     def lock(self, block: Optional[bool] = None, *, blocking_timeout: Optional[float] = None) -> Lock:
-        """Returns the lock of the resource, which phonon's clients and the Go client use, too.
+        """Returns the resource's lock, which phonon's clients and the Go client also use.
 
-        :param block: whether to wait for it. Else with raises Process.AlreadyLocked if others hold it.
+        :param block: whether to wait for it. If false, with raises Process.AlreadyLocked when the lock is held.
         """
         block = self.block if block is None else block
         return Lock(self.session, (self.resource + ".lock",), blocking=block, blocking_timeout=blocking_timeout)
 
     @property
     def lost(self) -> bool:
-        """Whether the reference has ended: it was released, or the session is lost."""
+        """Whether the reference was released or its session was lost."""
         return self.error() is not None
 
     def error(self) -> Optional[PhononError]:
-        """Returns why the reference has ended, None if it has not."""
+        """Returns why the reference is not held, or None if it is held."""
         if self.released or self.held is None:
             return LostError(f"the reference to {self.resource} was released")
         return self.held.error()
@@ -116,14 +115,14 @@ class Reference:
             self.session.drop(self.held)
 
     def modified(self) -> int:
-        """Increments the number of modifications of the resource, and returns it.
+        """Increments and returns the resource's modification count.
 
         After an UnknownOutcomeError the modification may have been counted.
         """
         return self._touch(self.session.client.execute("REF.TOUCH", self.resource, self.owner, "MODIFIED"))
 
     def times_modified(self) -> int:
-        """Returns the number of modifications of the resource in this generation."""
+        """Returns the resource's modification count in this generation."""
         return self._touch(self.session.client.persist("REF.TOUCH", self.resource, self.owner))
 
     def _touch(self, reply: Any) -> int:
@@ -132,22 +131,22 @@ class Reference:
         return replies.numbers(reply)[1]
 
     def release(self, complete: Optional[Complete] = None) -> bool:
-        """Releases the reference, and returns whether it was the last one to the resource.
+        """Releases the reference, and returns whether it was the resource's last one.
 
-        If it was, this calls complete with the completion. Without complete, a payload is left to the processes that
-        use Process.on_completion, or to the next generation. Releasing a reference twice does nothing. After a
-        NotAppliedError it is still there, and can be released again.
+        If it was, calls complete with the completion. Without complete, any payload is left to a Process.on_completion
+        handler or to the next generation. A second release does nothing. After a NotAppliedError the reference is still
+        held, and release can be retried.
         """
         if complete is not None:
             return self._release(lambda kind: complete, complete, wait=True)
         return self._release(None, _discard_if_empty)
 
     def _release(self, select: Optional[Select], own: Optional[Complete], wait: bool = False) -> bool:
-        """Executes the completion by own, and older ones by select. Without select, they are left to others."""
+        """Releases the reference. own handles its completion; select handles older ones, or None skips them."""
         if self.released:
             return False
         error = self.error()
-        self.released = True  # so that no other thread does the same
+        self.released = True  # prevents a concurrent release
         clean = False
         try:
             try:
@@ -170,11 +169,11 @@ class Reference:
                     self.session.unsure()
 
     def _send_release(self, defer: bool) -> Any:
-        """Returns the reply of REF.RELEASE, which the last owner gets again if it repeats the request."""
+        """Sends REF.RELEASE and returns the reply. Retries are safe: the last owner gets the same reply again."""
         client, command = self.session.client, ("REF.RELEASE", self.resource, self.owner)
         if self.force_expiry:
             return client.persist(*command, "COMPLETE")
-        # Without a payload and older completions, the completion is ended at once instead.
+        # Defer only if there is a payload or an older completion; otherwise finish the completion immediately.
         if defer and client.persist("EXISTS", self.resource, f"phonon_{self.resource}.completions"):
             reply, = client.persist_all([(*command, "DEFER")])
             if not unsupported(reply):
@@ -182,7 +181,7 @@ class Reference:
         return client.persist(*command)
 
     def _piled_up(self) -> bool:
-        """Whether nobody executes the completions. At a thousand, the cluster would refuse references."""
+        """Whether pending completions are accumulating. At 1000, the cluster would reject new references."""
         info = replies.mapping(self.session.client.persist("REF.INFO", self.resource))
         return len(info["completions"]) >= MOST_LEFT
 
@@ -197,7 +196,7 @@ class Reference:
         if job.error is not None:
             raise job.error
 
-    # phonon's names
+    # Compatibility with phonon
 
     @property
     def resource_key(self) -> str:
@@ -207,11 +206,11 @@ class Reference:
         self, callback: Optional[Callable[..., object]] = None, args: Optional[Sequence[Any]] = None,
         kwargs: Optional[Mapping[str, Any]] = None, block: Optional[bool] = None,
     ) -> bool:
-        """Does the same as release, but the callback gets the given arguments instead of the completion.
+        """Like release, but passes args and kwargs to the callback instead of the completion.
 
-        Without a callback, the last reference deletes the payload, as in phonon. But the record of a cache is left to
-        its class, and a function of this process's on_completion gets what it has asked for. block has no effect,
-        because no lock is needed.
+        Without a callback, the last reference deletes the payload, as in phonon, with two exceptions: a cache's record
+        is left to its Update class, and a matching on_completion handler of this process receives the payload. block is
+        ignored, because no lock is needed.
         """
         if callback is not None:
             function = callback
@@ -225,7 +224,7 @@ class Reference:
         return self._release(lambda kind: _leave if kind else discard, None)
 
     def refresh_session(self) -> None:
-        """Says that the reference is still in use."""
+        """Marks the reference as still in use."""
         self.times_modified()
 
     increment_times_modified = modified

@@ -1,4 +1,4 @@
-"""The models of this process that are not complete yet."""
+"""The process-wide cache of models that have not completed yet."""
 
 from typing import Any, Dict
 
@@ -8,7 +8,7 @@ from .update import Update
 
 
 class Registry(LruCache):
-    """A cache of models, by their classes and ids. phonon's ioloop has no effect: a thread expires them."""
+    """A cache of models, keyed by class and id. phonon's ioloop argument is ignored: a thread expires the models."""
 
     def __init__(self, max_entries: int = 10000, ioloop: object = None, **options: Any) -> None:
         super().__init__(max_entries, **options)
@@ -18,12 +18,12 @@ class Registry(LruCache):
         return dict(self.items())
 
     def register(self, model: Model, *args: Any, **kwargs: Any) -> None:
-        """Merges a model into that of the same class and id, or adds it with the arguments for its on_complete."""
+        """Merges a model into the cached one with the same class and id, or adds it with on_complete's arguments."""
         model._on_complete_args = args, kwargs
         self.set(model.registry_key(), model)
 
     def expire(self, key: Any) -> None:
-        """Expires a model, which is given by itself or by its key."""
+        """Expires a model, given the model or its key."""
         super().expire(key.registry_key() if isinstance(key, Model) else key)
 
     def clear(self) -> None:
@@ -34,15 +34,15 @@ registry = Registry()
 
 
 def configure(max_entries: int = 10000) -> None:
-    """Sets how many models this process keeps."""
+    """Sets the maximum number of models that this process caches."""
     registry.max_entries = max_entries
 
 
 def register(model: Model, *args: Any, **kwargs: Any) -> None:
-    """Merges a model into that of the same class and id, or adds it."""
+    """Merges a model into the cached one with the same class and id, or adds it."""
     registry.register(model, *args, **kwargs)
 
 
 def clear() -> None:
-    """Ends the work of this process on all models."""
+    """Flushes all cached models."""
     registry.expire_all()

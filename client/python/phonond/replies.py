@@ -1,4 +1,4 @@
-"""Converts replies of the cluster."""
+"""Converts RESP replies to Python values."""
 
 from typing import Any, Dict, List, Optional, Union
 
@@ -26,7 +26,7 @@ def numbers(reply: Any) -> List[int]:
 
 
 def mapping(reply: Any) -> Dict[str, Any]:
-    """Returns a mapping, which is a list of names and values in version 2 of the protocol."""
+    """Returns a map reply as a dict. In RESP2 it arrives as a flat list of names and values."""
     if isinstance(reply, list):
         reply = dict(zip(reply[::2], reply[1::2]))
     if not isinstance(reply, dict):

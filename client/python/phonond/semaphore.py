@@ -1,4 +1,4 @@
-"""Semaphore is a number of permits that processes share."""
+"""Distributed counting semaphores."""
 
 from typing import Optional
 
@@ -8,7 +8,7 @@ from .session import Session
 
 
 class Semaphore(Holder):
-    """A number of permits. Make it by Process.semaphore, with the same limit in all processes."""
+    """A distributed counting semaphore. Create it with Process.semaphore, using the same limit in all processes."""
 
     _any_thread = True
 

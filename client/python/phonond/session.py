@@ -1,7 +1,7 @@
-"""The session of a process: the lease on which its locks, permits and references depend.
+"""Session manages the lease on which a process's locks, permits and references depend.
 
-A Lease is one session in the cluster. If it ends, all that it held is lost, and Session opens another one for the next
-acquisition. A thread renews the lease as long as it lasts.
+A Lease is one server-side session, renewed by a keepalive thread. When it expires, everything held under it is lost,
+and Session opens a new one for the next acquisition.
 """
 
 import logging
@@ -27,24 +27,24 @@ T = TypeVar("T")
 DEFAULT_TTL = 30.0
 SHORTEST_TTL, LONGEST_TTL = 1.0, 86400.0
 
-# The lease is renewed after this part of its time to live. A request without a reply is given up after half of that,
-# but not before SHORTEST_WAIT, in seconds. This leaves time to ask other nodes.
+# The lease is renewed this many times per TTL. A keepalive times out after half of that interval, but no sooner than
+# SHORTEST_WAIT seconds, which leaves time to try other nodes.
 BEATS = 3
 SHORTEST_WAIT = 0.25
 
-# The thread looks at least this often, in seconds, whether there is something to do.
+# The keepalive thread checks for work at least this often, in seconds.
 LOOK = 0.5
 
-# After a request with an unknown outcome, the session may hold something that this process does not know, for this
-# time in seconds: a node that was suspended may apply the request late.
+# How long to check for orphaned grants after a request with an unknown outcome, in seconds. An orphan is held by the
+# session but unknown to this process: a node that was paused may apply the request late.
 STRAY_TIME = 600.0
 
-# How long Session.close tries to tell the cluster, in seconds.
+# Timeout of SESSION.CLOSE in Session.close, in seconds.
 CLOSE_TIME = 5.0
 
 
 class Session:
-    """What a process holds in the cluster. Threads can share it."""
+    """Tracks what a process holds in the cluster. It is thread-safe."""
 
     def __init__(
         self, client: Client, name: str, ttl: float, meta: str,
@@ -59,10 +59,11 @@ class Session:
         self._on_lost = on_lost
         self._on_jeopardy = on_jeopardy
         self._companions: List[Callable[[Lease], object]] = []
-        # Returns the Process. What a program can hold keeps it, because the session ends when nobody has the process.
+        # A weak reference to the Process. Locks and references hold a strong one, because the session is closed when
+        # the Process is garbage-collected.
         self.owner: Callable[[], object] = lambda: None
-        self.abandoned = False  # nobody has the process any more: the thread closes the session
-        self.loop: Loop = None  # in which the program's coroutines run
+        self.abandoned = False  # the Process was garbage-collected: the keepalive thread closes the session
+        self.loop: Loop = None  # the event loop for coroutine callbacks
         self._reset()
         forks.watch(self)
 
@@ -70,12 +71,12 @@ class Session:
         # The locks are reentrant, because a signal handler may use the session.
         self._opening = threading.RLock()
         self._mu = threading.RLock()
-        self._wake = False  # has the thread renew the lease at once
+        self._wake = False  # requests an immediate keepalive
         self._lease: Optional[Lease] = None
         self._closed = False
         self._held: Set[Held] = set()
-        self._owners: Set[str] = set()  # the names under which this process holds or requests something
-        self._strays = 0.0  # look for strays until then
+        self._owners: Set[str] = set()  # the owner names with held or pending acquisitions
+        self._strays = 0.0  # check for orphaned grants until this time
 
     def _forked(self) -> None:
         lease, closed, held = self._lease, self._closed, self._held
@@ -96,24 +97,24 @@ class Session:
 
     @property
     def wait_limit(self) -> float:
-        """How long a call waits for others, in seconds: long enough for the session of a dead process to end."""
+        """How long a call waits for other holders, in seconds: long enough for a dead process's session to expire."""
         return self.ttl + self.client.timeout
 
     def call(self, callback: Callable[..., object], *args: Any) -> None:
-        """Calls a function of the program, and awaits its result if that is a coroutine."""
+        """Calls a user callback, and awaits its result if that is a coroutine."""
         resolve(callback(*args), self.loop)
 
     # Leases
 
     def lease(self, within: Optional[float] = None) -> Lease:
-        """Returns the lease, and opens one if there is none."""
+        """Returns the current lease, opening one if needed."""
         with self._opening:
             lease = self._lease
             if self._closed:
                 raise ClosedError("the process is closed")
             if lease is None or lease.error() is not None:
                 opened = self._open(within)
-                if self._lease is lease:  # else a signal handler has opened one, and this one expires unused
+                if self._lease is lease:  # otherwise a signal handler opened one first, and this one expires unused
                     self._lease = opened
                 lease = self._lease or opened
             if not lease.started:
@@ -129,14 +130,14 @@ class Session:
                                     "NAME", self.name, "META", self._meta, within=within)
         lease = Lease(replies.text(reply), self.ttl)
         lease.renewed(sent)
-        if lease.left() < self.ttl / 2:  # the opening took so long that much of the time may be over
+        if lease.left() < self.ttl / 2:  # opening was slow, so much of the TTL may have elapsed
             sent = now()
             self.client.persist("SESSION.KEEPALIVE", lease.id, within=within)
             lease.renewed(sent)
         return lease
 
     def accompany(self, companion: Callable[[Lease], object]) -> None:
-        """Calls a function once with each lease, in a thread of its own. It has to return when the lease is over."""
+        """Runs companion once per lease, in its own thread. It must return when the lease expires."""
         with self._opening:
             if companion not in self._companions:
                 if self._lease is not None:
@@ -144,10 +145,10 @@ class Session:
                 self._companions.append(companion)
 
     def hold(self, owner: str, ask: Callable[[Lease], T], within: Optional[float] = None) -> Tuple[T, Lease]:
-        """Calls ask, which acquires something for an owner in a lease. ask must be safe to repeat.
+        """Calls request, which acquires something for owner under a lease and must be idempotent.
 
-        If the lease ends before there is a reply, hold calls ask again with the next one. forget has to be called
-        when the owner does not hold it any more.
+        If the lease expires before the reply, retries with a new lease. The caller must call forget once the owner
+        holds nothing.
         """
         self.remember(owner)
         try:
@@ -169,14 +170,14 @@ class Session:
             raise
 
     def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Does the same as Client.persist for a command that acquires something for this session."""
+        """Like Client.persist, for a command that acquires something for this session."""
         reply, attempts = self.client.attempts(*args, waits=waits, within=within)
         if attempts > 1:
-            self.unsure()  # a node that hung may apply the first attempt after what it has acquired was released
+            self.unsure()  # a hung node may apply the first attempt after the grant has been released
         return reply
 
     def acquire_all(self, ask: Callable[[Lease], Sequence[Command]]) -> Tuple[List[Any], Lease]:
-        """Does the same as hold for a pipeline, whose owners have to be remembered. Error replies are returned."""
+        """Like hold, for a pipeline. Pass its owners to remember first. Error replies are returned, not raised."""
         backoff = Backoff(self.wait_limit)
         while True:
             lease = self.lease()
@@ -191,34 +192,34 @@ class Session:
                 raise error
 
     def remember(self, owner: str) -> None:
-        """Declares the name of an owner before it acquires something. Else that would be released as a stray."""
+        """Registers an owner name before it acquires anything, so that its grants are not released as orphans."""
         with self._mu:
             self._owners.add(owner)
 
     def keep(self, held: Held) -> None:
-        """Tells the program by on_lost if this is lost."""
+        """Tracks held, so that its loss triggers on_lost."""
         with self._mu:
             self._held.add(held)
 
     def drop(self, held: Held) -> bool:
-        """Ends what keep has begun. It returns False if that was done already."""
+        """Stops tracking held. Returns False if it was not tracked."""
         with self._mu:
             known = held in self._held
             self._held.discard(held)
         return known
 
     def forget(self, owner: str) -> None:
-        """Gives up the name of an owner that holds nothing. What it still holds in the cluster is a stray."""
+        """Unregisters an owner name. Anything that it still holds in the cluster becomes an orphan."""
         with self._mu:
             self._owners.discard(owner)
 
     def unsure(self) -> None:
-        """Starts looking for strays. Call it if the outcome of an acquisition or a release is unknown."""
+        """Starts checking for orphaned grants. Call it when the outcome of an acquire or release is unknown."""
         self._strays = now() + STRAY_TIME
         self._wake = True
 
     def close(self) -> None:
-        """Ends the lease, and with it all that the process holds."""
+        """Closes the lease, which releases everything the process holds."""
         with self._opening:
             self._closed = True
             lease = self._lease
@@ -237,11 +238,11 @@ class Session:
         if keeper is not None and keeper is not threading.current_thread():
             keeper.join(CLOSE_TIME)
 
-    # The thread that keeps a lease
+    # The keepalive thread
 
     def _keep(self, lease: Lease) -> None:
-        """Renews a lease until it ends."""
-        # They are its own, so that nothing else delays a renewal: one to ask, and one on which it hears of losses.
+        """Renews a lease until it expires or is closed."""
+        # Dedicated connections, so that nothing delays a renewal: one for keepalives, one for loss notifications.
         line: Optional[Link] = None
         ear: Optional[Link] = None
         due, jeopardy, pause = now(), False, FIRST_PAUSE
@@ -256,12 +257,12 @@ class Session:
                     if ear is None:
                         ear = self._connect(lease)
                         ear.call("SUBSCRIBE", "__session__:" + lease.id, within=self._patience(lease))
-                        due = now()  # messages may have been missed before
+                        due = now()  # notifications may have been missed while unsubscribed
                     if now() >= due or self._wake:
                         self._wake = False
                         self._beat(lease, line)
                         due = now() + jitter(self.ttl / BEATS)
-                        # This finds out whether the node of this connection hangs.
+                        # Detect a hung node on the subscriber connection.
                         ear.call("PING", within=self._patience(lease))
                     elif ear.hears(max(min(LOOK, due - now()), 0.001)):
                         self._wake = True
@@ -280,7 +281,7 @@ class Session:
             for link in line, ear:
                 if link is not None:
                     link.close()
-            lease.end(SessionLostError("the thread that renews the session has failed"))  # if nothing else has ended it
+            lease.end(SessionLostError("the thread that renews the session has failed"))  # no-op if already ended
             self._over(lease)
 
     def _connect(self, lease: Lease) -> Link:
@@ -289,18 +290,18 @@ class Session:
         return link
 
     def _whole(self, link: Optional[Link]) -> Optional[Link]:
-        """Returns a connection if it still works. Else it turns to other nodes."""
+        """Returns link if it is still open. Otherwise marks its node as failed and returns None."""
         if link is not None and link.closed:
             self.client.leave(link.address)
             return None
         return link
 
     def _patience(self, lease: Lease) -> float:
-        """Returns how long a node may take to answer the thread."""
+        """Returns the keepalive thread's timeout per request."""
         return min(lease.left(), max(self.ttl / BEATS / 2, SHORTEST_WAIT))
 
     def _beat(self, lease: Lease, link: Link) -> None:
-        """Renews the lease once. If the cluster reports losses, it finds out what is lost."""
+        """Sends one keepalive, and reconciles if the cluster reports new losses or there may be orphans."""
         sent = now()
         try:
             reply = link.call("SESSION.KEEPALIVE", lease.id, within=self._patience(lease))
@@ -316,7 +317,7 @@ class Session:
         lease.renewed(sent)
 
     def _compare(self, lease: Lease, link: Link) -> None:
-        """Compares what the session holds with what this process knows."""
+        """Compares SESSION.INFO with local state: reports lost grants and releases orphaned ones."""
         with self._mu:
             held = [each for each in self._held if each.lease is lease and each.token is not None]
         owns = [replies.mapping(each) for each in
@@ -334,9 +335,9 @@ class Session:
                 _give_back(link, other)
 
     def _over(self, lease: Lease) -> None:
-        """Reports the end of a lease."""
+        """Reports everything held under an expired lease as lost."""
         if lease.pid != os.getpid():
-            return  # gevent's threads survive a fork, and the parent's session goes on
+            return  # gevent's threads survive a fork, and must not close the parent's session
         with self._mu:
             lost = [each for each in self._held if each.lease is lease]
             self._held.difference_update(lost)
@@ -344,13 +345,13 @@ class Session:
         if isinstance(error, ClosedError):
             return
         self._tell(lost)
-        try:  # what the cluster still holds for this process is free for others sooner
+        try:  # release whatever the cluster still holds without waiting for the TTL
             self.client.execute("SESSION.CLOSE", lease.id)
         except (PhononError, redis.RedisError):
             pass
 
     def _tell(self, lost: List[Held]) -> None:
-        """Calls on_lost once for all that was lost together."""
+        """Notifies each lost item, and calls on_lost once for all of them."""
         for each in lost:
             if each.notify is not None:
                 each.notify()
@@ -359,17 +360,17 @@ class Session:
             return
         logger.warning("lost %s: %s", ", ".join(key for each in lost[:10] for key in each.keys), error)
         if self._on_lost is not None:
-            _start("callback", self.call, self._on_lost, error)  # the program may take long
+            _start("callback", self.call, self._on_lost, error)  # the callback may be slow
 
 
 def _once(lease: Lease, run: Callable[[Lease], object]) -> None:
-    """Calls a function, unless another thread has done so for this lease."""
+    """Calls run, unless another thread has already done so for this lease."""
     if lease.threads.setdefault(run, threading.current_thread()) is threading.current_thread():
         run(lease)
 
 
 def _start(name: str, f: Callable[..., object], *args: Any) -> None:
-    """Calls a function in a thread of its own, which does not keep the program from ending."""
+    """Calls a function in a new daemon thread."""
     def run() -> None:
         try:
             f(*args)
@@ -377,13 +378,13 @@ def _start(name: str, f: Callable[..., object], *args: Any) -> None:
             logger.exception("the %s thread failed", name)
     try:
         threading.Thread(target=run, name="phonond " + name, daemon=True).start()
-    except RuntimeError as error:  # Python 3.12 starts none in atexit, where a flush may need a new lease
+    except RuntimeError as error:  # Python 3.12 cannot start threads in atexit, where a flush may need a new lease
         if "shutdown" not in str(error):
             raise
 
 
 def _give_back(link: Link, stray: Dict[str, Any]) -> None:
-    """Releases something that the session holds, and that nobody in this process knows."""
+    """Releases something that the session holds but this process does not track."""
     key, owner, token = replies.text(stray["key"]), replies.text(stray["owner"]), int(stray["token"])
     kind = replies.text(stray["mode"])
     if kind == "semaphore":
@@ -400,5 +401,5 @@ def _give_back(link: Link, stray: Dict[str, Any]) -> None:
 
 
 def _resource(key: str, suffix: str) -> str:
-    """Returns the resource to which a key with phonon's prefix belongs."""
+    """Extracts the resource name from a key of the form phonon_<resource><suffix>."""
     return key[len("phonon_"):-len(suffix)]

@@ -1,4 +1,4 @@
-"""Executes completions that no process executes, for example because their process has died."""
+"""Executes orphaned completions, such as those whose process has died."""
 
 import logging
 import os
@@ -19,14 +19,14 @@ from .session import Session
 
 logger = logging.getLogger("phonond")
 
-# How many completions are taken at a time. The rest stays free for other processes.
+# How many completions are claimed at a time. The rest stay available to other processes.
 BATCH = 100
 
 
 class Takeover:
-    """The background work of a process.
+    """The background worker of a Process: it retries unfinished deliveries and executes orphaned completions.
 
-    :param resume: continues the process's own unfinished work, and returns the resources that it still works on
+    :param resume: resumes the process's own unfinished work, and returns the resources still in progress
     """
 
     def __init__(self, session: Session, classes: Classes, resume: Callable[[], List[str]]) -> None:
@@ -43,11 +43,11 @@ class Takeover:
         self._session.lease()
 
     def start(self) -> None:
-        """Has the work done from the next use of the session on."""
+        """Schedules the worker to start with the next use of the session."""
         self._session.accompany(self._run)
 
     def stop(self) -> None:
-        """Waits for the completions that are being executed."""
+        """Stops the worker, and waits for the completions that it is executing."""
         self._stopped = True
         backoff = Backoff(self._session.wait_limit, 0.001, 0.05)
         while self._working.taken() and not self._working.taken_by_caller() and backoff.sleep():
@@ -57,11 +57,11 @@ class Takeover:
         self._working = Mutex()
 
     def handler(self, resource: str) -> Optional[Complete]:
-        """Returns the function that Process.on_completion has for a resource."""
+        """Returns the Process.on_completion handler that matches a resource, if any."""
         return next((complete for wants, complete in list(self._handlers) if wants(resource)), None)
 
     def _run(self, lease: Lease) -> None:
-        """Looks for completions about twice in the time to live. After the lease, it opens the next one."""
+        """Polls for completions about twice per TTL. When the lease expires, opens a new one."""
         while not lease.over.wait(jitter(self._session.ttl / 2)):
             try:
                 self._look()
@@ -72,7 +72,7 @@ class Takeover:
         backoff = Backoff(float("inf"))
         while lease.pid == os.getpid() and not (self._session.closed or self._session.abandoned):
             try:
-                self._session.lease()  # starts the next thread
+                self._session.lease()  # starts this thread's successor
                 return
             except (PhononError, redis.RedisError) as error:
                 logger.info("did not open a new session: %s", error)

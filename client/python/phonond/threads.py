@@ -1,4 +1,4 @@
-"""Runs the package's blocking calls for an event loop."""
+"""Runs this package's blocking calls in threads, on behalf of an event loop."""
 
 import asyncio
 import logging
@@ -12,13 +12,13 @@ logger = logging.getLogger("phonond")
 
 T = TypeVar("T")
 
-# The threads of calls that work on updates or records, with their futures. Task.cancel marks a future at once, while
-# the task itself learns of it only in the next turn of the loop.
+# The threads that may add updates, with their futures. Futures are tracked because Task.cancel marks them immediately,
+# whereas the task sees the cancellation only in the next loop iteration.
 _working: Dict[threading.Thread, "asyncio.Future[Any]"] = {}
 
 
 async def after_detached(f: Callable[..., T], *args: Any) -> T:
-    """Does the same as call, after the calls that were cancelled before have ended. They may still add updates."""
+    """Like call, but first waits for cancelled calls that are still running, because they may add updates."""
     earlier = [thread for thread, future in _working.copy().items() if future.cancelled()]
     if in_callback.get():
         earlier = []  # one of them may be waiting for this callback
@@ -33,7 +33,7 @@ async def after_detached(f: Callable[..., T], *args: Any) -> T:
 async def call(
     f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None, adds_updates: bool = False,
 ) -> T:
-    """Calls a function in a thread. If the task is cancelled meanwhile, the function still comes to its end, and undo
+    """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
     is called with its result."""
     loop = asyncio.get_running_loop()
     future: "asyncio.Future[T]" = loop.create_future()
@@ -62,7 +62,7 @@ async def call(
         _working.pop(thread, None)
         try:
             loop.call_soon_threadsafe(report, result, failure)
-        except RuntimeError:  # the loop has ended, and nobody waits for the result
+        except RuntimeError:  # the loop is closed, so nobody awaits the result
             if failure is None:
                 give_back(result)  # type: ignore[arg-type]
 
@@ -78,12 +78,12 @@ async def call(
         return await future
     except asyncio.CancelledError:
         if future.done() and not future.cancelled() and future.exception() is None:
-            give_back(future.result())  # it came while the task was being cancelled
+            give_back(future.result())  # the result arrived while the task was being cancelled
         raise
 
 
 def _quietly(f: Callable[[T], object], argument: T) -> None:
-    """Calls a function whose exceptions nobody expects. The session finds out what it has not released."""
+    """Calls f and only logs a PhononError. The session later releases whatever f failed to release."""
     try:
         f(argument)
     except PhononError as error:

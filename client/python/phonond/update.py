@@ -1,4 +1,4 @@
-"""Update is a change of a record that many processes build together, and one of them stores."""
+"""Update is one process's change to a shared record, which the last process to finish stores."""
 
 import copy
 import json
@@ -26,38 +26,38 @@ class AsyncProcess(Protocol):
 
 
 class Update:
-    """A change of a record that many processes build together, and one of them stores.
+    """One process's change to a shared record, which the last process to finish stores.
 
-    Write a class with merge and execute, and give its objects to an LruCache. When an update leaves the cache, it is
-    merged into the record in the cluster, and its reference is released, in one step. The process that releases the
-    last reference calls execute with the whole record. If that process dies, another one does.
+    Subclass it with merge and execute, and put instances into an LruCache. Flushing an update atomically merges it into
+    the record in the cluster and releases its reference. The process that releases the last reference calls execute
+    with the whole record. If that process dies, another one takes over.
 
-    A process may die after it has stored the record, and before the cluster knows. To store each record exactly once,
-    store generation with it, and do nothing if the stored one is not smaller.
+    execute runs at least once: a process may die after storing the record but before acknowledging it. To store each
+    record exactly once, store generation with it, and do nothing unless the stored generation is lower.
 
-    :param process: holds the reference. Default: one for the whole program
-    :param _id: the key of the record in the database. Default: its key in the LruCache
+    :param process: holds the reference. Default: a global Process
+    :param _id: the record's key in the application's database. Default: its key in the LruCache
     :param database: for use by execute
     :param collection: distinguishes records with the same _id
-    :param spec: for use by execute: which record to change
+    :param spec: for use by execute: selects the record to change
     :param doc: for use by merge and execute: the change
-    :param init_cache: merges the change into the record at once, so that nothing is lost if this process dies
+    :param init_cache: whether to merge the change immediately, so that it is not lost if this process dies
     :param block: whether to wait for locks
-    :param hard_session: the time in seconds after which the record is executed even if others have references
-    :param soft_session: the time in seconds without a change after which the update leaves the cache
+    :param hard_session: seconds after which the record is executed even if other references remain
+    :param soft_session: seconds without a change after which the update is flushed from the cache
     """
 
-    # Whether records are pickles, as phonon's clients on Python 2 read and write them. Else they are JSON.
+    # Whether records are pickles, for compatibility with phonon's Python 2 clients, rather than JSON.
     pickled = False
 
-    # The type of the records, which is not inherited. Default: "module.Class". A renamed class keeps its old one here.
+    # The record type; not inherited. Default: "module.Class". After renaming a class, set it to the old name.
     phonond_type: Optional[str] = None
 
-    generation = 0  # during execute, the number of the record, which grows from one to the next
+    generation = 0  # during execute, the record's generation, which increases with each completion
 
     _fixed_resource_id: Optional[str] = None
-    _carrier: Optional[Delivery] = None  # the entry of a cache into which this update was merged
-    _sent_by_force = False  # whether force_expiry has sent the change before a cache has got the update
+    _carrier: Optional[Delivery] = None  # the cache entry into which this update was merged
+    _sent_by_force = False  # whether force_expiry sent the change before the update was put into a cache
 
     def __init__(
         self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
@@ -94,52 +94,53 @@ class Update:
         self._delivery: Optional[Delivery] = None
         self._forced = False
         self._began = self._touched = now()
-        self._last_written: Optional[Tuple[bytes, Update]] = None  # the last result of cache, with its object
+        self._last_written: Optional[Tuple[bytes, Update]] = None  # the last payload that cache wrote, and its source
 
-    # What a class has to define
+    # Methods that subclasses must define
 
     def merge(self, other: Any) -> Any:
-        """Adds another update of the same class to this one."""
+        """Merges another update of the same class into this one."""
         raise NotImplementedError(f"{type(self).__name__} needs a method merge")
 
     def execute(self) -> Any:
-        """Stores this record, which is complete. After an exception it is executed again later."""
+        """Stores the completed record. If it raises, it is retried later."""
         raise NotImplementedError(f"{type(self).__name__} needs a method execute")
 
-    # What a class may define
+    # Methods that subclasses may override
 
     def state(self) -> Dict[str, Any]:
-        """Returns attributes that are part of the record, besides those of Update."""
+        """Returns additional attributes to store in the record."""
         return {}
 
     def clear(self) -> Optional[Dict[str, Any]]:
-        """Returns, or sets, these attributes as they are without a change. Only init_cache needs it."""
+        """Resets the attributes in state, or returns their empty values. Only init_cache needs it."""
         return None
 
     def encode(self) -> bytes:
-        """Returns the record for the cluster."""
+        """Serializes the record for storage in the cluster."""
         return pickles.dumps(self) if self.pickled else documents.dumps(type(self).__name__, self.__getstate__())
 
     @classmethod
     def decode(cls, data: bytes) -> Tuple[str, Dict[str, Any]]:
-        """Returns the name of the class and the attributes of a record."""
+        """Deserializes a record, and returns its class name and attributes."""
         try:
             return documents.loads(data, cls.__name__) if documents.is_json(data) else pickles.loads(data)
         except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, EOFError, PickleError) as error:
             raise EncodingError(f"the stored value is no record of {cls.__name__}: {error}") from error
 
     def cache(self) -> None:
-        """Merges the change into the record now, as init_cache does.
+        """Merges the change into the record immediately, as init_cache does.
 
-        As in phonon, a class may override it to choose the payload, by process().client.set(self.resource_id, value).
-        That value goes into the atomic merge instead of being sent. If it is JSON, merge gets it parsed.
+        As in phonon, a subclass may override it to choose the payload, by calling
+        process().client.set(self.resource_id, value). That SET is intercepted, and the value goes into the atomic
+        merge. If it is JSON, merge receives it parsed.
         """
         if commands.capturing():
             self._process.client.set(self.resource_id, self.encode())
         else:
             self._send_early()
 
-    # What programs use
+    # Methods for applications
 
     @property
     def resource_id(self) -> str:
@@ -163,20 +164,20 @@ class Update:
         return self._given_process
 
     def is_expired(self) -> bool:
-        """Whether the time of hard_session or soft_session is over."""
+        """Whether hard_session or soft_session has elapsed."""
         return now() - self._began >= self.hard_session or now() - self._touched >= self.soft_session
 
     def force_expiry(self) -> None:
-        """Ends the session, and has the record executed even if others have references."""
+        """Like end_session, but executes the record even if other references remain."""
         self._forced = True
-        if self._id is not None:  # else it waits for its place in a cache
+        if self._id is not None:  # otherwise it gets its _id later, from a cache
             delivery = self._delivery_of_change()
             delivery.update._forced = True
             self._sent_by_force = delivery.cache is None
             self.end_session()
 
     def refresh(self, update: Any) -> None:
-        """Merges another update into this one, which counts as a use."""
+        """Merges another update into this one, and restarts the soft_session timer."""
         if self._delivery is not None:
             if self._delivery.frozen:
                 raise UnknownOutcomeError(f"{self.resource_id} may have been merged: call end_session first")
@@ -186,9 +187,9 @@ class Update:
         self._process._session.call(self.merge, update)
 
     def end_session(self, block: bool = True) -> None:
-        """Merges the update into the record. If nobody else has a reference, this executes the record.
+        """Merges the update into the record. If it held the last reference, executes the record.
 
-        After an exception it can be called again: the update is merged once.
+        It is safe to retry after an exception: the update is merged at most once.
         """
         self._block = block
         delivery = self._delivery_of_change()
@@ -200,16 +201,16 @@ class Update:
             raise ClosedError(f"{self.resource_id} was not merged: another thread has closed its process or removed it")
 
     def __getitem__(self, name: str) -> Any:
-        """Returns an attribute of the record, for a merge that expects a dict, as in phonon's first version."""
+        """Returns an attribute of the record, for merge methods that expect a dict, as in phonon 1."""
         return self.__getstate__()[name]
 
     def get(self, name: str, default: Any = None) -> Any:
         return self.__getstate__().get(name, default)
 
-    # The way to the cluster
+    # Encoding and merging
 
     def _prefix(self) -> str:
-        """Returns what the keys of all records of the collection begin with."""
+        """Returns the key prefix of the collection's records."""
         return f"{records.PREFIX}{self.collection}."
 
     def _name_in_key(self) -> Any:
@@ -222,7 +223,7 @@ class Update:
         return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
 
     def _delivery_of_change(self) -> Delivery:
-        """Returns the delivery that has this update's change. A second one would count it twice."""
+        """Returns the delivery that carries this update's change. A second delivery would count it twice."""
         carrier = self._carrier
         return self._current_delivery() if carrier is None or carrier.outcome is Outcome.WITHDRAWN else carrier
 
@@ -260,11 +261,11 @@ class Update:
         return encoded.encode() if isinstance(encoded, str) else encoded
 
     def _is_own_json(self, data: bytes) -> bool:
-        """Whether a payload is JSON that the class's own cache method has written."""
+        """Whether a payload is JSON written by the subclass's cache method."""
         return self._writes_itself() and data.lstrip()[:1] in (b"{", b"[") and not documents.is_record(data)
 
     def _merged(self, own: bytes, stored: bytes) -> bytes:
-        """Returns a stored record together with this update, whose encoding is own. It does not change the update."""
+        """Returns the stored record merged with own, this update's encoding. It does not modify the update."""
         call = self._process._session.call
         if self._is_own_json(own):
             whole = self._make_twin(deep=True)
@@ -299,7 +300,7 @@ class Update:
         return twin
 
     def _reset_change(self) -> None:
-        """Empties the change. The doc keeps its class, on which merge may rely."""
+        """Clears the change. doc keeps its class, on which merge may rely."""
         if isinstance(self.doc, (dict, list, set)):
             self.doc = copy.copy(self.doc)
             self.doc.clear()
@@ -310,9 +311,9 @@ class Update:
             self.__setstate__(cleared)
 
     def _send_early(self) -> None:
-        """Merges the change into the record at once, and goes on without a change."""
+        """Merges the change into the record immediately, then clears it."""
         self._check_mergeable()
-        own = self._current_delivery()  # its reference keeps the record from being executed yet
+        own = self._current_delivery()  # its reference keeps the record from completing
         if own.frozen or own.outcome is not None:
             return self.end_session()
         early = self._make_twin()._new_delivery()
@@ -325,13 +326,13 @@ class Update:
                 self._reset_change()
         if early.outcome is not Outcome.MERGED:
             outbox.raise_first(failures)
-        elif early.job is None:  # else execute has to wait until the constructor has returned
+        elif early.job is None:  # otherwise execute must wait until the constructor has returned
             outbox.report(early.outbox.flush([early], wait=False))
 
     # Execution
 
     def _select_older(self, kind: str) -> Optional[Complete]:
-        """Returns the function for an older record of the same resource."""
+        """Returns the handler for an older generation of the same resource."""
         if records.accepts(type(self), kind):
             return self._execute
         return self._process._outbox.classes.select(self.resource_id, kind)
@@ -356,7 +357,7 @@ class Update:
 
     @classmethod
     def _execute_left(cls: Type[T], process: Process, done: Completion) -> Any:
-        """Executes a record that another process has left. The constructor's arguments are unknown."""
+        """Executes a record left behind by another process. It skips __init__, whose arguments are unknown."""
         update = cls.__new__(cls)
         update._adopt_resource(done.resource)
         update._begin(process._facade() or process, True, TTL, TTL)
@@ -368,7 +369,7 @@ class Update:
         self.collection, _, self._id = resource[len(records.PREFIX):].partition(".")
         self.database, self.spec, self.doc, self.init_cache = "test", None, {}, False
 
-    # For pickles
+    # Pickle support
 
     def __getstate__(self) -> Dict[str, Any]:
         return {"resource_id": self.resource_id, "_id": self._id, "spec": self.spec, "doc": self.doc,
@@ -376,12 +377,12 @@ class Update:
 
     def __setstate__(self, state: Dict[str, Any]) -> None:
         for name, value in state.items():
-            if name not in ("resource_id", "hard_expiration"):  # the latter is known to some versions of phonon
+            if name not in ("resource_id", "hard_expiration"):  # some phonon versions store hard_expiration
                 setattr(self, name, value)
 
 
 class ConflictFreeUpdate(Update):
-    """An update whose doc, and whose attributes in state, are numbers or dicts of numbers. merge adds them."""
+    """An update whose doc and state attributes are numbers or dicts of numbers, which merge adds up."""
 
     def merge(self, other: Any) -> None:
         for name in "doc", *self.state():
@@ -393,7 +394,7 @@ class ConflictFreeUpdate(Update):
                 setattr(self, name, ours + theirs if ours else theirs)
 
     def _writes_itself(self) -> bool:
-        return False  # in phonon, cache increments the fields of a hash, which cannot be part of an atomic merge
+        return False  # phonon's cache increments hash fields, which cannot be part of an atomic merge
 
 
 BaseUpdate = Update  # phonon's name

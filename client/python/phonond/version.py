@@ -1,3 +1,3 @@
-"""The version of the package. "make packages" puts that of the commit in its place."""
+"""The package version. "make packages" replaces it with the version of the commit."""
 
 __version__ = "0.2.1.dev0"

@@ -1,4 +1,4 @@
-"""Updates that count events, and the store that they write to."""
+"""Test fixtures: updates that count events, and a fake store."""
 
 from collections import Counter
 from typing import Any, Dict, List, Tuple
@@ -33,7 +33,7 @@ class EventsCase(Case):
         return [doc for collection, _, _, doc in executed if collection == self.name]
 
     def stored(self) -> Dict[Any, int]:
-        """Returns the sums of a store that skips known generations, as the manual says."""
+        """Returns the totals of a store that deduplicates by generation, as the manual recommends."""
         total: "Counter[Any]" = Counter()
         for doc in {(_id, number): doc for name, _id, number, doc in executed if name == self.name}.values():
             total.update(doc)
@@ -52,7 +52,7 @@ class EventsCase(Case):
         self.assertIsNone(self.client.execute("GET", self.resource(_id)), note)
 
     def proxied(self, released: bool = False, timeout: float = 15, **options: Any) -> Tuple[CommandProxy, Any]:
-        """Returns a proxy, and a process that uses it."""
+        """Returns a proxy and a process that connects through it. released emulates a server without REF.MERGE."""
         proxy = CommandProxy(nodes()[0], released)
         self.addCleanup(proxy.close)
         client = phonond.Client(proxy.address, db=1, timeout=timeout)
@@ -60,5 +60,5 @@ class EventsCase(Case):
         return proxy, self.process(client=client, **options)
 
     def end_session_of(self, process: Any) -> None:
-        """Does what the cluster does when it has not heard from a process for its time to live."""
+        """Simulates the expiry of a process's session."""
         self.client.execute("SESSION.CLOSE", process._session.lease().id)

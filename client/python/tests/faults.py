@@ -1,4 +1,4 @@
-"""A proxy that understands commands, a counter of round trips, and interrupts at chosen instructions."""
+"""Fault injection: a RESP-aware proxy, a round-trip counter, and simulated signal handlers."""
 
 import os
 import socket
@@ -17,7 +17,7 @@ Command = List[bytes]
 
 
 class CommandProxy:
-    """Leads to a node. It can lose a request or its reply, and can make the node look like one without REF.MERGE."""
+    """A proxy to a node that can drop a request or its reply, and emulate a release without REF.MERGE."""
 
     def __init__(self, node: str, released: bool = False) -> None:
         host, port = node.rsplit(":", 1)
@@ -26,13 +26,13 @@ class CommandProxy:
         self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
         self.released = released
         self.down = False  # closes each connection at its next command
-        self.denied: Set[bytes] = set()  # commands that the node does not seem to know
-        self.replace: Dict[bytes, bytes] = {}  # in replies
+        self.denied: Set[bytes] = set()  # commands to reject as unknown
+        self.replace: Dict[bytes, bytes] = {}  # substitutions applied to replies
         self._fault: Optional[Tuple[bool, Callable[[], object]]] = None
         threading.Thread(target=self._accept, daemon=True).start()
 
     def lose_merge(self, forward: bool, then: Callable[[], object] = lambda: None) -> None:
-        """Cuts the connection at the next merge, which the node gets if forward is set. then runs before the cut."""
+        """Drops the connection at the next merge, after forwarding it if forward is set, and after calling then."""
         self._fault = forward, then
 
     def close(self) -> None:
@@ -98,9 +98,9 @@ def round_trips() -> Iterator[List[None]]:
 
 
 class Interrupter:
-    """Acts as a signal handler in the package's code, at a new place in each run.
+    """Simulates a signal handler that interrupts the package's code, at a different place in each run.
 
-    The places are lines, or all instructions if PHONOND_EVERY_INSTRUCTION is set.
+    The places are lines, or bytecode instructions if PHONOND_EVERY_INSTRUCTION is set.
     """
 
     def __init__(self, handler: Callable[[], object]) -> None:
@@ -108,7 +108,7 @@ class Interrupter:
         self._event = "opcode" if os.environ.get("PHONOND_EVERY_INSTRUCTION") else "line"
         self._package = os.path.dirname(phonond.__file__)
         self.places: Set[Tuple[Any, int]] = set()
-        self.place = ""  # of the last run, empty if it had no new one
+        self.place = ""  # where the last run was interrupted; empty once every place is covered
 
     def run(self, work: Callable[[], object]) -> None:
         self.place = ""

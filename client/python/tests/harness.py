@@ -1,7 +1,7 @@
-"""What the tests use: a cluster, programs that can be killed or stopped, and a proxy that can hang.
+"""The test harness: a cluster, subprocesses that can be killed or paused, and a proxy that can hang.
 
-PHONOND_NODES has the addresses of a cluster, with spaces between them. Without it, the tests start one by the program
-PHONOND, by default bin/phonond of the checkout.
+PHONOND_NODES holds the space-separated addresses of a cluster. If it is unset, the tests start one with the binary in
+PHONOND, by default bin/phonond in the checkout.
 """
 
 import atexit
@@ -25,12 +25,12 @@ HERE = Path(__file__).parent
 PACKAGE = HERE.parent
 CHECKOUT = PACKAGE.parent.parent
 
-# How long a test waits for what has to happen, in seconds. Machines may be busy.
+# How long a test waits for an expected event, in seconds. It is generous because machines may be busy.
 PATIENCE = 120
 
 
 def until(condition, what="what was waited for"):
-    """Waits for a condition, and returns what it returned."""
+    """Polls condition until it returns a true value, and returns that value."""
     end = time.monotonic() + PATIENCE
     while time.monotonic() < end:
         value = condition()
@@ -62,7 +62,7 @@ def nodes():
 
 
 def _free_ports():
-    """Returns the first port for a cluster of two nodes."""
+    """Returns a free base port for a two-node cluster."""
     while True:
         port = random.randrange(20000, 30000)
         try:
@@ -76,7 +76,7 @@ def _free_ports():
 
 
 class Case(unittest.TestCase):
-    """A test with a client, and names that no other test uses."""
+    """A test case with a client and a unique key prefix."""
 
     def setUp(self):
         phonond.configure(nodes())
@@ -96,7 +96,7 @@ class Case(unittest.TestCase):
 
 
 class Program:
-    """A Python program of the directory programs, which prints lines."""
+    """A subprocess that runs a script from the programs directory and communicates by lines."""
 
     def __init__(self, name, *args):
         path = os.pathsep.join([str(PACKAGE), *sys.path])
@@ -113,7 +113,7 @@ class Program:
         self._lines.put(None)
 
     def line(self):
-        """Returns the next line that the program prints, None at its end."""
+        """Returns the next line of output, or None at EOF."""
         return self._lines.get(timeout=PATIENCE)
 
     def says(self, want):
@@ -142,7 +142,7 @@ class Program:
 
 
 class Proxy:
-    """Leads to a node, and can hang: then it accepts connections, and answers nothing."""
+    """A TCP proxy to a node. While it hangs, it accepts connections but forwards nothing."""
 
     def __init__(self, node):
         host, port = node.rsplit(":", 1)

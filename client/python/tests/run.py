@@ -19,7 +19,7 @@ if arguments[:1] == ["-only"]:
 if arguments:
     os.environ["PHONOND_NODES"] = " ".join(arguments)
 for name in "phonond", "asyncio":
-    logging.getLogger(name).setLevel(logging.CRITICAL)  # the tests do what they warn of
+    logging.getLogger(name).setLevel(logging.CRITICAL)  # the tests provoke warnings on purpose
 
 
 class Result(unittest.TextTestResult):

@@ -1,4 +1,4 @@
-"""The form for event loops."""
+"""Tests of the asyncio API."""
 
 import asyncio
 import time
@@ -44,7 +44,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
             async with self.p.lock(self.name) as lock:
                 self.client.execute("LOCK.FORCE", self.name, lock.token)
                 await asyncio.sleep(60)
-        await asyncio.sleep(0)  # the task is not cancelled any more
+        await asyncio.sleep(0)  # raises if a cancellation is still pending
         with self.assertRaises(phonond.LostError):
             async with self.p.lock(self.name, ttl=0.3):
                 await asyncio.sleep(60)
@@ -67,7 +67,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         for _ in range(5):
             task = asyncio.create_task(self.p.lock(self.name).acquire())
             await asyncio.sleep(0)
-            time.sleep(0.1)  # the thread has the lock, and the loop does not know it
+            time.sleep(0.1)  # the thread acquires the lock while the loop is blocked
             task.cancel()
             with self.assertRaises(asyncio.CancelledError):
                 await task

@@ -1,4 +1,4 @@
-"""No update is lost silently: errors, the end of a process, bad input, and records that others have left."""
+"""Tests that no update is lost silently after errors, process exit, bad input or a takeover."""
 
 import datetime
 import enum
@@ -18,7 +18,7 @@ from .harness import PATIENCE, until
 Point = namedtuple("Point", "x y")
 Color = enum.Enum("Color", "RED")
 
-# Values that both encodings keep.
+# Values that both JSON and pickle preserve.
 VALUES = [
     Counter(a=1), OrderedDict(b=1, a=2), defaultdict(int, a=1), defaultdict(list), Decimal("1.10"), b"x\xff", b"", "Ã©",
     {1: 2, "1": 3, (1, None): 4}, [(1, [2])], {1}, frozenset({b"a"}), deque([1], 3), bytearray(b"\xff"), 1j, 1e100,
@@ -28,7 +28,7 @@ VALUES = [
 
 
 def app(module: str, fails: bool, stored: List[Any]) -> Any:
-    """Returns the class UserUpdate of a program."""
+    """Returns a UserUpdate class that appears to be defined in the given module."""
     class UserUpdate(Events):
         __module__ = module
 
@@ -143,7 +143,7 @@ class CacheTest(EventsCase):
             billing.close()
             looks: List[Any] = []
             ads.on_completion(marker, looks.append)
-            for n in 1, 2:  # the second look has begun after the first has ended
+            for n in 1, 2:  # the second poll proves that the first one has finished
                 with self.process() as other:
                     other.reference(marker)
                 until(lambda: len(looks) == n, "a look for completions")

@@ -1,4 +1,4 @@
-"""Updates with unusual input, unusual options, or at the moment when their process closes."""
+"""Tests of updates with unusual input or options, or racing with Process.close."""
 
 import asyncio
 import threading

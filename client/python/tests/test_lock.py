@@ -1,4 +1,4 @@
-"""Locks and semaphores."""
+"""Tests of locks, semaphores and elections."""
 
 import signal
 import threading
@@ -157,7 +157,7 @@ class LockTest(Case):
         proxy.hang()
         with process.lock(self.name):
             pass
-        proxy.go_on()  # the node gets the first request now
+        proxy.go_on()  # the node receives the first request late
         time.sleep(1)
         with self.process().lock(self.name, blocking_timeout=30):
             pass

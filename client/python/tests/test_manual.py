@@ -1,4 +1,4 @@
-"""The examples of phonon's manual, each with ten processes, of which three are killed."""
+"""Runs each example of phonon's manual in ten processes, and kills three of them."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from .harness import Case, until
 
 PROCESSES, KILLED = 10, 3
 
-# How many events each process has. PHONOND_EVENTS=1000 makes the tests last for minutes.
+# Events per process. PHONOND_EVENTS=1000 makes the tests take minutes.
 EVENTS = int(os.environ.get("PHONOND_EVENTS", 12))
 
 
@@ -34,9 +34,9 @@ class ManualTest(Case):
         return programs
 
     def kill(self, programs, lines=0):
-        """Kills programs while they work, each after some lines of output.
+        """Kills KILLED programs mid-run, each after a random number of output lines.
 
-        It returns the lines of each program until its end, or until it is done.
+        Returns each program's output up to its exit or its "done" line.
         """
         said = []
         for program in programs[:KILLED]:
@@ -49,7 +49,7 @@ class ManualTest(Case):
         return said
 
     def settled(self, *resources):
-        """Waits until nobody has a reference to the resources, and no completion is left or being executed."""
+        """Waits until the resources have no references and no pending or running completions."""
         def done(resource):
             info = self.client.execute("REF.INFO", resource)
             return info is None or not mapping(info)["count"] and not mapping(info)["completions"]

@@ -1,4 +1,4 @@
-"""Updates are merged exactly once, whatever happens to replies, sessions and the calling thread."""
+"""Tests that updates are merged exactly once despite lost replies, expired sessions and interrupts."""
 
 import itertools
 import signal
@@ -132,7 +132,7 @@ class MergeTest(EventsCase):
         self.assertEqual(self.stored(), {"n": 2})
 
     def interrupted_everywhere(self, process: Any, handler: Any, kind: Any = Events, early: bool = False) -> None:
-        """Evicts, combines and flushes with one interrupt in each run, until no place is left."""
+        """Runs an evict, merge and flush workload repeatedly, interrupting it at each place in turn."""
         other = self.process()
         interrupter = Interrupter(lambda: handler(cache))
         while True:
@@ -148,7 +148,7 @@ class MergeTest(EventsCase):
             with suppress(KeyboardInterrupt):
                 interrupter.run(work)
             cache.expire_all()
-            if early:  # the program may have lost an object that has a reference
+            if early:  # an interrupt may have discarded an update that holds a reference
                 process._outbox.drain(set())
             theirs.end_session()
             stored = self.stored()
@@ -198,7 +198,7 @@ class MergeTest(EventsCase):
             for i in range(count):
                 first.set(i, self.event(one, kind=kind, _id=i))
                 second.set(i, self.event(two, kind=kind, _id=i))
-            for flush in first.expire_all, two.close:  # for the second one, every record has a payload
+            for flush in first.expire_all, two.close:  # in the second flush, every record has a payload
                 with round_trips() as sent:
                     flush()
                 self.assertLessEqual(len(sent), count / 100)

@@ -1,4 +1,4 @@
-"""Addresses, and the order in which nodes are asked. These tests need no cluster."""
+"""Tests of address parsing and failover order. They need no cluster."""
 
 import unittest
 

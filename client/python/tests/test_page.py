@@ -1,4 +1,4 @@
-"""The code of docs/python.md."""
+"""Runs the code examples in docs/python.md."""
 
 import ast
 import asyncio

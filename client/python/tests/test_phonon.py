@@ -1,4 +1,4 @@
-"""Programs written for phonon run after a change of the import."""
+"""Tests that code written for phonon runs after changing only the import."""
 
 import json
 import pickle

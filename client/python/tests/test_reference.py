@@ -1,4 +1,4 @@
-"""References and completions."""
+"""Tests of references and completions."""
 
 import uuid
 
@@ -33,7 +33,7 @@ class ReferenceTest(EventsCase):
         dies.reference(self.name)
         done = []
         self.process(ttl=1).on_completion(self.name, done.append)
-        dies.close()  # the cluster does the same when it hears no more from a process
+        dies.close()  # has the same effect as a session expiry
         until(lambda: done, "the completion")
 
     def test_a_payload_waits_for_somebody_who_wants_it(self):

@@ -1,4 +1,4 @@
-"""What happens to a session, and to what it holds, when processes and nodes fail."""
+"""Tests of sessions and their locks when processes and nodes fail."""
 
 import gc
 import os
@@ -72,7 +72,7 @@ class SessionTest(Case):
         self.assertEqual(os.read(reader, 1000), b"[True, True, False, 1]")
         os.close(reader)
         os.close(writer)
-        time.sleep(2.5)  # the parent renews its session
+        time.sleep(2.5)  # longer than the TTL: the parent must keep renewing its session
         self.assertFalse(lock.lost)
         self.assertEqual(reference.count(), 1)
         lock.release()

@@ -1,4 +1,4 @@
-"""Types and style, by Debian's programs."""
+"""Runs Debian's mypy and flake8."""
 
 import subprocess
 import unittest

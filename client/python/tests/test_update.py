@@ -1,4 +1,4 @@
-"""Updates and models, with payloads of several kinds."""
+"""Tests of updates and models with JSON and pickle payloads."""
 
 import os
 import pickle
@@ -11,7 +11,7 @@ from phonond.fields import ListAppend, SetAppend, Sum, WindowedList
 
 from .harness import Case, until
 
-# What a client of phonon on Python 2 has stored: an update of the class U with doc {'a': 1, 'b': 2}.
+# A record written by a Python 2 phonon client: an update of class U with doc {'a': 1, 'b': 2}.
 OLD = (b"ccopy_reg\n_reconstructor\np0\n(c__main__\nU\np1\nc__builtin__\nobject\np2\nNtp3\nRp4\n(dp5\nS'doc'\np8\n"
        b"(dp9\nS'a'\np10\nI1\nsS'b'\np11\nI2\nssS'collection'\np14\nS'caf\\xc3\\xa9'\np15\nsS'spec'\np17\nNsb.")
 

@@ -1,4 +1,4 @@
-"""Forks under gevent while it holds a lock, and says whether the lock is still there. Argument: the key."""
+"""Forks under gevent while holding a lock, and prints whether the lock survived. Argument: the key."""
 
 from gevent import monkey
 monkey.patch_all()
@@ -13,10 +13,10 @@ phonond.configure(os.environ["PHONOND_NODES"].split())
 process = phonond.Process(ttl=3)
 lock = process.lock(sys.argv[1])
 lock.acquire()
-time.sleep(0.2)  # the greenlet that renews the session connects
+time.sleep(0.2)  # let the keepalive greenlet connect
 child = os.fork()
 if child == 0:
-    time.sleep(1.5)  # its copy in the child runs for longer than between two renewals
+    time.sleep(1.5)  # let the child's copy of that greenlet run for more than one keepalive interval
     os._exit(0)
 os.waitpid(child, 0)
 print("exists", process.client.execute("EXISTS", sys.argv[1]), "lost", lock.lost)

@@ -1,4 +1,4 @@
-"""Holds a lock, and says for each line of input whether it still has it. Arguments: the key, and the time to live."""
+"""Holds a lock, and prints whether it is still held for each line of input. Arguments: the key and the TTL."""
 
 import os
 import sys

@@ -1,7 +1,7 @@
-"""Takes and drops references on command, and says when it was the last: see scripts/lab/compat/clients/references.go.
+"""Acquires and releases references on command, for scripts/lab/compat/clients/references.go.
 
-Arguments: the resource, and the nodes. For "take" it says "has"; for "drop", "dropped". It says "last GENERATION" for
-each generation that it ends, also for one whose last process has died.
+Arguments: the resource and the nodes. It replies "has" to "take" and "dropped" to "drop". It prints "last GENERATION"
+for each generation that it completes, including one whose last process has died.
 """
 
 import sys

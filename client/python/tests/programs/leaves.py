@@ -1,4 +1,4 @@
-"""Ends without a word while it holds a lock. Argument: the key."""
+"""Exits without releasing its lock. Argument: the key."""
 
 import os
 import sys

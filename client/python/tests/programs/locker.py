@@ -1,6 +1,6 @@
-"""For each line of input, takes the lock, then gives it back: see scripts/lab/compat/clients/hung.go.
+"""Alternately acquires and releases a lock, one step per line of input, for scripts/lab/compat/clients/hung.go.
 
-Arguments: the key, and the nodes with commas between them. The first one is used as long as it answers.
+Arguments: the key and the comma-separated nodes. The first node is used as long as it responds.
 """
 
 import sys

@@ -1,7 +1,7 @@
-"""phonond works here as phonon does in the first example of its manual: whoever is the last to use a record writes it.
+"""The first example of phonon's manual, run with phonond: the last user of a record writes it.
 
-The example is in the syntax of Python 3, and each service drops its reference when it has updated the record.
-Arguments: the resource, and the directory in which records are written.
+It is ported to Python 3, and each service releases its reference after updating the record. Arguments: the resource and
+the output directory.
 """
 
 import json
@@ -53,6 +53,6 @@ t2.start()
 t1.join()
 t2.join()
 print("done")
-sys.stdin.readline()  # records of processes that were killed are written meanwhile
+sys.stdin.readline()  # meanwhile, write the records of killed processes
 p1.stop()
 p2.stop()

@@ -1,7 +1,6 @@
-"""The second example of phonon's manual, with the import of phonond: a cache of updates for users.
+"""The second example of phonon's manual, run with phonond: a cache of user updates.
 
-Arguments: the collection, the directory in which records are written, and how many updates there are for each user.
-It says "sent N" after it has merged N updates into the records.
+Arguments: the collection, the output directory, and the number of updates per user.
 """
 
 import os

@@ -1,7 +1,7 @@
-"""The third example of phonon's manual, with the import of phonond: clicks and impressions of widgets in a database.
+"""The third example of phonon's manual, run with phonond: widget clicks and impressions in a database.
 
-Each update is merged at once, by init_cache, so that nothing is lost when a process is killed. Arguments: the
-collection, the database, and the number of events. It says "sent N" for each event that is merged.
+init_cache merges each update immediately, so nothing is lost when a process is killed. Arguments: the collection, the
+database, and the number of events. It prints "sends" before each merge and "sent" after it.
 """
 
 import os
