@@ -1,4 +1,4 @@
-"""phonond coordinates programs that run on many machines: locks, references, and updates that are merged.
+"""The Python client for phonond: distributed locks, reference counting, and updates that are merged exactly once.
 
     import phonond
 

@@ -27,17 +27,17 @@ logger = logging.getLogger("phonond")
 class Reference:
     """A reference to a resource. Create it with Process.reference, and acquire it with async with or await."""
 
-    def __init__(self, make: Callable[[], reference.Reference]) -> None:
-        self._make = make
-        self._of: Optional[reference.Reference] = None
+    def __init__(self, factory: Callable[[], reference.Reference]) -> None:
+        self._factory = factory
+        self._sync: Optional[reference.Reference] = None
 
     def __await__(self) -> Any:
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> "Reference":
-        if self._of is None:
-            got: reference.Reference = await call(self._make, undo=lambda late: late.release())
-            self._of = got
+        if self._sync is None:
+            got: reference.Reference = await call(self._factory, undo=lambda late: late.release())
+            self._sync = got
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -45,9 +45,9 @@ class Reference:
 
     @property
     def _reference(self) -> reference.Reference:
-        if self._of is None:
-            raise LostError("the reference was not acquired: it needs async with, or await")
-        return self._of
+        if self._sync is None:
+            raise LostError("the reference is not acquired: use async with, or await it")
+        return self._sync
 
     @property
     def generation(self) -> int:
@@ -116,88 +116,88 @@ class LruCache:
     """The asyncio version of phonond.LruCache. A call runs to completion even if its task is cancelled."""
 
     def __init__(self, max_entries: int = 10000, **options: Any) -> None:
-        self._of = cache.LruCache(max_entries, **options)
+        self._sync = cache.LruCache(max_entries, **options)
 
     def __len__(self) -> int:
-        return len(self._of)
+        return len(self._sync)
 
     def __contains__(self, key: Any) -> bool:
-        return key in self._of
+        return key in self._sync
 
     size = __len__
 
     @property
     def max_entries(self) -> int:
-        return self._of.max_entries
+        return self._sync.max_entries
 
     @max_entries.setter
     def max_entries(self, count: int) -> None:
-        self._of.max_entries = count
+        self._sync.max_entries = count
 
     def get(self, key: Any) -> Update:
-        return self._of.get(key)
+        return self._sync.get(key)
 
     def items(self) -> List[Tuple[Any, Update]]:
-        return self._of.items()
+        return self._sync.items()
 
     def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
-        return self._of.unknown(clear)
+        return self._sync.unknown(clear)
 
     def get_last_failed(self) -> Optional[Update]:
-        return self._of.get_last_failed()
+        return self._sync.get_last_failed()
 
     async def set(self, key: Any, val: Update) -> Optional[bool]:
         val._process._session.loop = asyncio.get_running_loop()
-        return await call(self._of.set, key, val, adds_updates=True)
+        return await call(self._sync.set, key, val, adds_updates=True)
 
     async def pop(self, key: Any) -> Update:
-        return await call(self._of.pop, key)
+        return await call(self._sync.pop, key)
 
     async def expire(self, key: Any) -> None:
-        await after_detached(self._of.expire, key)
+        await after_detached(self._sync.expire, key)
 
     async def expire_oldest(self) -> None:
-        await call(self._of.expire_oldest)
+        await call(self._sync.expire_oldest)
 
     async def expire_all(self) -> None:
-        await after_detached(self._of.expire_all)
+        await after_detached(self._sync.expire_all)
 
     async def purge(self) -> None:
-        await call(self._of.purge)
+        await call(self._sync.purge)
 
 
 class Election:
     """A leader election. Create it with Process.election."""
 
-    def __init__(self, make: Callable[[], Lock], of: election.Election) -> None:
-        self._make = make
-        self._of = of
+    def __init__(self, factory: Callable[[], Lock], sync: election.Election) -> None:
+        self._factory = factory
+        self._sync = sync
 
     async def campaign(self, lead: Callable[[Lock], Any]) -> None:
         """Waits until this process is the leader, then awaits lead. If leadership is lost, cancels lead and campaigns
         again."""
         while True:
-            leadership, leads = self._make(), False
+            leadership, unrelated = self._factory(), False
             try:
                 async with leadership:
                     try:
                         await lead(leadership)
                     except LostError:
-                        leads = not leadership.lost  # the error is about some other lock or reference
+                        unrelated = not leadership.lost  # the error is about some other lock or reference
                         raise
                 return
             except LostError:
-                if leads:
+                if unrelated:
                     raise
             except (NotAppliedError, UnknownOutcomeError) as error:
                 if leadership.entered:
                     raise
-                logger.warning("waiting for the election again: %s", error)
+                logger.warning("campaign failed, retrying: %s", error)
                 await asyncio.sleep(LONGEST_PAUSE)
 
     async def leader(self) -> Optional[str]:
         """Returns the leader's value, or None if there is no leader."""
-        return await call(self._of.leader)
+        return await call(self._sync.leader)
 
 
 class Process:

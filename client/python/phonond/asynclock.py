@@ -31,8 +31,8 @@ class Holder:
     If the grant is lost, the task inside async with is cancelled, and async with raises LostError.
     """
 
-    def __init__(self, of: lock.Holder) -> None:
-        self._of = of
+    def __init__(self, sync: lock.Holder) -> None:
+        self._sync = sync
         self._grants: Dict[Any, _Held] = {}
         self.entered = False  # whether acquire has ever succeeded
 
@@ -40,7 +40,7 @@ class Holder:
         """Acquires the lock or permits, and returns whether it succeeded: see phonond.Lock.acquire."""
         cancelled = threading.Event()
         try:
-            got = await call(self._of.get, blocking, blocking_timeout, cancelled, undo=_release)
+            got = await call(self._sync.get, blocking, blocking_timeout, cancelled, undo=_release)
         except asyncio.CancelledError:
             cancelled.set()  # the thread releases a grant that arrives late
             raise
@@ -64,7 +64,7 @@ class Holder:
         return held
 
     def _missing(self) -> LostError:
-        return LostError(f"{self._of.key} is not held")
+        return LostError(f"{self._sync.key} is not held")
 
     def _latest(self) -> "_Held":
         held = self._grants.get(_task()) or next(reversed(list(self._grants.values())), None)
@@ -99,7 +99,7 @@ class Holder:
 
     @property
     def key(self) -> str:
-        return self._of.key
+        return self._sync.key
 
     async def renew(self, ttl: float) -> None:
         """Resets the grant's TTL, in seconds from now."""
@@ -107,7 +107,7 @@ class Holder:
 
     async def __aenter__(self: H) -> H:
         if not await self.acquire():
-            raise self._of.refused()
+            raise self._sync.refused()
         self._latest().guard()
         return self
 
@@ -141,13 +141,13 @@ class _Held:
 
         def notify() -> None:
             try:
-                loop.call_soon_threadsafe(self._look)
+                loop.call_soon_threadsafe(self._check)
             except RuntimeError:
                 pass  # the loop is closed
         self.grant.notify = notify
-        self._look()
+        self._check()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         """Cancels the task if the grant is lost. If the grant has a TTL, schedules another check at its expiry."""
         if self._task is None or self.cancelled:
             return
@@ -159,7 +159,7 @@ class _Held:
         if left is not None:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = asyncio.get_running_loop().call_later(left + 0.001, self._look)
+            self._timer = asyncio.get_running_loop().call_later(left + 0.001, self._check)
 
     def unguard(self) -> bool:
         """Stops watching the grant, and returns whether its loss was the only reason the task was cancelled."""
@@ -174,7 +174,7 @@ class _Held:
 class Lock(Holder):
     """A distributed lock. Create it with Process.lock."""
 
-    _of: lock.Lock
+    _sync: lock.Lock
 
     @property
     def name(self) -> str:
@@ -187,7 +187,7 @@ class Lock(Holder):
 
     async def locked(self) -> bool:
         """Returns whether any client holds the lock."""
-        return await call(self._of.locked)
+        return await call(self._sync.locked)
 
     def owned(self) -> bool:
         """Whether this task holds the lock."""

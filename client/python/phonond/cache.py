@@ -21,7 +21,7 @@ __all__ = ["CacheError", "LruCache"]
 logger = logging.getLogger("phonond")
 
 # A full cache evicts this fraction of its entries (at least one) in a single pipeline.
-EVICTED = 0.01
+EVICTION_FRACTION = 0.01
 
 # Bounds of the interval between scans for expired updates, in seconds.
 SHORTEST_INTERVAL, LONGEST_INTERVAL = 0.01, 5.0
@@ -103,7 +103,7 @@ class LruCache:
                 if entry.outcome is None:
                     outbox.raise_first(failures)
             elif not backoff.sleep():
-                raise PhononError(f"another thread keeps working on {key!r}: the update was not taken")
+                raise PhononError(f"update rejected: timed out waiting for another thread to release {key!r}")
         own = val._delivery
         if own is not None and own is not entry and own.cache is None and own.outcome is None:
             own.withdraw()
@@ -141,7 +141,7 @@ class LruCache:
                 self._remove(delivery)
                 delivery.cache = None
                 raise
-        self._expire_in_time(val)
+        self._schedule_expiry(val)
         return True
 
     def _combine(self, entry: Delivery, val: Update) -> bool:
@@ -161,21 +161,21 @@ class LruCache:
             if entry.update is not val:
                 entry.outbox.session.call(entry.update.refresh, val)
                 val._carrier = entry
-        self._expire_in_time(entry.update)
+        self._schedule_expiry(entry.update)
         return True
 
     def _touch(self, entry: Delivery) -> None:
         entry.update._touched = now()
-        self._demote(entry)
+        self._mark_recent(entry)
 
-    def _demote(self, entry: Delivery) -> None:
+    def _mark_recent(self, entry: Delivery) -> None:
         """Marks an entry as most recently used."""
         with self._mu:
             if self._entries.get(entry.key) is entry:
                 self._entries.move_to_end(entry.key)
 
     def _evict(self) -> None:
-        count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTED))
+        count = len(self._entries) - self.max_entries + max(1, int(self.max_entries * EVICTION_FRACTION))
         with self._mu:
             oldest = list(islice(self._entries.values(), min(max(count, 1), merging.BATCH)))
         if len(self._entries) > self.max_entries:  # some evictions failed: do not retry them for every new key
@@ -184,7 +184,7 @@ class LruCache:
             if entry.outcome is None:
                 if isinstance(error, PhononError) and not isinstance(error, (EncodingError, TooLargeError)):
                     raise error  # the cache is full and the cluster is not accepting updates
-                self._demote(entry)
+                self._mark_recent(entry)
 
     def _remove(self, delivery: Delivery) -> None:
         with self._mu:
@@ -295,7 +295,7 @@ class LruCache:
         """Returns the last update whose flush raised an exception."""
         return self._failed
 
-    def _expire_in_time(self, update: Update) -> None:
+    def _schedule_expiry(self, update: Update) -> None:
         """Starts the expiry thread if needed. It runs until the cache has nothing left to flush."""
         with self._mu:
             self._interval = max(min(self._interval, update.soft_session / 4, update.hard_session / 4),
@@ -320,5 +320,5 @@ class LruCache:
             try:
                 self._flush([each for each in entries if each.retry_at <= now() and each.update.is_expired()], False)
             except Exception:
-                logger.exception("did not expire updates")
+                logger.exception("failed to flush expired updates")
             last = now()

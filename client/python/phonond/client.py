@@ -22,13 +22,13 @@ from .nodes import DEFAULT_PORT, Address, Nodes
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
 # Maximum number of idle connections in the pool.
-SPARE_CONNECTIONS = 10
+MAX_IDLE_CONNECTIONS = 10
 
 # Every node accepts arguments of this size, in bytes.
 SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 
-def _takes(kind: Any, option: str) -> bool:
+def _accepts_option(kind: Any, option: str) -> bool:
     """Whether the constructor of a class or of one of its bases accepts an option."""
     return any(option in inspect.signature(each.__init__).parameters for each in kind.__mro__)
 
@@ -55,7 +55,7 @@ class Client:
             hosts = [hosts]
         self._nodes = Nodes(hosts if isinstance(hosts, Mapping) else {"": hosts}, region, port)
         if min(connect_timeout, reply_timeout, timeout) <= 0:
-            raise ConfigError("a time limit has to be positive")
+            raise ConfigError("timeouts must be positive")
         self.timeout = timeout
         self.patience = reply_timeout
         self._class = SSLConnection if ssl else Connection
@@ -63,7 +63,7 @@ class Client:
             "db": db, "socket_connect_timeout": connect_timeout, "socket_timeout": connect_timeout,
             "socket_keepalive": True, "retry": Retry(NoBackoff(), 0), **options,
         }
-        if _takes(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
+        if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
             self._options["protocol"] = 2
         try:
             self._class(**self._options)  # validates the options without connecting
@@ -73,7 +73,7 @@ class Client:
         self._accepted_size = SMALLEST_ARGUMENT_LIMIT
         self._commands: Optional[Commands] = None
         self._mu = threading.RLock()
-        self._spare: List[Link] = []
+        self._idle: List[Link] = []
         self._closed = False
         forks.watch(self)
 
@@ -101,8 +101,8 @@ class Client:
         """Closes the connections. Close every Process that uses the client first."""
         with self._mu:
             self._closed = True
-            spare, self._spare = self._spare, []
-        for link in spare:
+            idle, self._idle = self._idle, []
+        for link in idle:
             link.close()
         if self._commands is not None:
             self._commands.connection_pool.disconnect()
@@ -110,8 +110,8 @@ class Client:
     def _forked(self) -> None:
         self._mu = threading.RLock()
         self._nodes._forked()
-        spare, self._spare = self._spare, []
-        for link in spare:
+        idle, self._idle = self._idle, []
+        for link in idle:
             link.close()  # closes only the child's copy of the socket
 
     def execute(self, *args: Any) -> Any:
@@ -203,11 +203,11 @@ class Client:
     @contextmanager
     def link(self, within: Optional[float] = None) -> Iterator[Link]:
         """Borrows a pooled connection, for commands that must share one."""
-        link = self._take() or self.connect(within)
+        link = self._get_idle() or self.connect(within)
         try:
             yield link
         except redis.ResponseError:
-            self._give(link)
+            self._put_idle(link)
             raise
         except BaseException as error:
             link.close()
@@ -215,7 +215,7 @@ class Client:
                 self.leave(link.address)
             raise
         else:
-            self._give(link)
+            self._put_idle(link)
 
     def connect(self, within: Optional[float] = None, each: Optional[float] = None) -> Link:
         """Connects to the first node that responds. within is the total timeout, each the timeout per node."""
@@ -248,24 +248,24 @@ class Client:
             return Link(address, connection, self.patience)
         raise NotAppliedError("no node answered: " + "; ".join(failures)) from cause
 
-    def _take(self) -> Optional[Link]:
+    def _get_idle(self) -> Optional[Link]:
         while True:
             with self._mu:
                 if self._closed:
                     raise ClosedError("the client is closed")
-                if not self._spare:
+                if not self._idle:
                     return None
-                link = self._spare.pop()
-            if link.fresh():
+                link = self._idle.pop()
+            if link.reusable():
                 return link
             link.close()
 
-    def _give(self, link: Link) -> None:
+    def _put_idle(self, link: Link) -> None:
         if link.closed:
             return self.leave(link.address)
         with self._mu:
-            if not self._closed and len(self._spare) < SPARE_CONNECTIONS:
-                self._spare.append(link)
+            if not self._closed and len(self._idle) < MAX_IDLE_CONNECTIONS:
+                self._idle.append(link)
                 return
         link.close()
 
@@ -273,7 +273,7 @@ class Client:
         """Marks a node as failed, and closes the idle connections to it."""
         self._nodes.failed(address)
         with self._mu:
-            left = [link for link in self._spare if link.address == address]
-            self._spare = [link for link in self._spare if link.address != address]
+            left = [link for link in self._idle if link.address == address]
+            self._idle = [link for link in self._idle if link.address != address]
         for link in left:
             link.close()

@@ -126,7 +126,7 @@ def _elect(session: Session, jobs: List[Job]) -> None:
         elif replies.text(waiting[0]["executor"]) not in ("", job.owner):
             job.finished = job.generation in (None, waiting[0]["generation"])  # else wait for the older one
         elif job.choose(*next(iter(known.items()))) is None:
-            _decline(job, "a completion of another type comes first")
+            _decline(job, "an older completion of another type is pending")
         else:
             kinds[job] = known
     if not kinds:
@@ -145,7 +145,7 @@ def _elect(session: Session, jobs: List[Job]) -> None:
 
 
 def _decline(job: Job, reason: object) -> None:
-    logger.info("left the completion of %s to other processes: %s", job.resource, reason)
+    logger.info("leaving the completion of %s to other processes: %s", job.resource, reason)
     job.finished = True
 
 
@@ -155,7 +155,7 @@ def _execute(session: Session, job: Job) -> None:
     if job.executed == done.generation:
         return
     if complete is None:
-        return _decline(job, "it is of another type")
+        return _decline(job, "it has a different record type")
     try:
         job.executing = True
         result = complete(done)

@@ -35,7 +35,7 @@ def client(**options: Any) -> Client:
     """Returns a new client if options are given, else the default client, which is localhost unless configured."""
     if options:
         if connection is not None and "host" not in options and "port" not in options:
-            raise ConfigError(f"give {', '.join(options)} to phonond.configure, or name a host as well")
+            raise ConfigError(f"pass {', '.join(options)} to phonond.configure, or also pass a host")
         options.setdefault("db", PHONON_DB)
         return Client(options.pop("host", "localhost"), **options)
     return connection or configure("localhost")

@@ -32,7 +32,7 @@ def resolve(result: Any, loop: Loop) -> None:
     future = asyncio.run_coroutine_threadsafe(_await(result), loop)
     while not concurrent.futures.wait([future], 0.1).done:
         if not loop.is_running() and future.cancel():
-            raise RuntimeError("the event loop stopped before the coroutine ended")
+            raise RuntimeError("the event loop stopped before the coroutine finished")
     future.result()
 
 

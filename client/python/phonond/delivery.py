@@ -53,7 +53,7 @@ class Delivery:
 
     def check_process(self) -> None:
         if self.pid != os.getpid():
-            raise LostError(f"{self.update.resource_id} belongs to the process from which this one was forked")
+            raise LostError(f"{self.update.resource_id} belongs to the parent process and cannot be used after fork")
 
     def prepare(self) -> Reference:
         """Returns the reference, creating it if needed, without acquiring it."""

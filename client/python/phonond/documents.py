@@ -95,7 +95,7 @@ def _flattened(value: Any) -> Any:
     if isinstance(value, dict):
         flat = _refilled(value, {_key(key): _flattened(each) for key, each in value.items()})
         if len(flat) < len(value):
-            raise EncodingError("two keys are the same as strings, which the record of an older client needs")
+            raise EncodingError("two keys collide when converted to strings for an older client's record")
         return flat
     return [_flattened(each) for each in value] if isinstance(value, (list, tuple)) else value
 
@@ -168,7 +168,7 @@ def _tagged(value: Any) -> Any:
         return ["class", *_path(value)]
     if isinstance(value, (str, int, float)):  # such as numpy.float64: the value stays equal
         return value
-    raise EncodingError(f"it has a {name}" + (" with a factory of the program" if kind is defaultdict else ""))
+    raise EncodingError(f"it contains a {name}" + (" with a custom factory" if kind is defaultdict else ""))
 
 
 def _pairs(mapping: Dict[Any, Any]) -> List[Any]:

@@ -33,7 +33,7 @@ class Election:
             try:
                 lock.acquire()
             except (NotAppliedError, UnknownOutcomeError) as error:
-                logger.warning("waiting for the election of %s again: %s", self._name, error)
+                logger.warning("campaign for %s failed, retrying: %s", self._name, error)
                 time.sleep(LONGEST_PAUSE)
                 continue
             try:

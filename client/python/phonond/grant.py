@@ -12,7 +12,7 @@ from .session import Session
 
 # A waiter repeats its request at this interval, in seconds, under the same owner name, which keeps its place in the
 # queue. Short waits let it notice promptly that the caller has cancelled or that its node hangs.
-STEP = 2.0
+WAIT_STEP = 2.0
 
 
 def name_of(key: Any) -> str:
@@ -20,7 +20,7 @@ def name_of(key: Any) -> str:
     if isinstance(key, bytes):
         return key.decode()
     if not isinstance(key, str):
-        raise TypeError(f"a key has to be text, and {key!r} is not")
+        raise TypeError(f"key must be str or bytes, not {key!r}")
     return key
 
 
@@ -53,7 +53,7 @@ class Grant(Held):
 
     def error(self) -> Optional[PhononError]:
         if self._until is not None and now() >= self._until:
-            self.lose(LostError(f"the time of {self.keys[0]} is over"))
+            self.lose(LostError(f"{self.keys[0]} has expired"))
         return super().error()
 
     def left(self) -> Optional[float]:
@@ -66,7 +66,7 @@ class Grant(Held):
         sent = now()
         for key in self.keys:
             if self._session.client.persist(self._kind + ".RENEW", key, self.token, milliseconds(ttl)) == 0:
-                self.lose(LostError(f"{key} was taken away, or its time is over"))
+                self.lose(LostError(f"{key} was revoked or has expired"))
         self.check()
         self.limit(ttl, sent)
 
@@ -79,7 +79,7 @@ class Grant(Held):
         """Releases the grant. If it was already lost, raises the reason."""
         if not self._session.drop(self):
             self._session.forget(self.owner)
-            raise self.error() or LostError(f"{self.keys[0]} was released before")
+            raise self.error() or LostError(f"{self.keys[0]} was already released")
         error = self.error()
         self.lose(LostError(f"{self.keys[0]} was released"))
         if error is not None:
@@ -90,12 +90,12 @@ class Grant(Held):
             reply, sent = self._session.client.attempts(
                 self._kind + ".RELEASE", self.keys[0], self.token, *self.keys[1:])
         except BaseException:
-            self._session.unsure()  # the session releases it as soon as the cluster answers
+            self._session.check_orphans()  # the session releases it as soon as the cluster answers
             raise
         finally:
             self._session.forget(self.owner)
         if reply is None and sent == 1:  # after a retry, nil may mean that an earlier attempt released it
-            raise LostError(f"{self.keys[0]} was taken away")
+            raise LostError(f"{self.keys[0]} was revoked")
 
 
 def acquire(
@@ -113,7 +113,7 @@ def acquire(
         """Returns the timeout of a request including retries. It always allows for one full attempt."""
         return None if end is None else min(max(end - now(), session.client.patience), session.client.timeout)
 
-    def ask(lease: Lease) -> Optional[List[int]]:
+    def request(lease: Lease) -> Optional[List[int]]:
         nonlocal sent
         command = claim.command(owner, lease)
         step = 0.0  # the first request does not block, so that its send time bounds the grant's start
@@ -123,11 +123,11 @@ def acquire(
             reply = session.persist(*command, *options, waits=step, within=within())
             if reply is not None:
                 return replies.numbers(reply)
-            step = STEP if end is None else min(STEP, end - now())
+            step = WAIT_STEP if end is None else min(WAIT_STEP, end - now())
             if step <= 0 or cancelled is not None and cancelled.is_set() or lease.error() is not None:
                 return None
 
-    reply, lease = session.hold(owner, ask, within())
+    reply, lease = session.hold(owner, request, within())
     if reply is None:
         session.forget(owner)
         return None

@@ -44,7 +44,7 @@ class Lease:
         before it uses a lock.
         """
         if self._error is None and now() >= self._until:
-            self.end(SessionLostError(f"no node has confirmed the session for {self.ttl:g} s"))
+            self.end(SessionLostError(f"session expired: no keepalive succeeded for {self.ttl:g} s"))
         return self._error
 
     def end(self, error: PhononError) -> None:

@@ -18,10 +18,11 @@ CONNECTION_LIFETIME = 300.0
 
 # Error prefixes that mean that the command was not applied. redis-py strips some of them and raises its own exception
 # classes instead; version 4.0 lacks the last two classes.
-_REFUSALS = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF")
-_REFUSED = tuple(getattr(redis.exceptions, name)
-                 for name in ("BusyLoadingError", "ReadOnlyError", "ClusterDownError", "TryAgainError")
-                 if hasattr(redis.exceptions, name))
+_NOT_APPLIED_PREFIXES = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "READONLY", "MISCONF")
+_NOT_APPLIED_ERRORS = tuple(
+    getattr(redis.exceptions, name)
+    for name in ("BusyLoadingError", "ReadOnlyError", "ClusterDownError", "TryAgainError")
+    if hasattr(redis.exceptions, name))
 
 # Errors after which another attempt may succeed.
 TRANSIENT = (NotAppliedError, UnknownOutcomeError)
@@ -32,7 +33,7 @@ class Link:
 
     def __init__(self, address: Address, connection: Connection, timeout: float) -> None:
         self.address = address
-        self.made = now()
+        self.created = now()
         self.closed = False
         self._connection = connection
         self._timeout = timeout
@@ -67,7 +68,7 @@ class Link:
                     found.append(_classified(error))
         except (redis.RedisError, OSError) as error:
             self.close()
-            if isinstance(error, (redis.AuthenticationError, *_REFUSED)):  # replies after which redis-py disconnects
+            if isinstance(error, (redis.AuthenticationError, *_NOT_APPLIED_ERRORS)):  # redis-py disconnects on these
                 found.append(_classified(error))
             return found + [self._broken(error)] * (len(commands) - len(found))
         except BaseException:  # such as KeyboardInterrupt: an unread reply may still arrive
@@ -77,7 +78,7 @@ class Link:
             self.close()  # fail over to another node
         return found
 
-    def hears(self, seconds: float) -> bool:
+    def poll(self, seconds: float) -> bool:
         """Waits for a Pub/Sub message and discards it. Returns whether one arrived."""
         try:
             if not self._readable(seconds):
@@ -88,10 +89,10 @@ class Link:
             self.close()
             raise self._broken(error)
 
-    def fresh(self) -> bool:
+    def reusable(self) -> bool:
         """Whether the connection can be reused."""
         try:
-            return now() - self.made < CONNECTION_LIFETIME and not self._readable(0)
+            return now() - self.created < CONNECTION_LIFETIME and not self._readable(0)
         except (redis.RedisError, OSError):
             return False
 
@@ -101,9 +102,9 @@ class Link:
 
     def _check(self) -> None:
         if self.closed:  # redis-py would reconnect silently, losing the WATCH
-            raise redis.ConnectionError("it is closed")
+            raise redis.ConnectionError("connection is closed")
         if self._pid != os.getpid():  # gevent's threads survive a fork
-            raise redis.ConnectionError("it belongs to the parent process")
+            raise redis.ConnectionError("connection belongs to the parent process")
 
     def _readable(self, seconds: float) -> bool:
         self._check()
@@ -126,7 +127,7 @@ def checked(replies: List[Any]) -> List[Any]:
 def _classified(error: Exception) -> Exception:
     """Maps an error reply to NotAppliedError or UnknownOutcomeError. Other errors are returned unchanged."""
     known: Exception
-    if isinstance(error, _REFUSED) or str(error).startswith(_REFUSALS):
+    if isinstance(error, _NOT_APPLIED_ERRORS) or str(error).startswith(_NOT_APPLIED_PREFIXES):
         known = NotAppliedError(str(error))
     elif str(error).startswith("TIMEOUT"):
         known = UnknownOutcomeError(str(error))

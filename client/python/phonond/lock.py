@@ -66,7 +66,7 @@ class Holder:
         return self._claim.keys[0]
 
     def refused(self) -> NotAcquiredError:
-        return NotAcquiredError(f"others hold {', '.join(self._claim.keys)}")
+        return NotAcquiredError(f"another client holds {', '.join(self._claim.keys)}")
 
     def release(self) -> None:
         """Releases the grant. Raises LostError if it was already lost: another client may have held it since."""
@@ -130,7 +130,7 @@ class Lock(Holder):
         delay: float = 0.0, meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None,
     ) -> None:
         if ttl is not None and ttl <= 0:
-            raise ConfigError(f"ttl is {ttl:g} s, and has to be more than 0")
+            raise ConfigError(f"invalid ttl {ttl:g} s: must be positive")
         keys = tuple(grant.name_of(key) for key in keys)
         options: List[Any] = ["SHARED"] if shared else []
         if delay > 0:

@@ -36,7 +36,7 @@ def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
         if failures:
             raise next(iter(failures.values()))
         if len(ready) < len(todo) and not backoff.sleep():
-            raise NotAcquiredError(f"others hold {todo[0].update.resource_id}.lock")
+            raise NotAcquiredError(f"another client holds {todo[0].update.resource_id}.lock")
 
 
 class Batch:
@@ -66,13 +66,13 @@ class Batch:
                 raise
             except Exception as error:
                 self._failures[each] = error
-        while todo := self._open(deliveries):
+        while todo := self._pending(deliveries):
             self._transient = None
             with locked(self._session, todo, self._failures) as ready:
                 for _ in range(2):  # the first attempt assumes that there is no record yet
                     if self._transient is None:
-                        self._attempt(self._open(ready))
-            left = self._open(todo)
+                        self._attempt(self._pending(ready))
+            left = self._pending(todo)
             if len(left) < len(todo):
                 outage.reset()
                 conflicts.reset()
@@ -82,23 +82,23 @@ class Batch:
             elif not conflicts.sleep():
                 for each in left:
                     name = each.update.resource_id
-                    self._failures[each] = (NotAppliedError(f"{name} keeps changing") if each in ready
-                                            else NotAcquiredError(f"others hold {name}.lock"))
+                    self._failures[each] = (NotAppliedError(f"too many merge conflicts on {name}") if each in ready
+                                            else NotAcquiredError(f"another client holds {name}.lock"))
 
-    def _open(self, deliveries: Sequence[Delivery]) -> List[Delivery]:
+    def _pending(self, deliveries: Sequence[Delivery]) -> List[Delivery]:
         return [each for each in deliveries if each.outcome is None and each not in self._failures]
 
     def _attempt(self, deliveries: List[Delivery]) -> None:
         if not deliveries:
             return
         self._acquire(deliveries)
-        native = self._probe(deliveries[0].prepare().resource)
+        has_merge = self._probe(deliveries[0].prepare().resource)
         pipeline: List[Tuple[Delivery, Command]] = []
         size = 0
-        for each in self._open(deliveries):
+        for each in self._pending(deliveries):
             if self._transient is not None:
                 return
-            if each.fallback if each.frozen else not native:
+            if each.fallback if each.frozen else not has_merge:
                 self._transact(each)
                 continue
             stored = self._stored.get(each)
@@ -211,4 +211,4 @@ def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[floa
 
 def expired(delivery: Delivery) -> UnknownOutcomeError:
     return UnknownOutcomeError(
-        f"{delivery.update.resource_id} may have been merged, and its receipt has expired: it is not sent again")
+        f"{delivery.update.resource_id} may have been merged, but its receipt has expired: not retrying")

@@ -10,7 +10,7 @@ from .exceptions import ConfigError
 DEFAULT_PORT = 6379
 
 # A failed node is tried last for this many seconds, so that a region outage costs one timeout, not one per connection.
-SHUN_TIME = 5.0
+AVOID_TIME = 5.0
 
 
 class Address(NamedTuple):
@@ -24,12 +24,12 @@ class Address(NamedTuple):
 def parse(text: str, port: int = DEFAULT_PORT) -> Address:
     """Parses HOST, HOST:PORT or [IPV6]:PORT."""
     if "://" in text:
-        raise ConfigError("an address is host:port, not a URL: give db, password and ssl as options")
+        raise ConfigError("an address must be host:port, not a URL: pass db, password and ssl as options")
     host, colon, digits = text.rpartition(":")
     if not colon or text.endswith("]") or ":" in host and not host.endswith("]"):
         host, digits = text, str(port)
     if not host or not digits.isdigit():
-        raise ConfigError(f"the address {text!r} is not host:port")
+        raise ConfigError(f"invalid address {text!r}: must be host:port")
     return Address(host.strip("[]"), int(digits))
 
 
@@ -53,7 +53,7 @@ class Nodes:
             everywhere += _addresses(hosts, port)
         self._add(everywhere)
         if not self._all:
-            raise ConfigError("no host is given")
+            raise ConfigError("no hosts given")
 
     def _add(self, addresses: Iterable[Address]) -> None:
         new = [a for a in dict.fromkeys(addresses) if a not in self._all]
@@ -63,8 +63,8 @@ class Nodes:
     def order(self) -> List[Address]:
         """Returns the addresses to try, with those that failed recently at the end."""
         with self._mu:
-            shunned = {a for a, at in self._failed.items() if now() - at < SHUN_TIME}
-        return [a for a in self._all if a not in shunned] + [a for a in self._all if a in shunned]
+            avoided = {a for a, at in self._failed.items() if now() - at < AVOID_TIME}
+        return [a for a in self._all if a not in avoided] + [a for a in self._all if a in avoided]
 
     def failed(self, address: Address) -> None:
         with self._mu:

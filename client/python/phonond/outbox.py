@@ -78,7 +78,7 @@ class Outbox:
                     if execute:
                         self._finish(todo[i:i + BATCH], failures)
             except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
-                failures.update({each: _about(each, error) for each in todo
+                failures.update({each: _error_for(each, error) for each in todo
                                  if not each.finished and each not in failures})
             for each in todo:
                 if each.job is not None and each.job.error is not None:
@@ -115,7 +115,7 @@ class Outbox:
                 failures[each] = UnknownOutcomeError(
                     f"another thread has been working on {name} for {self.session.wait_limit:g} s")
             else:
-                logger.warning("%s is merged, and is executed when another executor has finished", name)
+                logger.warning("%s is merged, and will be executed after the current executor finishes", name)
         return failures
 
     def _merge(self, batch: List[Delivery], failures: Failures) -> None:
@@ -130,9 +130,9 @@ class Outbox:
             finally:
                 for each in batch:
                     if each.outcome is not None:
-                        self._leave(each)
+                        self._uncache(each)
 
-    def _leave(self, delivery: Delivery) -> None:
+    def _uncache(self, delivery: Delivery) -> None:
         """Removes an update that has an outcome from its cache."""
         if delivery.cache is not None:
             delivery.cache._remove(delivery)
@@ -167,14 +167,14 @@ class Outbox:
                 each.record_release(reply)
             elif ref.held is not None:  # otherwise the acquire failed too, and the caller already has that error
                 failures[each] = reply
-                self.session.unsure()
+                self.session.check_orphans()
 
     def _forget(self, delivery: Delivery) -> None:
-        self._leave(delivery)
+        self._uncache(delivery)
         if delivery.reference is not None:
             self.session.forget(delivery.reference.owner)
             if delivery.job is not None and delivery.job.election is not None:
-                self.session.unsure()
+                self.session.check_orphans()
         self._all.pop(delivery, None)
         self._active.pop(delivery, None)
         delivery.encoded = b""
@@ -265,7 +265,7 @@ def report(failures: Failures) -> None:
     for group in names.values():
         error = failures[group[0]]
         more = f" and {len(group) - 1} more" if len(group) > 1 else ""
-        logger.warning("%s%s did not expire: %r", group[0].update.resource_id, more, error,
+        logger.warning("failed to flush %s%s: %r", group[0].update.resource_id, more, error,
                        exc_info=None if isinstance(error, (PhononError, redis.RedisError)) else error)
         for each in group:
             if each.cache is not None:
@@ -284,7 +284,7 @@ def _reentrant() -> ReentrantCallError:
                               "working on: flush after that call has ended")
 
 
-def _about(delivery: Delivery, error: Exception) -> Exception:
+def _error_for(delivery: Delivery, error: Exception) -> Exception:
     """Converts a cluster-wide error to the exception that describes this update's actual outcome."""
     known: Exception
     if delivery.frozen and not isinstance(error, UnknownOutcomeError):
@@ -292,7 +292,7 @@ def _about(delivery: Delivery, error: Exception) -> Exception:
     elif delivery.outcome is None and not delivery.frozen and isinstance(error, UnknownOutcomeError):
         known = NotAppliedError(f"the update was not merged: {error}")
     elif delivery.outcome is Outcome.MERGED and isinstance(error, TRANSIENT):
-        known = UnknownOutcomeError(f"the update was merged, and its record may not be finished: {error}")
+        known = UnknownOutcomeError(f"the update was merged, but its record may not have been executed: {error}")
     else:
         return error
     known.__cause__ = error

@@ -92,7 +92,7 @@ def dumps(update: Any) -> bytes:
         raise EncodingError(f"{name} cannot be pickled with plain values only: {error}") from error
     for attribute, value in update.__getstate__().items():
         if attribute in state and not _same(value, state[attribute]):
-            raise EncodingError(f"{name}.{attribute} cannot be stored unchanged: it has more than plain values")
+            raise EncodingError(f"{name}.{attribute} cannot be stored unchanged: it contains unsupported types")
     return data
 
 

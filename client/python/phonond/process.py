@@ -41,7 +41,7 @@ def _close_all() -> None:
                 process.close()
             session.close()
         except Exception as error:
-            logger.error("updates were not stored at the end of the program: %r", error)
+            logger.error("failed to flush updates at exit: %r", error)
 
 
 def _abandon(session: Session) -> None:
@@ -105,8 +105,8 @@ class Process:
         def execute(kind: Type["Update"], done: Completion) -> object:
             process = weak()
             if process is None:
-                raise NotMineError("the process has ended")
-            return kind._execute_left(process, done)
+                raise NotMineError("the Process was garbage-collected")
+            return kind._execute_orphaned(process, done)
 
         def resume() -> List[str]:
             process = weak()

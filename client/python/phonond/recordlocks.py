@@ -31,14 +31,14 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
     owners = {key: owner(each) for key, each in first.items()}
     waits = len(first) == 1 and all(each.update._block for each in first.values())
 
-    def ask(lease: Lease) -> List[Command]:
+    def request(lease: Lease) -> List[Command]:
         wait = ["WAIT", min(WAIT_MS, int(session.client.patience * 500) + 1)] if waits else []
         return [("LOCK.ACQUIRE", key, name, 0, "SESSION", lease.id, *wait) for key, name in owners.items()]
     released = False
     try:
         for name in owners.values():
             session.remember(name)
-        found = dict(zip(first, session.acquire_all(ask)[0]))
+        found = dict(zip(first, session.acquire_all(request)[0]))
         tokens = {key: reply[0] for key, reply in found.items() if isinstance(reply, list)}
         ready = []
         for each in deliveries:
@@ -48,7 +48,7 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
             elif isinstance(found[key], Exception):
                 failures[each] = found[key]
             elif not each.update._block:
-                failures[each] = NotAcquiredError(f"others hold {key}")
+                failures[each] = NotAcquiredError(f"another client holds {key}")
         yield ready
         session.client.persist_all([("LOCK.RELEASE", key, token) for key, token in tokens.items()])
         released = True
@@ -56,4 +56,4 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
         for name in owners.values():
             session.forget(name)
         if not released:
-            session.unsure()  # the session releases them as soon as the cluster answers
+            session.check_orphans()  # the session releases them as soon as the cluster answers

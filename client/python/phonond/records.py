@@ -77,7 +77,7 @@ class Classes:
                 continue
             if name == kind.__name__:
                 return self._execute(kind, done)
-        raise NotMineError("it is of a class that this process does not use")
+        raise NotMineError("this process does not use the record's class")
 
 
 def accepts(kind: Type["Update"], theirs: str) -> bool:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("phonond")
 
 # How many completions without a payload may stay pending in a cluster that does not support DEFER.
-MOST_LEFT = 100
+MAX_PENDING = 100
 
 
 class Reference:
@@ -48,7 +48,7 @@ class Reference:
             self.take()
         except BaseException:
             self.session.forget(self.owner)
-            self.session.unsure()
+            self.session.check_orphans()
             raise
 
     @classmethod
@@ -157,7 +157,7 @@ class Reference:
             self.over()
             job = Job.after_release(self.resource, self.owner, reply, self.held.lease if self.held else None,
                                     select or (lambda kind: _discard_if_empty), own)
-            if job is not None and (select is not None or job.election is not None or self._piled_up()):
+            if job is not None and (select is not None or job.election is not None or self._backlogged()):
                 self._finish(job, wait)
             clean = True
             return job is not None
@@ -166,7 +166,7 @@ class Reference:
                 self.over()
                 self.session.forget(self.owner)
                 if not clean:
-                    self.session.unsure()
+                    self.session.check_orphans()
 
     def _send_release(self, defer: bool) -> Any:
         """Sends REF.RELEASE and returns the reply. Retries are safe: the last owner gets the same reply again."""
@@ -180,17 +180,17 @@ class Reference:
                 return checked([reply])[0]
         return client.persist(*command)
 
-    def _piled_up(self) -> bool:
+    def _backlogged(self) -> bool:
         """Whether pending completions are accumulating. At 1000, the cluster would reject new references."""
         info = replies.mapping(self.session.client.persist("REF.INFO", self.resource))
-        return len(info["completions"]) >= MOST_LEFT
+        return len(info["completions"]) >= MAX_PENDING
 
     def _finish(self, job: Job, wait: bool) -> None:
         backoff = Backoff(self.session.wait_limit, 0.001, 0.1)
         advance(self.session, [job])
         while wait and job.runnable():
             if not backoff.sleep():
-                logger.warning("left the completion of %s to other processes: an older one is not done", self.resource)
+                logger.warning("leaving the completion of %s to others: an older one is pending", self.resource)
                 break
             advance(self.session, [job])
         if job.error is not None:
@@ -219,7 +219,7 @@ class Reference:
 
         def discard(done: Completion) -> object:
             if records.is_record(done):
-                raise NotMineError("it is the record of a cache")
+                raise NotMineError("the payload is an LruCache record")
             return handler(done) if handler is not None and done.payload is not None else None
         return self._release(lambda kind: _leave if kind else discard, None)
 
@@ -232,12 +232,12 @@ class Reference:
 
 
 def _leave(done: Completion) -> None:
-    raise NotMineError("it is the record of a cache")
+    raise NotMineError("the payload is an LruCache record")
 
 
 def _discard_if_empty(done: Completion) -> None:
     if done.payload is not None:
-        raise NotMineError("the payload may be theirs")
+        raise NotMineError("another process may need the payload")
 
 
 def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optional[Exception]]:

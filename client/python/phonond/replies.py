@@ -10,7 +10,7 @@ def text(value: Any) -> str:
     if isinstance(value, bytes):
         return value.decode("utf-8", "surrogateescape")
     if not isinstance(value, str):
-        raise PhononError(f"unexpected reply {value!r}: is this a node of phonond?")
+        raise PhononError(f"unexpected reply {value!r}: is this a phonond node?")
     return value
 
 
@@ -21,7 +21,7 @@ def payload(value: Union[bytes, str, None]) -> Optional[bytes]:
 
 def numbers(reply: Any) -> List[int]:
     if not isinstance(reply, list) or not all(isinstance(each, int) for each in reply):
-        raise PhononError(f"unexpected reply {reply!r}: is this a node of phonond?")
+        raise PhononError(f"unexpected reply {reply!r}: is this a phonond node?")
     return reply
 
 
@@ -30,5 +30,5 @@ def mapping(reply: Any) -> Dict[str, Any]:
     if isinstance(reply, list):
         reply = dict(zip(reply[::2], reply[1::2]))
     if not isinstance(reply, dict):
-        raise PhononError(f"unexpected reply {reply!r}: is this a node of phonond?")
+        raise PhononError(f"unexpected reply {reply!r}: is this a phonond node?")
     return {text(name).replace("-", "_"): value for name, value in reply.items()}

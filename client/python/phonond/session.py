@@ -29,15 +29,15 @@ SHORTEST_TTL, LONGEST_TTL = 1.0, 86400.0
 
 # The lease is renewed this many times per TTL. A keepalive times out after half of that interval, but no sooner than
 # SHORTEST_WAIT seconds, which leaves time to try other nodes.
-BEATS = 3
+KEEPALIVES_PER_TTL = 3
 SHORTEST_WAIT = 0.25
 
 # The keepalive thread checks for work at least this often, in seconds.
-LOOK = 0.5
+POLL_INTERVAL = 0.5
 
 # How long to check for orphaned grants after a request with an unknown outcome, in seconds. An orphan is held by the
 # session but unknown to this process: a node that was paused may apply the request late.
-STRAY_TIME = 600.0
+ORPHAN_CHECK_TIME = 600.0
 
 # Timeout of SESSION.CLOSE in Session.close, in seconds.
 CLOSE_TIME = 5.0
@@ -51,14 +51,14 @@ class Session:
         on_lost: Optional[Callable[[PhononError], object]], on_jeopardy: Optional[Callable[[bool], object]],
     ) -> None:
         if not SHORTEST_TTL <= ttl <= LONGEST_TTL:
-            raise ConfigError(f"ttl is {ttl:g} s, and has to be from {SHORTEST_TTL:g} to {LONGEST_TTL:g} s")
+            raise ConfigError(f"invalid ttl {ttl:g} s: must be from {SHORTEST_TTL:g} to {LONGEST_TTL:g} s")
         self.client = client
         self.name = name
         self.ttl = ttl
         self._meta = meta
         self._on_lost = on_lost
         self._on_jeopardy = on_jeopardy
-        self._companions: List[Callable[[Lease], object]] = []
+        self._lease_threads: List[Callable[[Lease], object]] = []
         # A weak reference to the Process. Locks and references hold a strong one, because the session is closed when
         # the Process is garbage-collected.
         self.owner: Callable[[], object] = lambda: None
@@ -76,13 +76,13 @@ class Session:
         self._closed = False
         self._held: Set[Held] = set()
         self._owners: Set[str] = set()  # the owner names with held or pending acquisitions
-        self._strays = 0.0  # check for orphaned grants until this time
+        self._orphans_until = 0.0  # check for orphaned grants until this time
 
     def _forked(self) -> None:
         lease, closed, held = self._lease, self._closed, self._held
         self._reset()
         self._closed = closed
-        error = SessionLostError("it belongs to the process from which this one was forked")
+        error = SessionLostError("the session belongs to the parent process and cannot be used after fork")
         for each in held:
             each.lose(error)
         if lease is not None:
@@ -118,7 +118,7 @@ class Session:
                     self._lease = opened
                 lease = self._lease or opened
             if not lease.started:
-                for run in self._keep, *self._companions:
+                for run in self._keepalive_loop, *self._lease_threads:
                     _start("session", _once, lease, run)
                 lease.started = True
             return lease
@@ -136,15 +136,15 @@ class Session:
             lease.renewed(sent)
         return lease
 
-    def accompany(self, companion: Callable[[Lease], object]) -> None:
-        """Runs companion once per lease, in its own thread. It must return when the lease expires."""
+    def add_lease_thread(self, run: Callable[[Lease], object]) -> None:
+        """Calls run once per lease, in its own thread. It must return when the lease expires."""
         with self._opening:
-            if companion not in self._companions:
+            if run not in self._lease_threads:
                 if self._lease is not None:
                     self._lease.started = False
-                self._companions.append(companion)
+                self._lease_threads.append(run)
 
-    def hold(self, owner: str, ask: Callable[[Lease], T], within: Optional[float] = None) -> Tuple[T, Lease]:
+    def hold(self, owner: str, request: Callable[[Lease], T], within: Optional[float] = None) -> Tuple[T, Lease]:
         """Calls request, which acquires something for owner under a lease and must be idempotent.
 
         If the lease expires before the reply, retries with a new lease. The caller must call forget once the owner
@@ -155,17 +155,17 @@ class Session:
             while True:
                 lease = self.lease(within)
                 try:
-                    reply = ask(lease)
+                    reply = request(lease)
                 except redis.ResponseError as error:
                     if not str(error).startswith("NOSESSION"):
                         raise
-                    lease.end(SessionLostError(f"the session has ended: {error}"))
+                    lease.end(SessionLostError(f"session expired or closed: {error}"))
                     continue
                 if lease.error() is None:
                     return reply, lease
         except BaseException as error:
             if not isinstance(error, redis.ResponseError):
-                self.unsure()
+                self.check_orphans()
             self.forget(owner)
             raise
 
@@ -173,18 +173,18 @@ class Session:
         """Like Client.persist, for a command that acquires something for this session."""
         reply, attempts = self.client.attempts(*args, waits=waits, within=within)
         if attempts > 1:
-            self.unsure()  # a hung node may apply the first attempt after the grant has been released
+            self.check_orphans()  # a hung node may apply the first attempt after the grant has been released
         return reply
 
-    def acquire_all(self, ask: Callable[[Lease], Sequence[Command]]) -> Tuple[List[Any], Lease]:
+    def acquire_all(self, request: Callable[[Lease], Sequence[Command]]) -> Tuple[List[Any], Lease]:
         """Like hold, for a pipeline. Pass its owners to remember first. Error replies are returned, not raised."""
         backoff = Backoff(self.wait_limit)
         while True:
             lease = self.lease()
-            found = self.client.persist_all(ask(lease), self.unsure)
+            found = self.client.persist_all(request(lease), self.check_orphans)
             for reply in found:
                 if isinstance(reply, redis.ResponseError) and str(reply).startswith("NOSESSION"):
-                    lease.end(SessionLostError(f"the session has ended: {reply}"))
+                    lease.end(SessionLostError(f"session expired or closed: {reply}"))
             error = lease.error()
             if error is None:
                 return found, lease
@@ -213,9 +213,9 @@ class Session:
         with self._mu:
             self._owners.discard(owner)
 
-    def unsure(self) -> None:
+    def check_orphans(self) -> None:
         """Starts checking for orphaned grants. Call it when the outcome of an acquire or release is unknown."""
-        self._strays = now() + STRAY_TIME
+        self._orphans_until = now() + ORPHAN_CHECK_TIME
         self._wake = True
 
     def close(self) -> None:
@@ -232,19 +232,19 @@ class Session:
             try:
                 self.client.persist("SESSION.CLOSE", lease.id, within=CLOSE_TIME)
             except (PhononError, redis.RedisError) as error:
-                logger.warning("session %s will end after its time to live, since it could not be closed: %s",
+                logger.warning("failed to close session %s, it will expire after its TTL: %s",
                                lease.id, error)
-        keeper = lease.threads.get(self._keep)
-        if keeper is not None and keeper is not threading.current_thread():
-            keeper.join(CLOSE_TIME)
+        thread = lease.threads.get(self._keepalive_loop)
+        if thread is not None and thread is not threading.current_thread():
+            thread.join(CLOSE_TIME)
 
     # The keepalive thread
 
-    def _keep(self, lease: Lease) -> None:
+    def _keepalive_loop(self, lease: Lease) -> None:
         """Renews a lease until it expires or is closed."""
         # Dedicated connections, so that nothing delays a renewal: one for keepalives, one for loss notifications.
-        line: Optional[Link] = None
-        ear: Optional[Link] = None
+        control: Optional[Link] = None
+        subscriber: Optional[Link] = None
         due, jeopardy, pause = now(), False, FIRST_PAUSE
         try:
             while lease.error() is None:
@@ -252,23 +252,23 @@ class Session:
                     self.close()
                     break
                 try:
-                    if line is None:
-                        line = self._connect(lease)
-                    if ear is None:
-                        ear = self._connect(lease)
-                        ear.call("SUBSCRIBE", "__session__:" + lease.id, within=self._patience(lease))
+                    if control is None:
+                        control = self._connect(lease)
+                    if subscriber is None:
+                        subscriber = self._connect(lease)
+                        subscriber.call("SUBSCRIBE", "__session__:" + lease.id, within=self._request_timeout(lease))
                         due = now()  # notifications may have been missed while unsubscribed
                     if now() >= due or self._wake:
                         self._wake = False
-                        self._beat(lease, line)
-                        due = now() + jitter(self.ttl / BEATS)
+                        self._keepalive(lease, control)
+                        due = now() + jitter(self.ttl / KEEPALIVES_PER_TTL)
                         # Detect a hung node on the subscriber connection.
-                        ear.call("PING", within=self._patience(lease))
-                    elif ear.hears(max(min(LOOK, due - now()), 0.001)):
+                        subscriber.call("PING", within=self._request_timeout(lease))
+                    elif subscriber.poll(max(min(POLL_INTERVAL, due - now()), 0.001)):
                         self._wake = True
                 except (PhononError, redis.RedisError) as error:
                     logger.info("session %s was not renewed: %s", lease.id, error)
-                    line, ear, due = self._whole(line), self._whole(ear), now()
+                    control, subscriber, due = self._if_open(control), self._if_open(subscriber), now()
                     lease.over.wait(min(pause, max(lease.left(), 0)))
                     pause = min(2 * pause, LONGEST_PAUSE)
                 else:
@@ -278,45 +278,45 @@ class Session:
                     if self._on_jeopardy is not None and lease.left() > 0:
                         _start("callback", self.call, self._on_jeopardy, jeopardy)
         finally:
-            for link in line, ear:
+            for link in control, subscriber:
                 if link is not None:
                     link.close()
-            lease.end(SessionLostError("the thread that renews the session has failed"))  # no-op if already ended
-            self._over(lease)
+            lease.end(SessionLostError("the session's keepalive thread failed"))  # no-op if already ended
+            self._handle_expiry(lease)
 
     def _connect(self, lease: Lease) -> Link:
-        link = self.client.connect(lease.left(), self._patience(lease))
+        link = self.client.connect(lease.left(), self._request_timeout(lease))
         lease.links = [link, *(each for each in lease.links if not each.closed)]
         return link
 
-    def _whole(self, link: Optional[Link]) -> Optional[Link]:
+    def _if_open(self, link: Optional[Link]) -> Optional[Link]:
         """Returns link if it is still open. Otherwise marks its node as failed and returns None."""
         if link is not None and link.closed:
             self.client.leave(link.address)
             return None
         return link
 
-    def _patience(self, lease: Lease) -> float:
+    def _request_timeout(self, lease: Lease) -> float:
         """Returns the keepalive thread's timeout per request."""
-        return min(lease.left(), max(self.ttl / BEATS / 2, SHORTEST_WAIT))
+        return min(lease.left(), max(self.ttl / KEEPALIVES_PER_TTL / 2, SHORTEST_WAIT))
 
-    def _beat(self, lease: Lease, link: Link) -> None:
+    def _keepalive(self, lease: Lease, link: Link) -> None:
         """Sends one keepalive, and reconciles if the cluster reports new losses or there may be orphans."""
         sent = now()
         try:
-            reply = link.call("SESSION.KEEPALIVE", lease.id, within=self._patience(lease))
+            reply = link.call("SESSION.KEEPALIVE", lease.id, within=self._request_timeout(lease))
             losses = replies.numbers(reply)[1]
-            if losses > lease.losses or now() < self._strays:
-                self._compare(lease, link)
+            if losses > lease.losses or now() < self._orphans_until:
+                self._reconcile(lease, link)
         except redis.ResponseError as error:
             if not str(error).startswith("NOSESSION"):
                 raise
-            lease.end(SessionLostError(f"the session has ended: {error}"))
+            lease.end(SessionLostError(f"session expired or closed: {error}"))
             return
         lease.losses = losses
         lease.renewed(sent)
 
-    def _compare(self, lease: Lease, link: Link) -> None:
+    def _reconcile(self, lease: Lease, link: Link) -> None:
         """Compares SESSION.INFO with local state: reports lost grants and releases orphaned ones."""
         with self._mu:
             held = [each for each in self._held if each.lease is lease and each.token is not None]
@@ -326,15 +326,15 @@ class Session:
         for each in held:
             missing = [key for key in each.keys if (key, each.token) not in there]
             if missing and self.drop(each):
-                each.lose(LostError(f"{missing[0]} was taken away"))
-                self._tell([each])
+                each.lose(LostError(f"{missing[0]} was revoked"))
+                self._notify_lost([each])
         for other in owns:
             with self._mu:
                 known = replies.text(other["owner"]) in self._owners
             if not known:
-                _give_back(link, other)
+                _release_orphan(link, other)
 
-    def _over(self, lease: Lease) -> None:
+    def _handle_expiry(self, lease: Lease) -> None:
         """Reports everything held under an expired lease as lost."""
         if lease.pid != os.getpid():
             return  # gevent's threads survive a fork, and must not close the parent's session
@@ -344,13 +344,13 @@ class Session:
         error = lease.error()
         if isinstance(error, ClosedError):
             return
-        self._tell(lost)
+        self._notify_lost(lost)
         try:  # release whatever the cluster still holds without waiting for the TTL
             self.client.execute("SESSION.CLOSE", lease.id)
         except (PhononError, redis.RedisError):
             pass
 
-    def _tell(self, lost: List[Held]) -> None:
+    def _notify_lost(self, lost: List[Held]) -> None:
         """Notifies each lost item, and calls on_lost once for all of them."""
         for each in lost:
             if each.notify is not None:
@@ -383,10 +383,10 @@ def _start(name: str, f: Callable[..., object], *args: Any) -> None:
             raise
 
 
-def _give_back(link: Link, stray: Dict[str, Any]) -> None:
+def _release_orphan(link: Link, orphan: Dict[str, Any]) -> None:
     """Releases something that the session holds but this process does not track."""
-    key, owner, token = replies.text(stray["key"]), replies.text(stray["owner"]), int(stray["token"])
-    kind = replies.text(stray["mode"])
+    key, owner, token = replies.text(orphan["key"]), replies.text(orphan["owner"]), int(orphan["token"])
+    kind = replies.text(orphan["mode"])
     if kind == "semaphore":
         link.call("SEM.RELEASE", key, token)
     elif kind == "references":

@@ -44,7 +44,7 @@ class Takeover:
 
     def start(self) -> None:
         """Schedules the worker to start with the next use of the session."""
-        self._session.accompany(self._run)
+        self._session.add_lease_thread(self._run)
 
     def stop(self) -> None:
         """Stops the worker, and waits for the completions that it is executing."""
@@ -64,21 +64,21 @@ class Takeover:
         """Polls for completions about twice per TTL. When the lease expires, opens a new one."""
         while not lease.over.wait(jitter(self._session.ttl / 2)):
             try:
-                self._look()
+                self._poll()
             except (PhononError, redis.RedisError) as error:
-                logger.info("did not look for completions: %s", error)
+                logger.info("failed to poll for completions: %s", error)
             except Exception:
-                logger.exception("did not look for completions")
+                logger.exception("failed to poll for completions")
         backoff = Backoff(float("inf"))
         while lease.pid == os.getpid() and not (self._session.closed or self._session.abandoned):
             try:
                 self._session.lease()  # starts this thread's successor
                 return
             except (PhononError, redis.RedisError) as error:
-                logger.info("did not open a new session: %s", error)
+                logger.info("failed to open a new session: %s", error)
                 backoff.sleep()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         own = set(self._resume())
         pending = [name for name in map(replies.text, self._session.client.persist("REF.PENDING"))
                    if name not in own and (self._classes.may_have(name) or self.handler(name) is not None)]
@@ -87,9 +87,9 @@ class Takeover:
             with claim.running:
                 if not self._working.take(claim) or self._stopped:
                     return
-                self._take(pending[i:i + BATCH])
+                self._execute(pending[i:i + BATCH])
 
-    def _take(self, resources: List[str]) -> None:
+    def _execute(self, resources: List[str]) -> None:
         owner = f"{self._session.name}/{uuid.uuid4().hex}"
         jobs = [Job(resource, owner, partial(self._select, resource)) for resource in resources]
         try:
@@ -97,7 +97,7 @@ class Takeover:
         finally:
             self._session.forget(owner)
             if any(job.election is not None for job in jobs):
-                self._session.unsure()
+                self._session.check_orphans()
         for job in jobs:
             if job.error is not None:
                 logger.error("the completion of %s failed, and will be tried again", job.resource, exc_info=job.error)

@@ -38,14 +38,14 @@ async def call(
     loop = asyncio.get_running_loop()
     future: "asyncio.Future[T]" = loop.create_future()
 
-    def give_back(result: T) -> None:
+    def start_undo(result: T) -> None:
         if undo is not None:
             threading.Thread(target=_quietly, args=(undo, result), name="phonond undo", daemon=True).start()
 
     def report(result: Any, error: Optional[BaseException]) -> None:
         if future.done():
             if error is None:
-                give_back(result)
+                start_undo(result)
             else:
                 logger.warning("a call failed after its task was cancelled: %r", error)
         elif error is None:
@@ -64,7 +64,7 @@ async def call(
             loop.call_soon_threadsafe(report, result, failure)
         except RuntimeError:  # the loop is closed, so nobody awaits the result
             if failure is None:
-                give_back(result)  # type: ignore[arg-type]
+                start_undo(result)  # type: ignore[arg-type]
 
     thread = threading.Thread(target=run, name="phonond call", daemon=True)
     if adds_updates:
@@ -78,7 +78,7 @@ async def call(
         return await future
     except asyncio.CancelledError:
         if future.done() and not future.cancelled() and future.exception() is None:
-            give_back(future.result())  # the result arrived while the task was being cancelled
+            start_undo(future.result())  # the result arrived while the task was being cancelled
         raise
 
 

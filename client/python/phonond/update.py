@@ -84,7 +84,7 @@ class Update:
     ) -> None:
         for name, seconds in ("hard_session", hard_session), ("soft_session", soft_session):
             if not isinstance(seconds, Real):  # it would keep all updates of a cache from expiring in time
-                raise ConfigError(f"{name} is {seconds!r}, and has to be a number of seconds")
+                raise ConfigError(f"invalid {name} {seconds!r}: must be a number of seconds")
         self.hard_session = hard_session
         self.soft_session = soft_session
         self._given_process = given = process or default_process()
@@ -100,11 +100,11 @@ class Update:
 
     def merge(self, other: Any) -> Any:
         """Merges another update of the same class into this one."""
-        raise NotImplementedError(f"{type(self).__name__} needs a method merge")
+        raise NotImplementedError(f"{type(self).__name__} must define merge")
 
     def execute(self) -> Any:
         """Stores the completed record. If it raises, it is retried later."""
-        raise NotImplementedError(f"{type(self).__name__} needs a method execute")
+        raise NotImplementedError(f"{type(self).__name__} must define execute")
 
     # Methods that subclasses may override
 
@@ -126,7 +126,7 @@ class Update:
         try:
             return documents.loads(data, cls.__name__) if documents.is_json(data) else pickles.loads(data)
         except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, EOFError, PickleError) as error:
-            raise EncodingError(f"the stored value is no record of {cls.__name__}: {error}") from error
+            raise EncodingError(f"the stored value is not a {cls.__name__} record: {error}") from error
 
     def cache(self) -> None:
         """Merges the change into the record immediately, as init_cache does.
@@ -218,7 +218,7 @@ class Update:
 
     def _current_delivery(self) -> Delivery:
         if self._id is None:
-            raise TypeError("an update needs an _id, or a place in an LruCache")
+            raise TypeError("an update needs an _id, or must be added to an LruCache")
         delivery = self._delivery
         return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
 
@@ -245,7 +245,7 @@ class Update:
     def _check_mergeable(self) -> None:
         """Raises an error if the update cannot be merged as it is."""
         if self._pid != os.getpid():
-            raise LostError(f"{self.resource_id} belongs to the process from which this one was forked")
+            raise LostError(f"{self.resource_id} belongs to the parent process and cannot be used after fork")
         if self._process._session.closed:
             raise ClosedError("the process is closed")
         if not self._writes_itself():
@@ -268,7 +268,7 @@ class Update:
         """Returns the stored record merged with own, this update's encoding. It does not modify the update."""
         call = self._process._session.call
         if self._is_own_json(own):
-            whole = self._make_twin(deep=True)
+            whole = self._make_clone(deep=True)
             call(whole.merge, json.loads(stored))
             payload = whole._to_payload()
             self._last_written = payload, whole
@@ -277,27 +277,27 @@ class Update:
         plain = documents.is_record(own) and not documents.is_plain(own) and documents.is_plain(stored)
         if plain:
             ours, theirs = (self.decode(each)[1] for each in documents.align(own, stored))
-        payload = self._twin_with(ours)._join_stored(self._twin_with(theirs))._to_payload()
+        payload = self._clone_with(ours)._join_stored(self._clone_with(theirs))._to_payload()
         return documents.mark_plain(payload) if plain else payload
 
     def _join_stored(self: T, stored: T) -> T:
         self._process._session.call(self.merge, stored)
         return self
 
-    def _make_twin(self: T, deep: bool = False) -> T:
-        twin = type(self).__new__(type(self))
-        twin.__dict__.update(self.__dict__)
-        twin._delivery = twin._last_written = None
+    def _make_clone(self: T, deep: bool = False) -> T:
+        clone = type(self).__new__(type(self))
+        clone.__dict__.update(self.__dict__)
+        clone._delivery = clone._last_written = None
         if deep:
-            twin.__dict__.update({name: copy.deepcopy(value) for name, value in vars(twin).items()
+            clone.__dict__.update({name: copy.deepcopy(value) for name, value in vars(clone).items()
                                   if isinstance(value, (dict, list, set))})
-        return twin
+        return clone
 
-    def _twin_with(self: T, state: Dict[str, Any]) -> T:
+    def _clone_with(self: T, state: Dict[str, Any]) -> T:
         """Returns a copy of this object with the attributes of a record."""
-        twin = self._make_twin()
-        twin.__setstate__(state)
-        return twin
+        clone = self._make_clone()
+        clone.__setstate__(state)
+        return clone
 
     def _reset_change(self) -> None:
         """Clears the change. doc keeps its class, on which merge may rely."""
@@ -316,7 +316,7 @@ class Update:
         own = self._current_delivery()  # its reference keeps the record from completing
         if own.frozen or own.outcome is not None:
             return self.end_session()
-        early = self._make_twin()._new_delivery()
+        early = self._make_clone()._new_delivery()
         try:
             merging.acquire(own.outbox.session, [own, early])
             failures = early.outbox.flush([early], wait=False, execute=False)
@@ -342,11 +342,11 @@ class Update:
         if payload is None:
             return None
         if not self._is_own_json(payload):
-            whole = self._twin_with(self.decode(payload)[1])
+            whole = self._clone_with(self.decode(payload)[1])
         elif self._last_written is not None and self._last_written[0] == payload:
-            whole = self._last_written[1]._make_twin(deep=True)
+            whole = self._last_written[1]._make_clone(deep=True)
         else:
-            whole, stored = self._make_twin(deep=True), json.loads(payload)
+            whole, stored = self._make_clone(deep=True), json.loads(payload)
             whole._reset_change()
             if isinstance(stored, dict):
                 whole.__setstate__({name: stored[name] for name in ("spec", "collection", "database")
@@ -356,7 +356,7 @@ class Update:
         return whole.execute()
 
     @classmethod
-    def _execute_left(cls: Type[T], process: Process, done: Completion) -> Any:
+    def _execute_orphaned(cls: Type[T], process: Process, done: Completion) -> Any:
         """Executes a record left behind by another process. It skips __init__, whose arguments are unknown."""
         update = cls.__new__(cls)
         update._adopt_resource(done.resource)

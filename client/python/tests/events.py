@@ -51,11 +51,12 @@ class EventsCase(Case):
         self.assertEqual((info[b"count"], info[b"completions"]), (0, []), note)
         self.assertIsNone(self.client.execute("GET", self.resource(_id)), note)
 
-    def proxied(self, released: bool = False, timeout: float = 15, **options: Any) -> Tuple[CommandProxy, Any]:
+    def proxied(self, released: bool = False, timeout: float = 15, decode_responses: bool = False,
+                **options: Any) -> Tuple[CommandProxy, Any]:
         """Returns a proxy and a process that connects through it. released emulates a server without REF.MERGE."""
         proxy = CommandProxy(nodes()[0], released)
         self.addCleanup(proxy.close)
-        client = phonond.Client(proxy.address, db=1, timeout=timeout)
+        client = phonond.Client(proxy.address, db=1, timeout=timeout, decode_responses=decode_responses)
         self.addCleanup(client.close)
         return proxy, self.process(client=client, **options)
 

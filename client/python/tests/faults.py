@@ -43,13 +43,13 @@ class CommandProxy:
             while True:
                 threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
 
-    def _serve(self, near: socket.socket) -> None:
+    def _serve(self, client: socket.socket) -> None:
         muted = threading.Event()
-        with suppress(OSError), near, socket.create_connection(self._target) as far, near.makefile("rb") as requests:
-            for each in near, far:
+        with suppress(OSError), client, socket.create_connection(self._target) as node, client.makefile("rb") as reader:
+            for each in client, node:
                 each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            threading.Thread(target=self._reply, args=(far, near, muted), daemon=True).start()
-            while (command := _read(requests)) and not self.down:
+            threading.Thread(target=self._reply, args=(node, client, muted), daemon=True).start()
+            while (command := _read(reader)) and not self.down:
                 if command[0] in self.denied or self.released and command[0] == b"REF.MERGE":
                     command = [b"UNKNOWN." + command[0]]
                 elif self.released and command[-1] == b"DEFER":
@@ -58,20 +58,20 @@ class CommandProxy:
                     (forward, then), self._fault = self._fault, None
                     muted.set()
                     if forward:
-                        far.sendall(_packed(command))
+                        node.sendall(_packed(command))
                     then()
                     break
-                far.sendall(_packed(command))
-            far.shutdown(socket.SHUT_RDWR)
+                node.sendall(_packed(command))
+            node.shutdown(socket.SHUT_RDWR)
 
-    def _reply(self, far: socket.socket, near: socket.socket, muted: threading.Event) -> None:
+    def _reply(self, node: socket.socket, client: socket.socket, muted: threading.Event) -> None:
         with suppress(OSError):
-            while data := far.recv(65536):
+            while data := node.recv(65536):
                 for old, new in self.replace.items():
                     data = data.replace(old, new)
                 if not muted.is_set():
-                    near.sendall(data)
-            near.shutdown(socket.SHUT_RDWR)
+                    client.sendall(data)
+            client.shutdown(socket.SHUT_RDWR)
 
 
 def _read(requests: BinaryIO) -> Command:

@@ -26,18 +26,18 @@ PACKAGE = HERE.parent
 CHECKOUT = PACKAGE.parent.parent
 
 # How long a test waits for an expected event, in seconds. It is generous because machines may be busy.
-PATIENCE = 120
+TIMEOUT = 120
 
 
-def until(condition, what="what was waited for"):
+def until(condition, what="the condition"):
     """Polls condition until it returns a true value, and returns that value."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while time.monotonic() < end:
         value = condition()
         if value:
             return value
         time.sleep(0.01)
-    raise AssertionError(f"{what} did not come")
+    raise AssertionError(f"timed out waiting for {what}")
 
 
 _nodes = os.environ.get("PHONOND_NODES", "").split()
@@ -114,13 +114,13 @@ class Program:
 
     def line(self):
         """Returns the next line of output, or None at EOF."""
-        return self._lines.get(timeout=PATIENCE)
+        return self._lines.get(timeout=TIMEOUT)
 
-    def says(self, want):
+    def expect(self, want):
         got = self.line()
-        assert got == want, f"the program says {got!r}, not {want!r}"
+        assert got == want, f"output line = {got!r}, want {want!r}"
 
-    def tell(self, line=""):
+    def send(self, line=""):
         """Writes a line to the program's input."""
         self._process.stdin.write(line + "\n")
         self._process.stdin.flush()
@@ -129,7 +129,7 @@ class Program:
         self._process.send_signal(number)
 
     def wait(self):
-        return self._process.wait(timeout=PATIENCE)
+        return self._process.wait(timeout=TIMEOUT)
 
     def end(self):
         if self._process.poll() is None:
@@ -155,7 +155,7 @@ class Proxy:
     def hang(self):
         self._hangs.set()
 
-    def go_on(self):
+    def resume(self):
         self._hangs.clear()
 
     def _accept(self):
@@ -166,10 +166,10 @@ class Proxy:
                 return
             threading.Thread(target=self._serve, args=(conn,), daemon=True).start()
 
-    def _serve(self, near):
-        with near, socket.create_connection(self._target) as far:
+    def _serve(self, client):
+        with client, socket.create_connection(self._target) as server:
             while True:
-                ready = select.select([near, far], [], [], 0.1)[0]
+                ready = select.select([client, server], [], [], 0.1)[0]
                 while self._hangs.is_set():
                     time.sleep(0.01)
                 for each in ready:
@@ -177,7 +177,7 @@ class Proxy:
                         data = each.recv(65536)
                         if not data:
                             return
-                        (far if each is near else near).sendall(data)
+                        (server if each is client else client).sendall(data)
                     except OSError:
                         return
 

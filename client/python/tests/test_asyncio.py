@@ -18,7 +18,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
     async def asyncTearDown(self):
         await self.p.close()
 
-    async def test_tasks_have_a_lock_one_after_the_other(self):
+    async def test_lock_is_mutually_exclusive_across_tasks(self):
         inside, tokens = [], []
 
         async def work():
@@ -31,7 +31,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(*(work() for _ in range(50)))
         self.assertEqual(len(set(tokens)), 50)
 
-    async def test_a_blocked_loop_keeps_its_locks(self):
+    async def test_blocked_event_loop_keeps_its_locks(self):
         async with self.p.lock(self.name) as lock:
             time.sleep(3)
             self.assertFalse(lock.lost)
@@ -39,7 +39,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
             self.assertFalse(other.lock(self.name, blocking=False).acquire())
             other.close()
 
-    async def test_work_is_cancelled_when_its_lock_is_lost(self):
+    async def test_task_is_cancelled_when_its_lock_is_lost(self):
         with self.assertRaises(phonond.LostError):
             async with self.p.lock(self.name) as lock:
                 self.client.execute("LOCK.FORCE", self.name, lock.token)
@@ -49,13 +49,13 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
             async with self.p.lock(self.name, ttl=0.3):
                 await asyncio.sleep(60)
 
-    async def test_a_loop_that_was_blocked_for_longer_than_its_lock_lasts_knows_it(self):
+    async def test_lock_expiry_is_detected_while_event_loop_is_blocked(self):
         with self.assertRaises(phonond.LostError):
             async with self.p.lock(self.name, ttl=0.3) as lock:
                 time.sleep(0.5)
                 self.assertTrue(lock.lost)
 
-    async def test_a_cancelled_waiter_gets_no_lock(self):
+    async def test_cancelled_waiter_does_not_keep_the_lock(self):
         async with self.p.lock(self.name):
             waiter = self.p.lock(self.name)
             with self.assertRaises(asyncio.TimeoutError):
@@ -63,7 +63,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         async with self.p.lock(self.name, blocking_timeout=10):
             pass
 
-    async def test_a_task_that_is_cancelled_when_it_gets_the_lock_gives_it_back(self):
+    async def test_lock_granted_during_cancellation_is_released(self):
         for _ in range(5):
             task = asyncio.create_task(self.p.lock(self.name).acquire())
             await asyncio.sleep(0)
@@ -74,7 +74,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         async with self.p.lock(self.name, blocking_timeout=10):
             pass
 
-    async def test_coroutines_are_awaited_in_the_loop(self) -> None:
+    async def test_coroutine_callbacks_run_in_the_event_loop(self) -> None:
         loops: List[Any] = []
 
         async def note(*_: Any) -> None:
@@ -119,7 +119,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         for _id in range(3):
             self.assert_nothing_left(_id)
 
-    async def test_classes_have_the_methods_of_the_blocking_ones(self) -> None:
+    async def test_asyncio_classes_match_the_blocking_api(self) -> None:
         internal = {"get", "refused", "take", "over", "prepared"}
         for name in "Election", "Lock", "LruCache", "Process", "Reference", "Semaphore":
             public = {each for each in dir(getattr(phonond, name)) if not each.startswith("_")}
@@ -131,7 +131,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         self.assertEqual((lock.owned(), await lock.locked()), (False, False))
         self.assertRaises(phonond.LostError, lock.check)
 
-    async def test_the_rest(self):
+    async def test_asyncio_reference_semaphore_election_and_cache_work(self):
         async with self.p.reference(self.name) as reference:
             self.assertEqual(await reference.count(), 1)
             self.assertEqual(await reference.modified(), 1)

@@ -13,7 +13,7 @@ from typing import Any, List
 import phonond
 
 from .events import Events, EventsCase, PickledEvents
-from .harness import PATIENCE, until
+from .harness import TIMEOUT, until
 
 Point = namedtuple("Point", "x y")
 Color = enum.Enum("Color", "RED")
@@ -63,17 +63,17 @@ class CacheTest(EventsCase):
         class Slow(Events):
             def execute(self) -> None:
                 began.set()
-                go.wait(PATIENCE)
+                go.wait(TIMEOUT)
                 super().execute()
         cache = phonond.LruCache()
         cache.set("x", self.event(self.process(), kind=Slow, soft_session=0.05))
-        began.wait(PATIENCE)
+        began.wait(TIMEOUT)
         threading.Timer(0.2, go.set).start()
         cache.expire_all()
         self.assertEqual(self.stored(), {"n": 1})
         self.assert_nothing_left()
 
-    def test_retry_keeps_the_attributes_of_the_constructor(self) -> None:
+    def test_execute_retry_keeps_constructor_attributes(self) -> None:
         class Connected(Events):
             def __init__(self, *args: Any, db: List[Any], **options: Any) -> None:
                 self.db = db
@@ -96,9 +96,9 @@ class CacheTest(EventsCase):
         self.assertEqual((self.stored(), len(cache)), ({"cached": 1, "early": 1}, 0))
         self.assertRaises(phonond.ClosedError, cache.set, "x", self.event(process))
         worker = self.program("worker", self.name, "exit")
-        worker.says("cached")
-        worker.tell()
-        worker.says("stored {'n': 3}")
+        worker.expect("cached")
+        worker.send()
+        worker.expect("stored {'n': 3}")
 
     def test_execute_may_use_the_cache(self) -> None:
         process, cache = self.process(), phonond.LruCache()
@@ -111,7 +111,7 @@ class CacheTest(EventsCase):
         cache.expire_all()
         self.assertEqual(self.stored(), {"next": 1})
 
-    def test_flush_does_not_wait_for_ever_for_another_executor(self) -> None:
+    def test_flush_stops_waiting_for_a_stuck_executor(self) -> None:
         owner, session = uuid.uuid4().hex, self.client.execute("SESSION.OPEN", 60000)
         self.client.execute("REF.ACQUIRE", self.resource(), owner, "SESSION", session)
         self.client.execute("REF.RELEASE", self.resource(), owner)
@@ -132,7 +132,7 @@ class CacheTest(EventsCase):
         self.end_session_of(process)
         until(lambda: self.stored() == {"n": 1}, "the record")
 
-    def test_only_its_own_type_takes_a_record_over(self) -> None:
+    def test_orphaned_record_is_executed_only_by_its_own_class(self) -> None:
         for released in False, True:
             stored: List[Any] = []
             ads, billing = self.proxied(released, ttl=1)[1], self.proxied(released)[1]
@@ -141,19 +141,19 @@ class CacheTest(EventsCase):
             with self.assertRaises(OSError):
                 app("billing", True, stored)(billing, 7, collection=name, doc={"cents": 5}).end_session()
             billing.close()
-            looks: List[Any] = []
-            ads.on_completion(marker, looks.append)
+            polls: List[Any] = []
+            ads.on_completion(marker, polls.append)
             for n in 1, 2:  # the second poll proves that the first one has finished
                 with self.process() as other:
                     other.reference(marker)
-                until(lambda: len(looks) == n, "a look for completions")
+                until(lambda: len(polls) == n, "a poll for completions")
             ads.close()
             self.assertEqual(stored, [("ads", {})])
             with self.proxied(released, ttl=1)[1] as survivor:
                 app("billing", False, stored)(survivor, 8, collection=name).end_session()
                 until(lambda: ("billing", {"cents": 5}) in stored, "the record")
 
-    def test_script_and_its_workers_have_one_type(self) -> None:
+    def test_main_script_and_multiprocessing_workers_share_a_record_type(self) -> None:
         for writer, reader in ("__mp_main__", "__main__"), ("__main__", "script"):
             stored: List[Any] = []
             with self.process() as process, self.assertRaises(OSError):
@@ -162,7 +162,7 @@ class CacheTest(EventsCase):
                 self.event(process, kind=app(reader, False, stored), _id="y", doc={}).end_session()
                 until(lambda: (reader, {"n": 1}) in stored, "the record")
 
-    def test_counter_stays_a_counter(self) -> None:
+    def test_merge_preserves_the_counter_type(self) -> None:
         class Counts(Events):
             def merge(self, other: Any) -> None:
                 self.doc.update(other.doc)
@@ -182,7 +182,7 @@ class CacheTest(EventsCase):
                     self.event(process, kind=kind, doc={"v": value}).end_session()
                     self.assertEqual(repr(self.docs()[-1]), repr({"v": value}))
 
-    def test_values_that_would_change_are_refused_at_set(self) -> None:
+    def test_cache_set_rejects_values_that_do_not_round_trip(self) -> None:
         process, cache = self.process(), phonond.LruCache()
         cache.set("x", self.event(process))
         for kind in Events, PickledEvents:
@@ -192,7 +192,7 @@ class CacheTest(EventsCase):
         cache.expire_all()
         self.assertEqual(self.stored(), {"n": 1})
 
-    def test_merges_with_records_of_the_released_package(self) -> None:
+    def test_update_merges_with_a_record_from_an_older_release(self) -> None:
         process = self.process()
         updates = [self.event(process, doc=Counter({7: 1})) for _ in range(3)]
         for update in updates:
@@ -206,7 +206,7 @@ class CacheTest(EventsCase):
         updates[2].end_session()
         self.assertEqual(repr(self.docs()), "[Counter({'7': 4})]")
 
-    def test_own_decode_restores_the_keys_of_a_released_record(self) -> None:
+    def test_custom_decode_restores_key_types_of_an_older_record(self) -> None:
         class Numbers(Events):
             @classmethod
             def decode(cls, data: bytes) -> Any:
@@ -216,7 +216,7 @@ class CacheTest(EventsCase):
         self.event(self.process(), 7, Numbers).end_session()
         self.assertEqual(self.docs(), [{7: 3}])
 
-    def test_unreadable_record_is_an_error_that_loses_nothing(self) -> None:
+    def test_corrupt_record_raises_and_keeps_the_update_cached(self) -> None:
         cache, update = phonond.LruCache(), self.event(self.process())
         cache.set("x", update)
         for garbage in "{not json", "no pickle":
@@ -227,7 +227,7 @@ class CacheTest(EventsCase):
         cache.expire_all()
         self.assertEqual(self.stored(), {"n": 1})
 
-    def test_payload_over_the_limit_is_an_error_that_loses_nothing(self) -> None:
+    def test_oversized_payload_raises_and_keeps_the_update_cached(self) -> None:
         proxy, process = self.proxied()
         cache = phonond.LruCache()
         for denied in {b"CONFIG"}, set():

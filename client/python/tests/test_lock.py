@@ -11,7 +11,7 @@ from .harness import Case, Proxy, nodes, until
 
 
 class LockTest(Case):
-    def test_fifty_threads_have_it_one_after_the_other(self):
+    def test_lock_is_mutually_exclusive_across_threads(self):
         process = self.process()
         inside, tokens = [], []
 
@@ -29,7 +29,7 @@ class LockTest(Case):
         self.assertEqual(len(tokens), 50)
         self.assertEqual(tokens, sorted(set(tokens)))
 
-    def test_does_not_wait_longer_than_it_should(self):
+    def test_acquire_honors_blocking_and_blocking_timeout(self):
         holder, process = self.process(), self.process()
         with holder.lock(self.name):
             self.assertFalse(process.lock(self.name, blocking=False).acquire())
@@ -40,7 +40,7 @@ class LockTest(Case):
         with process.lock(self.name, blocking=False):
             pass
 
-    def test_is_the_lock_of_redis_py(self):
+    def test_lock_interoperates_with_redis_py_lock(self):
         host, port = self.client._nodes.order()[0]
         with redis.Redis(host, port, db=1) as plain, self.process() as process:
             theirs = plain.lock(self.name, timeout=30)
@@ -51,13 +51,13 @@ class LockTest(Case):
             self.assertFalse(process.lock(self.name, blocking=False).acquire())
             theirs.release()
 
-    def test_tells_at_once_that_it_was_taken_away(self):
-        told = []
-        process = self.process(on_lost=told.append)
+    def test_revoked_lock_triggers_on_lost(self):
+        losses = []
+        process = self.process(on_lost=losses.append)
         lock = process.lock(self.name)
         lock.acquire()
         self.client.execute("LOCK.FORCE", self.name, lock.token)
-        until(lambda: told, "on_lost")
+        until(lambda: losses, "on_lost")
         self.assertTrue(lock.lost)
         with self.assertRaises(phonond.LostError):
             lock.check()
@@ -66,7 +66,7 @@ class LockTest(Case):
         with process.lock(self.name, blocking=False):
             pass
 
-    def test_with_raises_what_happened_to_the_lock_and_to_the_work(self):
+    def test_lost_lock_error_chains_the_exception_from_the_with_block(self):
         process = self.process()
         with self.assertRaises(phonond.LostError) as caught:
             with process.lock(self.name) as lock:
@@ -74,7 +74,7 @@ class LockTest(Case):
                 raise KeyError("the work")
         self.assertIsInstance(caught.exception.__context__, KeyError)
 
-    def test_ends_after_its_own_time(self):
+    def test_lock_expires_after_its_ttl(self):
         process = self.process()
         lock = process.lock(self.name, ttl=0.5)
         lock.acquire()
@@ -84,7 +84,7 @@ class LockTest(Case):
         with self.process().lock(self.name, blocking_timeout=5):
             pass
 
-    def test_several_keys_are_acquired_together(self):
+    def test_multi_key_lock_acquires_all_keys(self):
         process = self.process()
         names = self.name + ".a", self.name + ".b"
         with process.lock(*names) as lock:
@@ -94,15 +94,15 @@ class LockTest(Case):
         with process.lock(names[0], shared=True), process.lock(names[0], shared=True):
             pass
 
-    def test_the_next_has_it_when_the_holder_is_killed(self):
+    def test_waiter_gets_the_lock_after_the_holder_is_killed(self):
         program = self.program("holder", self.name, 1)
-        program.says("has")
+        program.expect("has")
         program.signal(signal.SIGKILL)
         began = time.monotonic()
         with self.process().lock(self.name):
             self.assertGreater(time.monotonic() - began, 0.5)
 
-    def test_a_semaphore_has_a_limit(self):
+    def test_semaphore_enforces_its_limit(self):
         process = self.process()
         with process.semaphore(self.name, 2), process.semaphore(self.name, 2) as second:
             self.assertFalse(process.semaphore(self.name, 2, blocking=False).acquire())
@@ -110,7 +110,7 @@ class LockTest(Case):
         with process.semaphore(self.name, 2, permits=2):
             pass
 
-    def test_each_grant_is_released_by_whom_it_belongs_to(self):
+    def test_other_threads_can_release_permits_but_not_locks(self):
         process = self.process()
         permits = process.semaphore(self.name, 3)
         with permits, permits:
@@ -135,7 +135,7 @@ class LockTest(Case):
         self.assertIs(raised[0], False)
         self.assertEqual(len(raised), 2)
 
-    def test_wrong_arguments_are_refused_at_once(self):
+    def test_invalid_arguments_are_rejected_immediately(self):
         process = self.process()
         with process.lock(self.name.encode()) as lock:
             self.assertEqual(lock.name, self.name)
@@ -147,7 +147,7 @@ class LockTest(Case):
         with self.assertRaises(phonond.ConfigError):
             phonond.Process(reply_timeout=1)
 
-    def test_a_node_that_hung_leaves_nothing_behind(self):
+    def test_late_acquire_on_a_hung_node_does_not_leak_the_lock(self):
         proxy = Proxy(nodes()[0])
         client = phonond.Client({"a": [proxy.address], "b": [nodes()[1]]}, region="a", db=1, reply_timeout=0.5)
         self.addCleanup(client.close)
@@ -157,12 +157,12 @@ class LockTest(Case):
         proxy.hang()
         with process.lock(self.name):
             pass
-        proxy.go_on()  # the node receives the first request late
+        proxy.resume()  # the node receives the first request late
         time.sleep(1)
         with self.process().lock(self.name, blocking_timeout=30):
             pass
 
-    def test_one_candidate_leads_and_the_next_follows(self):
+    def test_next_candidate_is_elected_when_the_leader_returns(self):
         order = []
         first, second = self.process().election(self.name, "one"), self.process().election(self.name, "two")
         self.assertIsNone(first.leader())

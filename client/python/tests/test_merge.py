@@ -54,7 +54,7 @@ class MergeTest(EventsCase):
                     self.assert_nothing_left()
                     self.assertEqual(self.client.execute("KEYS", f"*{self.name}*.receipt.*"), [])
 
-    def test_session_ends_inside_a_merge(self) -> None:
+    def test_update_is_merged_once_if_the_session_expires_mid_merge(self) -> None:
         for released, mode in itertools.product((False, True), ("alone", "shared", "init")):
             with self.subTest(released=released, mode=mode):
                 self.rename()
@@ -79,12 +79,12 @@ class MergeTest(EventsCase):
 
     def test_worker_stopped_beyond_its_ttl_stores_its_cache(self) -> None:
         worker = self.program("worker", self.name, "flush")
-        worker.says("cached")
+        worker.expect("cached")
         worker.signal(signal.SIGSTOP)
-        until(lambda: self.info(self.resource())[b"count"] == 0, "the end of the session")
+        until(lambda: self.info(self.resource())[b"count"] == 0, "the session to expire")
         worker.signal(signal.SIGCONT)
-        worker.tell()
-        worker.says("stored {'n': 3}")
+        worker.send()
+        worker.expect("stored {'n': 3}")
         self.assertIsNone(worker.line())
         self.assert_nothing_left()
 
@@ -131,7 +131,7 @@ class MergeTest(EventsCase):
         cache.expire_all()
         self.assertEqual(self.stored(), {"n": 2})
 
-    def interrupted_everywhere(self, process: Any, handler: Any, kind: Any = Events, early: bool = False) -> None:
+    def interrupt_everywhere(self, process: Any, handler: Any, kind: Any = Events, early: bool = False) -> None:
         """Runs an evict, merge and flush workload repeatedly, interrupting it at each place in turn."""
         other = self.process()
         interrupter = Interrupter(lambda: handler(cache))
@@ -161,12 +161,12 @@ class MergeTest(EventsCase):
                 return self.assertGreater(len(interrupter.places), 200)
 
     def test_interrupt_anywhere_is_merged_once(self) -> None:
-        self.interrupted_everywhere(self.process(ttl=600), lambda cache: interrupt())
+        self.interrupt_everywhere(self.process(ttl=600), lambda cache: interrupt())
 
     def test_interrupt_anywhere_in_init_cache_and_the_fallback_is_merged_once(self) -> None:
-        self.interrupted_everywhere(self.proxied(True, ttl=600)[1], lambda cache: interrupt(), early=True)
+        self.interrupt_everywhere(self.proxied(True, ttl=600)[1], lambda cache: interrupt(), early=True)
 
-    def test_close_in_execute_is_refused_and_the_record_is_finished_later(self) -> None:
+    def test_close_inside_execute_raises_and_the_record_is_retried(self) -> None:
         process, attempts = self.process(), []
 
         class Closes(Events):
@@ -187,7 +187,7 @@ class MergeTest(EventsCase):
             with suppress(RuntimeError):
                 cache.expire_all()
                 flushed.append(len(cache))
-        self.interrupted_everywhere(self.process(ttl=600), handler)
+        self.interrupt_everywhere(self.process(ttl=600), handler)
         self.assertEqual(set(flushed), {0})
 
     def test_flush_is_pipelined(self) -> None:

@@ -7,7 +7,7 @@ from phonond.nodes import Nodes, parse
 
 
 class NodesTest(unittest.TestCase):
-    def test_reads_addresses(self):
+    def test_parse_accepts_host_port_and_ipv6(self):
         for text, want in {"a": ("a", 6379), "a:1": ("a", 1), "[::1]:2": ("::1", 2), "[::1]": ("::1", 6379),
                            "::1": ("::1", 6379)}.items():
             self.assertEqual(parse(text), want)
@@ -15,7 +15,7 @@ class NodesTest(unittest.TestCase):
             with self.assertRaises(phonond.ConfigError):
                 parse(text)
 
-    def test_prefers_its_region_and_leaves_nodes_that_fail(self):
+    def test_node_order_prefers_the_local_region_and_avoids_failed_nodes(self):
         nodes = Nodes({"east": ["a", "b"], "west": ["c"]}, "west")
         self.assertEqual(nodes.order()[0].host, "c")
         nodes.failed(nodes.order()[0])

@@ -19,7 +19,7 @@ class OwnPickle(Events):
 
 
 class PhononTest(EventsCase):
-    def test_plain_dereference_ends_the_generation(self) -> None:
+    def test_dereference_without_callback_completes_the_generation(self) -> None:
         for process in self.process(), self.proxied(released=True)[1]:
             for _ in range(5):
                 reference = process.create_reference(self.name)
@@ -32,7 +32,7 @@ class PhononTest(EventsCase):
             process.create_reference(self.name).dereference(calls.append, args=(1,))
             self.assertEqual(calls, [1])
 
-    def test_stop_with_references_leaves_nothing_that_piles_up(self) -> None:
+    def test_dereference_callback_runs_once_after_holders_have_stopped(self) -> None:
         for _ in range(3):
             with phonond.Process(self.client) as process:
                 process.create_reference(self.name)
@@ -40,7 +40,7 @@ class PhononTest(EventsCase):
         self.process().create_reference(self.name).dereference(lambda: calls.append(1))
         self.assertEqual(calls, [1])
 
-    def test_plain_dereference_keeps_the_record_of_a_cache(self) -> None:
+    def test_dereference_without_callback_keeps_an_update_record(self) -> None:
         for n, process in enumerate((self.process(), self.proxied(released=True)[1]), 1):
             reference = process.create_reference(self.resource())
             self.event(process, "first").end_session()
@@ -48,7 +48,7 @@ class PhononTest(EventsCase):
             self.event(process, "second").end_session()
             self.assertEqual(self.stored(), {"first": n, "second": n})
 
-    def test_first_version_caches_json_and_merges_dicts(self) -> None:
+    def test_phonon_1_style_update_caches_json_and_merges_dicts(self) -> None:
         seen: List[Any] = []
 
         class First(Events):
@@ -86,7 +86,7 @@ class PhononTest(EventsCase):
         cache.expire_all()
         self.assertEqual((ended, self.docs(), len(cache)), (["x"], [{"n": 1}], 0))
 
-    def test_force_expiry_writes(self) -> None:
+    def test_force_expiry_executes_despite_other_references(self) -> None:
         self.event(self.process(), init_cache=True)
         update = self.event(self.process())
         update.force_expiry()
@@ -133,7 +133,7 @@ class PhononTest(EventsCase):
         program = "import redis.exceptions as e; del e.ClusterDownError, e.TryAgainError; import phonond"
         subprocess.run([sys.executable, "-c", program], cwd=PACKAGE, check=True)
 
-    def test_arguments_of_phonon_are_accepted(self) -> None:
+    def test_phonon_style_arguments_are_accepted(self) -> None:
         phonond.configure({"here": nodes()}, quorum_size=3, shard_size=3, shards=10)
         reference = phonond.Reference(self.name)
         self.assertEqual((reference.count(), reference.dereference(block=False)), (1, True))

@@ -3,7 +3,7 @@
 import uuid
 
 import phonond
-from phonond.reference import MOST_LEFT
+from phonond.reference import MAX_PENDING
 from phonond.replies import mapping
 
 from .events import EventsCase
@@ -14,7 +14,7 @@ class ReferenceTest(EventsCase):
     def waiting(self):
         return len(mapping(self.client.execute("REF.INFO", self.name))["completions"])
 
-    def test_the_last_one_finishes_the_work(self):
+    def test_last_release_runs_the_completion(self):
         first, second = self.process().reference(self.name), self.process().reference(self.name)
         self.assertEqual((first.count(), first.modified(), second.times_modified()), (2, 1, 1))
         self.client.execute("SET", self.name, "payload")
@@ -28,7 +28,7 @@ class ReferenceTest(EventsCase):
         with self.assertRaises(phonond.LostError):
             second.times_modified()
 
-    def test_another_finishes_the_work_of_a_process_that_has_died(self):
+    def test_on_completion_takes_over_from_a_dead_process(self):
         dies = phonond.Process(self.client)
         dies.reference(self.name)
         done = []
@@ -36,7 +36,7 @@ class ReferenceTest(EventsCase):
         dies.close()  # has the same effect as a session expiry
         until(lambda: done, "the completion")
 
-    def test_a_payload_waits_for_somebody_who_wants_it(self):
+    def test_payload_is_kept_until_a_release_has_a_handler(self):
         process = self.process()
         for _ in range(3):
             with process.reference(self.name):
@@ -46,13 +46,13 @@ class ReferenceTest(EventsCase):
         process.reference(self.name).release(done.append)
         self.assertEqual([each.payload for each in done], [b"xxx"])
 
-    def test_work_that_nobody_wants_does_not_pile_up(self):
+    def test_unhandled_completions_do_not_accumulate(self):
         for process in self.process(), self.proxied(released=True)[1]:
             owner, session = uuid.uuid4().hex, self.client.execute("SESSION.OPEN", 60000)
             self.client.execute("REF.ACQUIRE", self.name, owner, "SESSION", session)
             self.client.execute("REF.RELEASE", self.name, owner)
             self.client.execute("SESSION.CLOSE", session)  # the executor dies
-            for _ in range(MOST_LEFT + 10):
+            for _ in range(MAX_PENDING + 10):
                 with process.reference(self.name):
                     pass
-            self.assertLess(self.waiting(), MOST_LEFT)
+            self.assertLess(self.waiting(), MAX_PENDING)

@@ -8,7 +8,7 @@ import time
 
 import phonond
 
-from .harness import PATIENCE, Case, Proxy, nodes, until
+from .harness import TIMEOUT, Case, Proxy, nodes, until
 
 
 def threads():
@@ -16,32 +16,32 @@ def threads():
 
 
 class SessionTest(Case):
-    def test_a_process_that_was_stopped_knows_that_its_lock_is_lost(self):
+    def test_paused_process_detects_that_its_lock_is_lost(self):
         program = self.program("holder", self.name, 1)
-        program.says("has")
-        program.tell()
-        program.says("has")
+        program.expect("has")
+        program.send()
+        program.expect("has")
         program.signal(signal.SIGSTOP)
         with self.process().lock(self.name):
-            program.tell()
+            program.send()
             program.signal(signal.SIGCONT)
-            program.says("lost")
+            program.expect("lost")
 
-    def test_a_program_that_ends_releases_all(self):
-        program = self.program("leaves", self.name)
-        program.says("has")
+    def test_interpreter_exit_releases_locks(self):
+        program = self.program("exit_with_lock", self.name)
+        program.expect("has")
         program.wait()
         with self.process().lock(self.name, blocking_timeout=10):
             pass
 
-    def test_threads_end_with_their_owner(self):
+    def test_threads_exit_when_the_process_is_closed_or_collected(self):
         before = len(threads())
         process = phonond.Process(self.client)
         process.on_completion(self.name, print)
         process.lock(self.name).acquire()
         self.assertGreater(len(threads()), before)
         process.close()
-        until(lambda: len(threads()) <= before, "the end of the threads")
+        until(lambda: len(threads()) <= before, "the threads to exit")
         with self.assertRaises(phonond.ClosedError):
             process.lock(self.name).acquire()
 
@@ -51,9 +51,9 @@ class SessionTest(Case):
         self.assertFalse(lock.lost)
         del lock
         gc.collect()
-        until(lambda: len(threads()) <= before, "the end of the threads of garbage")
+        until(lambda: len(threads()) <= before, "the threads of a garbage-collected Process to exit")
 
-    def test_a_forked_child_has_nothing_of_its_parent(self):
+    def test_forked_child_inherits_no_locks_or_references(self):
         process = self.process(ttl=2)
         lock, reference = process.lock(self.name), process.reference(self.name)
         lock.acquire()
@@ -61,11 +61,11 @@ class SessionTest(Case):
         child = os.fork()
         if child == 0:
             try:
-                said = [lock.lost, reference.lost, process.lock(self.name, blocking=False).acquire()]
+                results = [lock.lost, reference.lost, process.lock(self.name, blocking=False).acquire()]
                 with process.lock(self.name + ".child"):
-                    said.append(process.client.execute("EXISTS", self.name + ".child"))
+                    results.append(process.client.execute("EXISTS", self.name + ".child"))
                 process.close()
-                os.write(writer, repr(said).encode())
+                os.write(writer, repr(results).encode())
             finally:
                 os._exit(0)
         os.waitpid(child, 0)
@@ -77,33 +77,33 @@ class SessionTest(Case):
         self.assertEqual(reference.count(), 1)
         lock.release()
 
-    def test_gevent_child_leaves_the_session_of_its_parent_alone(self) -> None:
-        self.program("greenlets", self.name).says("exists 1 lost False")
+    def test_fork_under_gevent_does_not_disturb_the_parent_session(self) -> None:
+        self.program("greenlets", self.name).expect("exists 1 lost False")
 
-    def test_all_is_lost_when_no_node_answers_and_works_again_later(self):
+    def test_outage_loses_locks_and_the_process_recovers_afterwards(self):
         proxies = [Proxy(node) for node in nodes()]
         for proxy in proxies:
             self.addCleanup(proxy.close)
-        told, jeopardy = [], []
+        losses, jeopardy = [], []
         client = phonond.Client([proxy.address for proxy in proxies], db=1, connect_timeout=0.5)
-        process = self.process(client=client, ttl=2, on_lost=told.append, on_jeopardy=jeopardy.append)
+        process = self.process(client=client, ttl=2, on_lost=losses.append, on_jeopardy=jeopardy.append)
         lock = process.lock(self.name)
         lock.acquire()
         for proxy in proxies:
             proxy.hang()
         cut = time.monotonic()
-        until(lambda: lock.lost, "the end of the lock")
+        until(lambda: lock.lost, "the lock to be lost")
         self.assertLess(time.monotonic() - cut, 2.1)
-        until(lambda: told, "on_lost")
-        self.assertIsInstance(told[0], phonond.SessionLostError)
+        until(lambda: losses, "on_lost")
+        self.assertIsInstance(losses[0], phonond.SessionLostError)
         self.assertEqual(jeopardy[:1], [True])
         for proxy in proxies:
-            proxy.go_on()
+            proxy.resume()
         self.assertTrue(lock.lost)
-        with process.lock(self.name, blocking_timeout=PATIENCE):
+        with process.lock(self.name, blocking_timeout=TIMEOUT):
             pass
 
-    def test_a_node_that_hangs_is_left_within_seconds(self):
+    def test_client_fails_over_from_a_hung_node_within_seconds(self):
         proxy = Proxy(nodes()[0])
         self.addCleanup(proxy.close)
         hosts = {"near": [proxy.address], "far": nodes()[1:]}

@@ -7,7 +7,7 @@ from .harness import PACKAGE
 
 
 class StyleTest(unittest.TestCase):
-    def test_types_and_style_are_right(self):
+    def test_mypy_and_flake8_pass(self):
         for command in ["/usr/bin/mypy", "phonond"], ["/usr/bin/python3", "-m", "flake8", "."]:
             done = subprocess.run(command, cwd=PACKAGE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
             self.assertEqual(done.returncode, 0, done.stdout)

@@ -39,7 +39,7 @@ class UpdateTest(Case):
     def count(self, process, n=1, kind=Count, **options):
         return kind(process, options.pop("_id", "x"), collection=self.name, doc={"n": n}, **options)
 
-    def test_the_last_process_stores_what_all_have_counted(self):
+    def test_last_process_stores_the_total_of_all_processes(self):
         for kind in Count, U:
             Count.stored.clear()
             first, second = phonond.LruCache(), phonond.LruCache()
@@ -53,7 +53,7 @@ class UpdateTest(Case):
             second.expire_all()
             self.assertEqual([(name, doc) for name, doc, _ in Count.stored], [("x", {"n": 20})])
 
-    def test_updates_leave_the_cache_in_time(self):
+    def test_cache_flushes_after_soft_session_and_hard_session(self):
         process, cache = self.process(), phonond.LruCache()
         cache.set("x", self.count(process, soft_session=0.1))
         until(lambda: Count.stored, "the record")
@@ -64,7 +64,7 @@ class UpdateTest(Case):
         other.end_session()
         until(lambda: len(Count.stored) == 3, "the next record")
 
-    def test_an_update_that_could_not_be_stored_is_stored_later(self):
+    def test_failed_execute_is_retried(self):
         failures = ["first"]
 
         class Fails(Count):
@@ -105,7 +105,7 @@ class UpdateTest(Case):
         cache.expire_all()
         self.assertEqual([doc for _, doc, _ in Count.stored], [{"n": 1}])
 
-    def test_merges_with_what_an_old_client_has_stored(self):
+    def test_update_merges_with_a_python_2_phonon_record(self):
         process = self.process()
         update = self.count(process, kind=U)
         self.client.execute("HSET", f"phonon_{update.resource_id}.nodelist", "old", int(time.time() * 1000))
@@ -115,7 +115,7 @@ class UpdateTest(Case):
         name, state = pickles.loads(self.client.execute("GET", update.resource_id))
         self.assertEqual((name, state["doc"]), ("U", {"a": 1, "b": 2, "n": 1}))
 
-    def test_a_pickle_runs_no_code(self):
+    def test_unpickling_runs_no_code(self):
         self.assertEqual(pickles.loads(OLD)[1]["collection"], "café")
 
         class Evil:

@@ -19,7 +19,7 @@ PROCESSES, KILLED = 10, 3
 EVENTS = int(os.environ.get("PHONOND_EVENTS", 12))
 
 
-class ManualTest(Case):
+class PhononExamplesTest(Case):
     def setUp(self):
         super().setUp()
         self.directory = tempfile.mkdtemp()
@@ -28,9 +28,9 @@ class ManualTest(Case):
     def start(self, name, *args):
         programs = [self.program(name, *args) for _ in range(PROCESSES)]
         for program in programs:
-            program.says("ready")
+            program.expect("ready")
         for program in programs:
-            program.tell()
+            program.send()
         return programs
 
     def kill(self, programs, lines=0):
@@ -38,17 +38,17 @@ class ManualTest(Case):
 
         Returns each program's output up to its exit or its "done" line.
         """
-        said = []
+        outputs = []
         for program in programs[:KILLED]:
-            said.append([program.line() for _ in range(random.randrange(lines + 1))])
+            outputs.append([program.line() for _ in range(random.randrange(lines + 1))])
             time.sleep(random.uniform(0, 0.05))
             program.signal(signal.SIGKILL)
-        said += [[] for _ in programs[KILLED:]]
-        for program, heard in zip(programs, said):
-            heard += iter(lambda: program.line() or "done", "done")
-        return said
+        outputs += [[] for _ in programs[KILLED:]]
+        for program, output in zip(programs, outputs):
+            output += iter(lambda: program.line() or "done", "done")
+        return outputs
 
-    def settled(self, *resources):
+    def await_completion(self, *resources):
         """Waits until the resources have no references and no pending or running completions."""
         def done(resource):
             info = self.client.execute("REF.INFO", resource)
@@ -65,19 +65,19 @@ class ManualTest(Case):
                     found.setdefault(file.rsplit(".", 1)[0], []).append(json.load(content))
         return found
 
-    def test_the_last_to_use_a_record_writes_it(self):
+    def test_last_reference_holder_writes_the_record(self):
         programs = self.start("manual_references", self.name, self.directory)
         self.kill(programs)
-        self.settled(self.name)
+        self.await_completion(self.name)
         written = self.records()[self.name]
         self.assertEqual(len(written), 1, written)
         self.assertGreaterEqual(written[0]["email"], PROCESSES - KILLED)
         self.assertGreaterEqual(written[0]["address"], PROCESSES - KILLED)
 
-    def test_updates_of_users_are_merged_and_stored_once(self):
+    def test_user_updates_are_merged_and_stored_once(self):
         programs = self.start("manual_updates", self.name, self.directory, EVENTS)
         self.kill(programs)
-        self.settled(*(f"phonon_Update.{self.name}.user{i}" for i in range(5)))
+        self.await_completion(*(f"phonon_Update.{self.name}.user{i}" for i in range(5)))
         records = self.records()
         self.assertEqual(len(records), 5)
         for name, versions in records.items():
@@ -92,11 +92,11 @@ class ManualTest(Case):
             db.execute("CREATE TABLE widget (parent, target, impressions, clicks, generation, writes, "
                        "PRIMARY KEY (parent, target))")
         programs = self.start("manual_widgets", self.name, database, EVENTS)
-        said = self.kill(programs, lines=2 * EVENTS)
-        self.settled(*(f"phonon_Update.{self.name}.1.{i}" for i in range(3)))
+        outputs = self.kill(programs, lines=2 * EVENTS)
+        self.await_completion(*(f"phonon_Update.{self.name}.1.{i}" for i in range(3)))
         with sqlite3.connect(database) as db:
             stored, writes = db.execute("SELECT sum(impressions) + sum(clicks), sum(writes) FROM widget").fetchone()
-        sent, begun = (sum(lines.count(word) for lines in said) for word in ("sent", "sends"))
+        sent, begun = (sum(lines.count(word) for lines in outputs) for word in ("sent", "sends"))
         print(f"{sent} events were merged, {begun - sent} were under way when processes were killed: "
               f"{stored} are stored, by {writes} writes")
         self.assertTrue(sent <= stored <= begun, f"{sent} <= {stored} <= {begun}")

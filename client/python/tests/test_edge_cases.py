@@ -11,12 +11,11 @@ import phonond.asyncio
 from phonond import fallback
 
 from .events import Events, EventsCase
-from .faults import CommandProxy
-from .harness import PATIENCE, nodes, until
+from .harness import TIMEOUT, until
 
 
 class EdgesTest(EventsCase):
-    def test_edge_a_refused_key_does_not_affect_other_updates(self) -> None:
+    def test_invalid_key_does_not_affect_other_updates(self) -> None:
         process, cache = self.process(), phonond.LruCache()
         cache.set("x", self.event(process))
         with self.assertRaises(phonond.EncodingError):
@@ -26,42 +25,34 @@ class EdgesTest(EventsCase):
         cache.expire_all()
         self.assertEqual((self.docs(), len(cache), process._outbox.active()), ([{"n": 1}], 0, []))
 
-    def test_edge_a_time_that_is_no_number_is_refused(self) -> None:
+    def test_non_numeric_soft_or_hard_session_is_rejected(self) -> None:
         for option in "soft_session", "hard_session":
             with self.assertRaisesRegex(phonond.ConfigError, option):
                 self.event(self.process(), **{option: None})
 
-    def test_edge_a_client_may_decode_responses(self) -> None:
+    def test_updates_work_with_decode_responses(self) -> None:
         for released in False, True:
-            proxy = CommandProxy(nodes()[0], released)
-            self.addCleanup(proxy.close)
-            client = phonond.Client(proxy.address, db=1, decode_responses=True)
-            self.addCleanup(client.close)
-            process = self.process(client=client)
+            process = self.proxied(released, decode_responses=True)[1]
             self.event(process, "é", init_cache=True).end_session()
             process.close()
         self.assertEqual(self.docs(), [{"é": 1}] * 2)
 
-    def test_edge_a_name_without_a_receipt_key_is_merged_by_a_released_server(self) -> None:
-        proxy = CommandProxy(nodes()[0], True)
-        self.addCleanup(proxy.close)
-        client = phonond.Client(proxy.address, db=1)
-        self.addCleanup(client.close)
-        process = self.process(client=client)
+    def test_fallback_merges_a_name_that_cannot_be_hash_tagged(self) -> None:
+        process = self.proxied(released=True)[1]
         update = self.event(process, _id="c}d")
         self.assertEqual(fallback.receipt(update.ref), "")
         update.end_session()
         process.close()
         self.assertEqual(self.docs(), [{"n": 1}])
 
-    def test_edge_force_expiry_before_set_counts_once(self) -> None:
+    def test_force_expiry_before_set_counts_once(self) -> None:
         cache, update = phonond.LruCache(), self.event(self.process())
         update.force_expiry()
         cache.set("x", update)
         cache.expire("x")
         self.assertEqual(self.docs(), [{"n": 1}])
 
-    def test_edge_update_that_a_cache_has_merged_into_another_counts_once(self) -> None:
+    def test_flushing_an_update_already_merged_in_the_cache_counts_it_once(self) -> None:
         process, cache = self.process(), phonond.LruCache()
         for end in phonond.Update.force_expiry, phonond.Update.end_session:
             cache.set("x", self.event(process))
@@ -71,7 +62,7 @@ class EdgesTest(EventsCase):
             cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 2}] * 2)
 
-    def test_edge_key_can_be_expired_after_force_expiry(self) -> None:
+    def test_key_can_be_expired_after_force_expiry(self) -> None:
         cache = phonond.LruCache()
         cache.set("x", self.event(self.process()))
         cache.get("x").force_expiry()
@@ -79,7 +70,7 @@ class EdgesTest(EventsCase):
         self.assertEqual(self.docs(), [{"n": 1}])
         self.assertRaises(KeyError, cache.expire, "y")
 
-    def test_edge_close_flushes_what_execute_adds(self) -> None:
+    def test_close_flushes_updates_added_by_execute(self) -> None:
         process, cache, totals = self.process(), phonond.LruCache(), phonond.LruCache()
         total = self.event(process, _id="total")
 
@@ -90,7 +81,7 @@ class EdgesTest(EventsCase):
         process.close()
         self.assertEqual(self.docs(), [{"n": 1}])
 
-    def test_edge_close_stores_or_refuses_the_updates_of_another_thread(self) -> None:
+    def test_close_stores_or_rejects_concurrent_updates(self) -> None:
         process, cache = self.process(), phonond.LruCache()
         taken: List[object] = []
 
@@ -102,10 +93,10 @@ class EdgesTest(EventsCase):
         thread.start()
         until(lambda: len(taken) > 50)
         process.close()
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         self.assertEqual((self.stored(), len(cache)), ({"n": len(taken)}, 0))
 
-    def test_edge_flush_right_after_a_cancellation_waits_for_the_cancelled_set(self) -> None:
+    def test_flush_right_after_a_cancellation_waits_for_the_cancelled_set(self) -> None:
         class Slow(Events):
             def encode(self) -> bytes:
                 time.sleep(0.2)
@@ -120,7 +111,7 @@ class EdgesTest(EventsCase):
             self.assertEqual(self.docs(), [{"n": 1}])
         asyncio.run(main())
 
-    def test_edge_execute_of_a_cancelled_call_can_flush_another_cache(self) -> None:
+    def test_execute_of_a_cancelled_call_can_flush_another_cache(self) -> None:
         async def main() -> None:
             process, flushed = self.process(), asyncio.Event()
 
@@ -131,5 +122,5 @@ class EdgesTest(EventsCase):
                     await phonond.asyncio.LruCache().expire_all()
                     flushed.set()
             task = asyncio.ensure_future(phonond.asyncio.end_session(self.event(process, kind=Flushes)))
-            await asyncio.wait_for(flushed.wait(), PATIENCE)
+            await asyncio.wait_for(flushed.wait(), TIMEOUT)
         asyncio.run(main())

@@ -12,8 +12,8 @@ import phonond
 from .harness import CHECKOUT, Case, nodes
 
 
-class PageTest(Case):
-    def test_the_code_of_the_manual_runs(self):
+class DocsTest(Case):
+    def test_examples_in_the_manual_run(self):
         page = (CHECKOUT / "docs" / "python.md").read_text()
         blocks = re.findall("```python\n(.*?)```", page, re.DOTALL)
         self.assertGreater(len(blocks), 4)
