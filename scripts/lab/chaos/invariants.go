@@ -61,7 +61,7 @@ type tail struct {
 // bugMarkers are texts that must not appear in any log. Every stack trace contains "goroutine ".
 var (
 	bugMarkers        = append([]string{"DATA RACE", "panic", "goroutine "}, productBugMarkers...)
-	productBugMarkers = []string{"which is a defect", "differs from the leader"}
+	productBugMarkers = []string{"a bug in phonond", "differs from the leader"}
 )
 
 // elected is the log message of a new leader.
