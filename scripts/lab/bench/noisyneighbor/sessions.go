@@ -58,7 +58,7 @@ func sessionEnd(how endKind, sessions, n int) work {
 				break
 			}
 			// On a slow machine the request times out, while the release continues.
-			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session has ended") {
+			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session ") {
 				return err
 			}
 		}
