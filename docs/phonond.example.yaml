@@ -1,100 +1,96 @@
-# One node of a phonond cluster: us-east-1's first, in a cluster of two regions
-# with two nodes each.
+# Example configuration: the first node of us-east-1, in a cluster of two regions with two
+# nodes each.
 #
-#   phonond config check --config phonond.yaml     says what is wrong with it
-#   phonond server --config phonond.yaml           runs it
+#   phonond config check --config phonond.yaml     validates it
+#   phonond server --config phonond.yaml           runs the node
 #
-# Settings that are commented out (#name: value) show their default, or an example
-# where there is none. Each is also a flag and a variable: resp.tls.cert is
-# --resp-tls-cert and PHONOND_RESP_TLS_CERT. A flag goes before a variable, a
-# variable before this file. docs/configuration.md lists all of them.
+# Commented-out settings (#name: value) show the default, or an example if there is none.
+# Each is also a flag and an environment variable: resp.tls.cert is --resp-tls-cert and
+# PHONOND_RESP_TLS_CERT. Flags override variables, and variables override this file.
+# docs/configuration.md is the reference.
 #
-# Durations are written 500ms, 10s, 2m; sizes 64kb, 32mb, 1gb.
+# Write durations as 500ms, 10s or 2m, and sizes as 64kb, 32mb or 1gb.
 
 # ---------------------------------------------------------------- this node
 
-# The node's id, for ever. Its addresses may change, its id may not. Without one the
-# node makes an id at its first start and keeps it in data_dir; with cluster.tls it must be set.
+# The node's permanent id. If unset, the node generates one at its first start and stores
+# it in data_dir. Required with cluster.tls.
 node: use1-a
 
-# The region this node is in, one of the list below.
+# This node's region, one of those listed below.
 region: us-east-1
 
-# The log and the snapshots. A directory of this node's own.
+# The directory for the Raft logs and snapshots. Each node needs its own.
 data_dir: /var/lib/phonond
 
-# How the log is kept there: bolt, or wal, which takes fewer syncs. auto is wal for a
-# new directory. A directory keeps the kind it was made with.
+# The log store: bolt, or wal, which needs fewer fsyncs. auto selects wal for a new
+# directory. An existing directory keeps its store.
 #log_store: auto
 
 # -------------------------------------------------------------- the cluster
 
-# The nodes the cluster starts with, by region, as they reach each other: host or
-# host:port, port 7379 where none is named. The same on every node, in the same
-# order: regions beside each other count as near, and the first one is the home of
-# the cluster's own records.
+# The nodes that bootstrap the cluster, by region, as host or host:port (default port
+# 7379). The list and its order must be the same on every node: adjacent regions count as
+# nearest, and the first is the home of the system group.
 regions:
   us-east-1: [use1-a.example.com, use1-b.example.com]
   us-west-1: [usw1-a.example.com, usw1-b.example.com]
 
-# Regions of the list that vote but own no keys. With two regions and a witness,
-# either of the two may be lost under survival_goal: region.
+# Listed regions that vote but own no keys. With survival_goal: region, two regions and a
+# witness survive the loss of either region.
 #witness_regions: [us-central-1]
 
-# What may fail without loss of service:
-#   node     any one node. A write waits for its home region only, if that has
-#            three nodes, else for one node of the nearest other region.
-#   region   any one region. Takes five nodes in three regions, and every write
+# The failure that the cluster must survive:
+#   node     any one node. A write waits only for its home region if that has
+#            three nodes, otherwise also for a node of the nearest region.
+#   region   any one region. Needs five nodes in three regions, and every write
 #            waits for another region.
-# This and the next two settings are read only when the cluster is made. Later,
-# phononctl survive changes this one.
+# This and the next two settings apply only at bootstrap. Later, use phononctl survive and
+# phononctl place.
 #survival_goal: node
 
-# Where keys live. primary: all in the first region, so that a command, transaction or
-# script may use any of them together, as with one Redis. spread: in all regions, by
-# their hash, which shares the load.
+# Key placement. primary: all keys in the first region, so a command, transaction or
+# script can combine any of them, as with one Redis. spread: across all regions by hash
+# slot, which shares the load.
 #default_placement: primary
 
-# Keys that live elsewhere, by prefix: in the region that is named, or, with the word
-# spread, in all regions. The longest prefix wins. It is compared with the key's tag:
-# the text in {braces}, or the resource of phonon's own keys, or the key.
+# Exceptions by prefix: a region name, or spread. The longest prefix that matches the
+# key's tag wins. The tag is the text in {braces}, the resource name for phonon's keys, or
+# else the whole key.
 #placement_rules:
 #  "eu:": us-west-1
 
-# How a leader makes sure that it still leads when it answers a read.
-#   quorum   it asks the other voters, which may be in other regions.
-#   lease    they have promised not to elect another one for a while. Needs clocks
-#            that run equally fast, up to 1 %, on all nodes.
+# How a leader confirms its leadership before it serves a read:
+#   quorum   by a ReadIndex round with the voters, possibly in other regions.
+#   lease    by a leader lease. Needs clocks that drift by at most 1 %.
 #reads: quorum
 
-# How long a command may wait, while a group elects its leader, before the client
-# gets an error. More than an election takes: three times raft.election_timeout.
+# How long a command waits, for example for an election, before it fails. Keep it above
+# three times raft.election_timeout.
 #request_timeout: 10s
 
-# How old the replies may be that clients get from the nearest replica, if they ask for
-# that with READONLY, or use resp.replica_listen.
+# The staleness bound for local reads, after READONLY or through resp.replica_listen.
 #max_staleness: 5s
 
-# Memory beyond which the groups that this node leads take only what needs no more;
-# 0 is no limit.
+# Above this heap size, the groups that this node leads reject commands that need more
+# memory. 0 means no limit.
 #max_memory: 0
 
-# The Redis of each region that gets copies of cached payloads, for readers that know
-# only Redis. All nodes may have the same text. Which regions have one is also read
-# when the cluster is made: every group gets two replicas there, so that another node
-# goes on copying when one is away.
+# Per region, a Redis that receives copies of the keys, for readers that know only Redis.
+# All nodes can share this section. If it is set at bootstrap, each group gets two
+# replicas in that region, so that copying survives the loss of a node.
 #mirror:
   #us-east-1:
-    # Port 6379 where none is named; of several the one that answers as a master.
+    # The default port is 6379. Of several addresses, the mirror uses the master.
     #addresses: [redis.use1.example.com]
 
-    # The user there, and the password; better in a file that others cannot read.
+    # The Redis user and its password. Prefer a file that other users cannot read.
     #username: phonond
     #password: secret
     #password_file: /etc/phonond/mirror-password
 
-    # With enabled: true the Redis is reached by TLS. All others may be left out: its
-    # authorities, a certificate to show to it, the name in its certificate.
+    # enabled: true connects with TLS. The rest is optional: the CA, a client certificate
+    # and its key, and the expected server name.
     #tls:
       #enabled: false
       #ca: /etc/phonond/redis-ca.crt
@@ -102,56 +98,63 @@ regions:
       #key: /etc/phonond/mirror.key
       #server_name: redis.use1.example.com
 
-    # Where databases go, and which: here database 1, to 0. Without it all, to the
-    # same numbers.
+    # Source and target databases: this copies only database 1, to 0. By default, all are
+    # copied to the same numbers.
     #databases: {1: 0}
 
-    # Which keys, by patterns as KEYS has them. The default needs a dot in the name;
-    # ["*"] covers the payloads of every client. Locks, counts, node lists, registries and
-    # sessions are never copied.
+    # Glob patterns, as in KEYS. The default matches names with a dot; ["*"] covers the
+    # payloads of every client. Locks, counts, node lists, registries and sessions are
+    # never copied.
     #include: ["*.*"]
     #exclude: ["*.tmp"]
 
-    # What is put before their names there, and the most commands a second for each group
-    # (0: no limit).
+    # A prefix for the copies' names, and the maximum commands per second and group (0: no
+    # limit).
     #prefix: "live:"
     #rate_limit: 0
 
 # ------------------------------------------------------------- for clients
 
 resp:
-  # Where Redis clients connect. Without a password only those on this machine are
-  # served, whatever the address, and with tls.client_ca also those with a certificate.
+  # The address for Redis clients. Without a password, only local clients are served,
+  # whatever the address, and those with a certificate of tls.client_ca.
   listen: 0.0.0.0:6379
 
-  # A second address, at which the nearest replica answers reads. They may be as old
-  # as max_staleness says.
+  # A second address, on which the nearest replica serves reads, stale by up to
+  # max_staleness.
   #replica_listen: 0.0.0.0:6380
 
-  # The address that is told to clients; else resp.listen, or, as that is all
-  # addresses here, the host of cluster.advertise.
+  # The address advertised to clients. It defaults to resp.listen or, for a wildcard
+  # address as here, to the host of cluster.advertise.
   #advertise: use1-a.example.com:6379
 
-  # The password; better in a file that others cannot read. Whoever may write
-  # payloads may run code in the readers: phonon's payloads are Python pickles.
+  # The password. Prefer a file that other users cannot read: phonon's payloads are Python
+  # pickles, so a client that can write them can run code in their readers.
   #password: secret
   password_file: /etc/phonond/password
 
-  # The users that a new cluster begins with, in the format of Redis's ACL files. The
-  # same on every node. Later, ACL SETUSER changes them.
+  # The initial users of a new cluster, as a Redis ACL file, identical on all nodes.
+  # Later, use ACL SETUSER.
   #users_file: /etc/phonond/users.acl
 
-  # Certificate and key make the listener speak TLS only. With client_ca, clients
-  # must show a certificate of that authority.
+  # With a certificate and key, the listener accepts only TLS. With client_ca, clients
+  # must present a certificate signed by that CA.
   tls:
     cert: /etc/phonond/resp.crt
     key: /etc/phonond/resp.key
     #client_ca: /etc/phonond/clients-ca.crt
 
-  # Limits: connections; silence after which one is closed (0s: never); what may
-  # wait for a client that does not read; the same for one that has subscribed; for all
-  # clients, with what they have sent of commands; for how long 64 KiB may wait; the longest command, argument
-  # and key; how many keys are remembered for clients that cache them.
+  # Client limits:
+  #   max_clients     connections
+  #   idle_timeout    idle time before a disconnect (0s: never)
+  #   output_buffer   unread replies per client
+  #   pubsub_buffer   unread replies per subscriber
+  #   max_buffers     unread replies and partial commands of all clients
+  #   write_timeout   time for a client to read 64 KiB
+  #   query_buffer    size of a command
+  #   max_bulk        size of an argument
+  #   max_key         size of a key
+  #   max_tracked     keys tracked for client-side caching
   #max_clients: 10000
   #idle_timeout: 0s
   #output_buffer: 32mb
@@ -166,77 +169,74 @@ resp:
   # Who may use DEBUG: no, local or yes.
   #debug: no
 
-  # Whether clients see a Redis Cluster instead of one Redis. Only for programs that
-  # refuse to start without it; every node takes every command all the same.
+  # Whether to appear as a Redis Cluster instead of a standalone Redis. Set it only for
+  # clients that require it; every node accepts every command either way.
   #cluster_enabled: false
 
-# The limits of each script and function: how long it may run, how many steps its program
-# may take, and how much memory. Beyond a limit it ends with an error, and changes nothing.
+# Limits per script or function call: run time, interpreter steps and memory. A script
+# that exceeds one fails and changes nothing.
 scripts:
   #time: 8s
   #steps: 50000000
   #memory: 64mb
 
 http:
-  # Probes, metrics and profiles, with the certificate and the password of resp. off
-  # means no such port.
+  # Probes, metrics, profiles and the console, with the certificate and users of resp. off
+  # disables the port.
   #listen: 127.0.0.1:8379
 
 # ------------------------------------------------------------- between nodes
 
 cluster:
-  # Nodes refuse those of a cluster with another name.
+  # Nodes reject peers with a different cluster name.
   #name: phonond
 
-  # Raft and forwarded commands. Off this machine it takes tls.
+  # Raft and RPC between nodes. A non-loopback address requires tls.
   listen: 0.0.0.0:7379
 
-  # This node as the others dial it. It must be in the list of regions.
+  # The address that peers dial. It must be listed in regions.
   advertise: use1-a.example.com:7379
 
-  # Mutual TLS 1.3. The certificate carries the URI
-  # phonond://phonond/us-east-1/use1-a: the cluster's name, the region and the
-  # node. docs/security.md shows how to create one.
+  # Mutual TLS 1.3. The certificate must have the URI phonond://CLUSTER/REGION/NODE, here
+  # phonond://phonond/us-east-1/use1-a. docs/security.md shows how to create one.
   tls:
     cert: /etc/phonond/node.crt
     key: /etc/phonond/node.key
     ca: /etc/phonond/cluster-ca.crt
 
 gossip:
-  # How nodes find each other, TCP and UDP. It only hints; nothing is decided by
-  # it. Off this machine it takes keys.
+  # Discovery and liveness, over TCP and UDP. Gossip never decides votes, leaders or
+  # locks. A non-loopback address requires keys.
   listen: 0.0.0.0:7946
   #advertise: use1-a.example.com:7946
 
-  # Keys of 16, 24 or 32 bytes in base64 (openssl rand -base64 32), the same on all
-  # nodes. The first is used to send, all to receive. To change the key: add the
-  # new one last on all nodes, then move it to the front, then remove the old one.
+  # Keys of 16, 24 or 32 bytes in base64 (openssl rand -base64 32), identical on all
+  # nodes. The first encrypts, and all decrypt. To rotate: append the new key on all
+  # nodes, then move it first, then remove the old one.
   #keys: [A_KEY_IN_BASE64]
   keys_file: /etc/phonond/gossip.keys
 
 # ---------------------------------------------------------------- internals
 
 raft:
-  # The silence of a leader after which a voter of the home region gives it up:
-  # about seven times the longest round trip between two regions. The same on all
-  # nodes.
+  # How long a home voter waits for a silent leader before it starts an election. Use
+  # about seven times the longest cross-region round trip, on all nodes.
   #election_timeout: 1s
 
-# A group that changed writes a snapshot after this time, so many log entries, or
-# so many bytes of them, whichever is first.
+# A group with changes takes a snapshot after this time, this many log entries, or this
+# many bytes of log, whichever comes first.
 snapshot:
   #interval: 2m
   #entries: 65536
   #bytes: 64mb
 
-# Free space below which the node takes only what needs no more, and what it sets
-# aside for the day when the disk is full.
+# low: the free space below which the node rejects commands that need more space. reserve:
+# the size of a ballast file, which is deleted when the disk is full.
 disk:
   #low: 256mb
   #reserve: 64mb
 
-# Messages go to standard error. Levels: debug, info, warn, error. Formats: text,
-# json.
+# The log goes to standard error. Levels: debug, info, warn, error. Formats: text, json.
 log:
   #level: info
   format: json
