@@ -21,12 +21,11 @@ import (
 	"phonond/scripts/harness/redisdiff"
 )
 
-var update = flag.Bool("update", false, "rewrite commands.md")
+var update = flag.Bool("update", false, "regenerate commands.md and metrics.md")
 
-// TestCommandsAreWhatTheTablesSay makes commands.md, or compares it. The rows of
-// data commands are asked for; those of a connection and of an operator, and the
-// lock scripts, are for their packages alone, and are read in the source.
-func TestCommandsAreWhatTheTablesSay(t *testing.T) {
+// TestCommandsPageIsUpToDate compares commands.md with the command specs, or regenerates it with -update. The specs
+// of connection and session commands, and the built-in lock scripts, are parsed from the source.
+func TestCommandsPageIsUpToDate(t *testing.T) {
 	want := commands(t)
 	if *update {
 		if err := os.WriteFile("commands.md", []byte(want), 0o644); err != nil {
@@ -38,17 +37,17 @@ func TestCommandsAreWhatTheTablesSay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/commands.md is out of date: make gen")
+		t.Error("docs/commands.md is out of date: run make gen")
 	}
 }
 
-// section is a group of commands.
+// section is a command group and its heading.
 type section struct{ group, title string }
 
-// own are the sections with commands that no Redis has: the page begins with them.
+// own lists the sections of phonond's own commands, which come first on the page.
 var own = []section{{"lock", "Locks and semaphores"}, {"session", "Sessions"}, {"reference", "References"}}
 
-// sections are the others, in the order of the page.
+// sections lists the remaining sections, in page order.
 var sections = []section{
 	{"string", "Strings"}, {"bitmap", "Bitmaps"}, {"hyperloglog", "HyperLogLogs"}, {"hash", "Hashes"}, {"list", "Lists"}, {"set", "Sets"},
 	{"sorted-set", "Sorted sets"}, {"geo", "Geospatial"}, {"stream", "Streams"},
@@ -56,14 +55,15 @@ var sections = []section{
 	{"transactions", "Transactions"}, {"pubsub", "Pub/Sub"}, {"connection", "Connections"}, {"server", "Server"}, {"cluster", "Cluster"},
 }
 
-// connectionRows are the files with the rows of connections, and the group of each.
-var connectionRows = []struct{ name, group string }{
-	{"conn.go", "connection"}, {"transaction.go", "transactions"}, {"pubsub.go", "pubsub"}, {"servercmd.go", "server"}, {"aclcmd.go", "server"},
+// specFiles lists the files in redisproto that declare command specs, with the group of their commands.
+var specFiles = []struct{ name, group string }{
+	{"cmd_connection.go", "connection"}, {"cmd_transaction.go", "transactions"}, {"cmd_pubsub.go", "pubsub"},
+	{"cmd_server.go", "server"}, {"cmd_acl.go", "server"}, {"cmd_persistence.go", "server"}, {"conn_localread.go", "connection"},
 }
 
 func commands(t *testing.T) string {
 	byGroup := map[string][]command.Spec{}
-	containers := map[string]string{} // and their groups
+	containers := map[string]string{} // maps each container command to its group
 	add := func(s command.Spec) {
 		if container, _, ok := strings.Cut(s.Name, "|"); ok {
 			if group := containers[container]; group != "" {
@@ -84,8 +84,8 @@ func commands(t *testing.T) string {
 			}
 		}
 	}
-	for _, file := range connectionRows {
-		for _, r := range rows(t, "../redisproto/"+file.name, []string{"row", "early"}, 8) {
+	for _, file := range specFiles {
+		for _, r := range rows(t, "../redisproto/"+file.name, []string{"newCommand", "early"}, 8) {
 			s := command.Spec{Name: r[0], Group: file.group, Since: r[4], Complexity: r[5], Syntax: r[6], Summary: r[7]}
 			if strings.HasPrefix(s.Name, "config|") {
 				s.Group = "server"
@@ -102,12 +102,12 @@ func commands(t *testing.T) string {
 			add(c.Spec)
 		}
 	}
-	for _, r := range rows(t, "../cluster/sessions.go", []string{"row"}, 6) {
+	for _, r := range rows(t, "../cluster/session/commands.go", []string{"row"}, 6) {
 		add(command.Spec{Name: "session." + r[0], Group: "session", Complexity: r[2], Syntax: r[3], Summary: r[4]})
 	}
-	for container, group := range containers { // those that have none get one from the server
+	for container, group := range containers { // the server adds HELP to containers that lack it
 		help := command.Spec{Name: container + "|help", Since: "5.0.0", Complexity: "O(1)", Summary: "Shows the subcommands."}
-		if strings.Contains(container, ".") { // it is no command of Redis
+		if strings.Contains(container, ".") { // not a Redis command
 			help.Since = ""
 		}
 		if !slices.ContainsFunc(byGroup[group], func(s command.Spec) bool { return s.Name == help.Name }) {
@@ -118,16 +118,16 @@ func commands(t *testing.T) string {
 
 	var b strings.Builder
 	prose := prose(t)
-	b.WriteString("# Commands\n\n<!-- Made from the tables of commands, and commands.txt: make gen -->\n\n" + prose["intro"])
+	b.WriteString("# Commands\n\n<!-- Generated from the command specs and commands.txt: make gen -->\n\n" + prose["intro"])
 	list := func(group string) []command.Spec {
 		list := byGroup[group]
 		if len(list) == 0 {
-			t.Errorf("no command is in group %s", group)
+			t.Errorf("group %s has no commands", group)
 		}
 		slices.SortFunc(list, func(a, b command.Spec) int { return strings.Compare(a.Name, b.Name) })
 		for _, s := range list {
 			if s.Complexity == "" {
-				t.Errorf("nothing is said of the complexity of %s", s.Name)
+				t.Errorf("command %s has no complexity", s.Name)
 			}
 		}
 		return list
@@ -136,7 +136,7 @@ func commands(t *testing.T) string {
 		fmt.Fprintf(&b, "\n## %s\n\n| command | [complexity](#how-to-read-the-lists) | |\n|---|---|---|\n", section.title)
 		for _, s := range list(section.group) {
 			if s.Since != "" {
-				t.Errorf("%s is a command of Redis: group %s has only others", s.Name, section.group)
+				t.Errorf("%s has a Redis version, but group %s is for phonond's own commands", s.Name, section.group)
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", syntax(s), s.Complexity, s.Summary)
 		}
@@ -176,13 +176,13 @@ func commands(t *testing.T) string {
 	return b.String()
 }
 
-// syntax is a command with its arguments, for a cell of a table.
+// syntax formats a command and its arguments for a table cell.
 func syntax(s command.Spec) string {
 	text := strings.TrimSpace(strings.Trim(name(s), "`") + " " + s.Syntax)
 	return "`" + strings.ReplaceAll(text, "|", `\|`) + "`"
 }
 
-// status says how a command compares with that of Redis 7.0: nothing if it does the same.
+// status returns a command's compatibility with Redis 7.0, or "" if it is identical.
 func status(s command.Spec) string {
 	switch {
 	case s.Since == "":
@@ -209,7 +209,7 @@ func later(version string) bool {
 	return major > 7 || major == 7 && minor > 0
 }
 
-// missing lists the commands of Redis 7.0 that there are not.
+// missing writes the section on unsupported Redis 7.0 commands.
 func missing(b *strings.Builder, prose string) {
 	b.WriteString("\n## Unsupported commands\n\n" + prose + "\n| kind | commands | why |\n|---|---|---|\n")
 	for _, a := range command.Missing {
@@ -217,7 +217,7 @@ func missing(b *strings.Builder, prose string) {
 	}
 }
 
-// differences lists them.
+// differences writes the section on differences from Redis 7.0.
 func differences(b *strings.Builder, prose string) {
 	b.WriteString("\n## Differences\n\n" + prose + "\n| | commands | what differs | why |\n|--:|---|---|---|\n")
 	for i, d := range redisdiff.Table {
@@ -225,7 +225,7 @@ func differences(b *strings.Builder, prose string) {
 	}
 }
 
-// prose returns the parts of commands.txt by their names.
+// prose returns the parts of commands.txt by name.
 func prose(t *testing.T) map[string]string {
 	parts := map[string]string{}
 	for _, part := range strings.Split(read(t, "commands.txt"), "\n-- ")[1:] {
@@ -235,7 +235,7 @@ func prose(t *testing.T) map[string]string {
 	return parts
 }
 
-// names are commands' names as people write them.
+// names formats a list of command names with [name].
 func names(list []string) string {
 	var written []string
 	for _, n := range list {
@@ -244,7 +244,7 @@ func names(list []string) string {
 	return strings.Join(written, ", ")
 }
 
-// name is a command's name as people write it.
+// name formats a command's name as Markdown code: "client|id" becomes `CLIENT ID`.
 func name(s command.Spec) string {
 	return "`" + strings.ToUpper(strings.ReplaceAll(s.Name, "|", " ")) + "`"
 }
@@ -258,9 +258,8 @@ func lockScripts(t *testing.T, b *strings.Builder) {
 	}
 }
 
-// rows returns the arguments of all calls of functions, or values of types, with
-// the given names and number of arguments in a file. Those that are no strings are
-// left empty.
+// rows returns the arguments of each call or composite literal in the file at path that has one of names and n
+// arguments. Arguments other than string literals are returned as "".
 func rows(t *testing.T, path string, names []string, n int) (rows [][]string) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
@@ -294,7 +293,7 @@ func rows(t *testing.T, path string, names []string, n int) (rows [][]string) {
 		return true
 	})
 	if len(rows) == 0 {
-		t.Fatalf("%s has no rows", path)
+		t.Fatalf("%s has no %v with %d arguments", path, names, n)
 	}
 	return rows
 }

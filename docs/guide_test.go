@@ -6,17 +6,17 @@ import (
 	"testing"
 )
 
-// TestGuideIsWhatRuns: the Go code of go-client.md is that of an example, which the client's tests run.
-func TestGuideIsWhatRuns(t *testing.T) {
+// TestGoGuideMatchesTestedCode checks that the Go code in go-client.md appears in client/guide_test.go, which runs it.
+func TestGoGuideMatchesTestedCode(t *testing.T) {
 	code := read(t, "../client/guide_test.go")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "go-client.md"), -1)
 	if len(blocks) == 0 {
-		t.Error("the page has no code")
+		t.Error("go-client.md has no Go code blocks")
 	}
 	for _, block := range blocks {
 		for part := range strings.SplitSeq(block[1], "\n\n") {
 			if !strings.Contains(code, part) {
-				t.Errorf("client/guide_test.go does not have\n%s", part)
+				t.Errorf("code in go-client.md is missing from client/guide_test.go:\n%s", part)
 			}
 		}
 	}

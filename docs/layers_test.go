@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestLayers compares the imports of all packages in the workspace with layers.txt, in which a package
+// TestImportsMatchLayers compares the imports of all packages in the workspace with layers.txt, in which a package
 // may import only those listed below it.
-func TestLayers(t *testing.T) {
+func TestImportsMatchLayers(t *testing.T) {
 	out := goList(t, "../scripts", "-f", "{{if .GoFiles}}{{.ImportPath}}:{{range .Imports}} {{.}}{{end}}{{end}}", "work")
 	code, _ := layers(out, strings.TrimSpace(goList(t, "..", "-m"))+"/")
 	allowed, order := layers(read(t, "layers.txt"), "")
@@ -57,7 +57,7 @@ func TestMainModuleHasNoTestOnlyDependencies(t *testing.T) {
 }
 
 // TestWorkspaceUsesShippedVersions checks that no other module raises the version of a dependency:
-// "make test" would then test other code than "make build" ships.
+// "make test" would then test different code from what "make build" ships.
 func TestWorkspaceUsesShippedVersions(t *testing.T) {
 	const format = "{{with .Module}}{{.Path}}@{{.Version}}{{end}}"
 	tested := strings.Fields(goList(t, "../scripts", "-deps", "-f", format, "../cmd/...", "../client/..."))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestLinks: each link of a page leads to a file and, if it names one, a heading that exist.
-func TestLinks(t *testing.T) {
+// TestLinksResolve checks that the file and the heading of every relative link exist.
+func TestLinksResolve(t *testing.T) {
 	pages, err := filepath.Glob("*.md")
 	if err != nil {
 		t.Fatal(err)
@@ -31,13 +31,13 @@ func TestLinks(t *testing.T) {
 			if _, err := os.Stat(path); err != nil {
 				t.Errorf("%s links to %s, which does not exist", page, link[1])
 			} else if heading != "" && !headings(read(t, path))[heading] {
-				t.Errorf("%s links to %s: there is no such heading", page, link[1])
+				t.Errorf("%s links to %s, but the heading does not exist", page, link[1])
 			}
 		}
 	}
 }
 
-// headings returns the names by which links lead to the headings of a page.
+// headings returns the anchors of a page's headings.
 func headings(page string) map[string]bool {
 	names := map[string]bool{}
 	for _, h := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(page, -1) {

@@ -9,12 +9,12 @@ import (
 	"phonond/cluster/metrics"
 )
 
-// TestMetricsAreWhatTheTableSays makes metrics.md, or compares it.
-func TestMetricsAreWhatTheTableSays(t *testing.T) {
+// TestMetricsPageIsUpToDate compares metrics.md with the metric definitions, or regenerates it with -update.
+func TestMetricsPageIsUpToDate(t *testing.T) {
 	var b strings.Builder
 	b.WriteString(`# Metrics
 
-<!-- Made from the table of metrics: make gen -->
+<!-- Generated from the metric definitions: make gen -->
 
 Each node serves these at ` + "`/metrics`" + ` of its [HTTP port](monitoring.md#prometheus). They describe one node, so sum them
 for the cluster. Counters reset when the node restarts. It also exports the standard process and Go metrics, ` + "`process_*` and `go_*`" + `.
@@ -32,6 +32,6 @@ for the cluster. Counters reset when the node restarts. It also exports the stan
 		}
 	}
 	if read(t, "metrics.md") != b.String() {
-		t.Error("docs/metrics.md is out of date: make gen")
+		t.Error("docs/metrics.md is out of date: run make gen")
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"phonond/cluster/metrics"
 )
 
-// TestMonitoringUsesMetricsThatExist compares the alerts and the dashboard with the table of metrics and their labels.
-func TestMonitoringUsesMetricsThatExist(t *testing.T) {
+// TestAlertsAndDashboardUseDefinedMetrics checks that every phonond metric in a PromQL expression is defined, and that
+// every alert has a summary and an action.
+func TestAlertsAndDashboardUseDefinedMetrics(t *testing.T) {
 	var alerts struct {
 		Groups []struct {
 			Rules []struct {
@@ -30,7 +31,7 @@ func TestMonitoringUsesMetricsThatExist(t *testing.T) {
 		for _, r := range g.Rules {
 			expressions[r.Alert] = r.Expr
 			if r.Annotations["summary"] == "" || r.Annotations["action"] == "" {
-				t.Errorf("alert %s does not say what is wrong and what to do", r.Alert)
+				t.Errorf("alert %s lacks the annotation summary or action", r.Alert)
 			}
 		}
 	}
@@ -49,13 +50,13 @@ func TestMonitoringUsesMetricsThatExist(t *testing.T) {
 		}
 	}
 	if len(expressions) < 20 {
-		t.Errorf("only %d expressions were found", len(expressions))
+		t.Errorf("found %d expressions, want at least 20", len(expressions))
 	}
 	for name, expr := range expressions {
 		for _, used := range regexp.MustCompile(`phonond_\w+`).FindAllString(expr, -1) {
 			used = strings.TrimSuffix(used, "_bucket")
 			if !slices.ContainsFunc(metrics.Definitions(), func(r *metrics.Definition) bool { return r.Name == used }) {
-				t.Errorf("%s: there is no metric %s", name, used)
+				t.Errorf("%s uses undefined metric %s", name, used)
 			}
 		}
 	}

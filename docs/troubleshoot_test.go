@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// TestMessagesToLookUp: each message by which troubleshoot.md is searched is in a string of
-// the program, but for the words that the page leaves out ("...").
-func TestMessagesToLookUp(t *testing.T) {
-	program := texts(t, "../cluster", "../cmd/phonond", "../redisproto", "../fsm")
+// TestTroubleshootingQuotesExistingMessages checks that each message in the first column of a table in
+// troubleshoot.md occurs in the server's string literals. "..." stands for omitted text.
+func TestTroubleshootingQuotesExistingMessages(t *testing.T) {
+	literals := stringLiterals(t, "../cluster", "../cmd/phonond", "../redisproto", "../fsm")
 	messages := 0
 	for line := range strings.Lines(read(t, "troubleshoot.md")) {
 		symptom, _, _ := strings.Cut(strings.TrimPrefix(line, "|"), " | ")
@@ -25,20 +25,20 @@ func TestMessagesToLookUp(t *testing.T) {
 		for _, message := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(symptom, -1) {
 			messages++
 			for part := range strings.SplitSeq(message[1], "...") {
-				if part = strings.TrimSpace(part); !strings.Contains(program, part) {
-					t.Errorf("no message of the program has %q", part)
+				if part = strings.TrimSpace(part); !strings.Contains(literals, part) {
+					t.Errorf("troubleshoot.md quotes %q, which is in no string literal of the server", part)
 				}
 			}
 		}
 	}
 	if messages < 30 {
-		t.Errorf("the page has %d messages", messages)
+		t.Errorf("found %d messages in troubleshoot.md, want at least 30", messages)
 	}
 }
 
-// texts returns all strings in the Go files below some directories, but for tests. Strings that are
-// joined by + are one.
-func texts(t *testing.T, dirs ...string) string {
+// stringLiterals concatenates the string literals of all non-test Go files below dirs. It adds no separator, so
+// literals joined by + match as one string.
+func stringLiterals(t *testing.T, dirs ...string) string {
 	t.Helper()
 	var b strings.Builder
 	for _, dir := range dirs {

@@ -91,7 +91,7 @@ type pageRunner struct {
 	ctx       context.Context
 	dir       string            // contains bin/
 	port      int               // stands in for 6379
-	actual    map[string]string // the identifiers of this run, by those that the page shows
+	actual    map[string]string // maps the identifiers that the page shows to those of this run
 	devInput  io.Writer
 	devOutput *bufio.Scanner
 }
