@@ -320,7 +320,7 @@ func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 		}
 		c.Transfer("east", "east-1")
 		file = hookedBuffer{f: func() { c.Crash("east-1") }}
-		if s, err := c.save("east-2", &file); err == nil || !strings.Contains(err.Error(), `is not on node "east-1" any more`) {
+		if s, err := c.save("east-2", &file); err == nil || !strings.Contains(err.Error(), `is gone from node "east-1"`) {
 			t.Errorf("backup during a crash of its source = %+v, %v; want an error that names east-1", s, err)
 		}
 		c.Start("east-1")

@@ -128,7 +128,7 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 		if !c.warns(old, "node "+old+": its disk is slow") {
 			t.Error("no slow-disk warning")
 		}
-		if said := strings.Count(c.Logs(), "the disk of this node is slow"); said != 1 {
+		if said := strings.Count(c.Logs(), "this node's disk is "); said != 1 {
 			t.Errorf("the slow disk was logged %d times, want 1", said)
 		}
 	}, Region{"solo", 3})

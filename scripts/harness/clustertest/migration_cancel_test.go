@@ -274,6 +274,6 @@ func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
 		r.must("PHONON.RESTORE", "CANCEL")
 		c.Crash("west-1")
 		c.Crash("west-2")
-		rejected("group west has no leader")
+		rejected("group west has no reachable leader")
 	}, twoByTwo...)
 }
