@@ -48,7 +48,7 @@ var cluster = map[string]any{
 		"health", l{
 			m{"group", "system", "readable", true, "writable", true, "why", "", "spare", 1, "needed", l{}, "replicas", l{m{"node", "use1-a", "voter", true, "lacks", 0, "trouble", ""}}},
 			m{"group", "us-east-1", "readable", true, "writable", true, "why", "", "spare", 0, "needed", l{m{"node", "use1-a", "why", "use1-b does not answer"}}, "replicas", l{}},
-			m{"group", "us-west-1", "readable", true, "writable", false, "why", "usw1-b lacks 900 entries", "spare", -1, "needed", l{}, "replicas", l{}},
+			m{"group", "us-west-1", "readable", true, "writable", false, "why", "usw1-b lags by 900 entries", "spare", -1, "needed", l{}, "replicas", l{}},
 			m{"group", "eu", "readable", false, "writable", false, "why", "it has no leader", "spare", -1, "needed", l{}, "replicas", l{}},
 		}},
 	"PHONON.DIGEST": l{

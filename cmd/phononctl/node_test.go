@@ -11,7 +11,7 @@ import (
 var nodeChanges = map[string]any{
 	"PHONON.NODE LEAVE use1-a":              l{"group system: use1-a leaves, use1-d becomes a voter", "group us-east-1: use1-d leaves"},
 	"PHONON.NODE LEAVE use1-a FORCE DRYRUN": l{"group system: use1-a leaves"},
-	"PHONON.NODE LEAVE use1-b":              clienttest.Error("ERR afterwards, no node to spare: while use1-c is away, these groups stop: system. --force does it all the same"),
+	"PHONON.NODE LEAVE use1-b":              clienttest.Error("ERR group system would lose quorum while use1-c is down. Use --force to proceed anyway"),
 	"PHONON.NODE LEAVE use1-x":              clienttest.Error(`ERR there is no node "use1-x", only use1-a, use1-b`),
 	"PHONON.NODE LEAVE use1-c":              clienttest.Error("CLUSTERDOWN group system has no leader that can be reached"),
 	"PHONON.NODE STAY use1-a":               l{},
