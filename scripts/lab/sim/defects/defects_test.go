@@ -31,27 +31,27 @@ func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 	listed := list(t, slices.Collect(maps.Keys(packages))...)
 	fset := token.NewFileSet()
 	imports := importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(listed[path].Export) })
-	for _, d := range All {
-		changed, text, err := d.Plant("../../../..")
-		if err != nil {
-			t.Error(err)
-			continue
-		}
-		p := listed[proctest.Package(path.Dir(d.File))]
+	planted, err := Plant("../../../..", All)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for pkg := range packages {
+		p := listed[pkg]
 		var files []*ast.File
-		for _, name := range p.GoFiles {
+		for _, name := range append(p.GoFiles, "planted.go") {
+			name = filepath.Join(p.Dir, name)
 			var source any // nil makes the parser read the file
-			if name = filepath.Join(p.Dir, name); name == changed {
+			if text, ok := planted[name]; ok {
 				source = text
 			}
 			f, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
 			if err != nil {
-				t.Fatalf("%s: %v", d.Name, err)
+				t.Fatal(err)
 			}
 			files = append(files, f)
 		}
-		if _, err := (&types.Config{Importer: imports}).Check(p.ImportPath, fset, files, nil); err != nil {
-			t.Errorf("%s: %v", d.Name, err)
+		if _, err := (&types.Config{Importer: imports}).Check(pkg, fset, files, nil); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -85,12 +85,10 @@ var All = []Defect{
 	},
 	{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
-		Sign: anomaly + `|` + diverged,
-		File: "fsm/apply_clock.go",
-		Edits: []Edit{
-			{"import (\n", "import (\n\t\"time\"\n"},
-			{"e.deadline() < m.clock }", "e.deadline() < m.clock+time.Now().UnixMilli()-m.wall }"},
-		},
+		Sign:     anomaly + `|` + diverged,
+		File:     "fsm/apply_clock.go",
+		Edits:    []Edit{{"e.deadline() < m.clock }", "e.deadline() < m.clock+localTime().UnixMilli()-m.wall }"}},
+		Decls:    "var localTime = time.Now",
 		MaxSeeds: 100,
 	},
 	{
@@ -467,10 +465,10 @@ var All = []Defect{
 		Sign: staleOrAnomaly,
 		File: "cluster/group/everywhere_lease.go",
 		Edits: []Edit{
-			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(time.Duration(g.holder.checked.Load()), f)"},
-			{"\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n", "\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n\t\t\tg.holder.checked.Store(int64(g.cfg.Uptime()))\n"},
-			{"type leaseholder struct {\n", "type leaseholder struct {\n\tchecked atomic.Int64\n"},
+			{"\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(g.cfg.Uptime(), f)", "\treturn replies, epoch, f.Index, ok && f.Index >= least && g.holder.lease.Allows(lastRenewal(g), f)"},
+			{"\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n", "\t\t\tg.holder.lease.ApplyGrant(grant, asked)\n\t\t\trenewals.Store(g, g.cfg.Uptime())\n"},
 		},
+		Decls:  "var renewals sync.Map; func lastRenewal(g *Group) time.Duration { v, _ := renewals.Load(g); d, _ := v.(time.Duration); return d }",
 		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
@@ -478,13 +476,12 @@ var All = []Defect{
 		Sign: staleOrAnomaly,
 		File: "cluster/route/transaction.go",
 		Edits: []Edit{
-			{"	\"slices\"\n", "	\"slices\"\n	\"time\"\n"},
 			{"	if reads := r.AsReads(calls); readOnly(reads) {\n", `	if len(watched) == 0 && len(calls) > 1 && !readOnly(calls) {
 		first := r.Exec(ctx, nil, calls[:1])
 		if first.IsError() {
 			return first
 		}
-		time.Sleep(5 * time.Millisecond)
+		betweenSteps()
 		if rest := r.Exec(ctx, nil, calls[1:]); !rest.IsError() {
 			return resp.List(append(first.Elems, rest.Elems...)...)
 		}
@@ -493,6 +490,7 @@ var All = []Defect{
 	if reads := r.AsReads(calls); readOnly(reads) {
 `},
 		},
+		Decls:    "func betweenSteps() { time.Sleep(5 * time.Millisecond) }",
 		Workload: "order", MaxSeeds: 20,
 	},
 	{
@@ -558,11 +556,9 @@ var All = []Defect{
 	},
 	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
-		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/everywhere.go",
-		Edits: []Edit{
-			{"const drift = 50", "const drift = -10"},
-		},
+		Sign:   staleOrAnomaly,
+		File:   "cluster/localread/everywhere/lease.go",
+		Edits:  []Edit{{"g.LeaseDuration - g.LeaseDuration/drift", "g.LeaseDuration + g.LeaseDuration/drift + g.LeaseDuration/5"}},
 		Faults: "region-cut,cut", MaxSeeds: 400,
 	},
 	{

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 	"phonond/scripts/lab/sim/defects"
 )
 
-var planted = flag.String("planted", "^dedup-off$", "plant the defects whose names match this regular expression; . takes hours")
+var planted = flag.String("planted", "^dedup-off$", "plant the defects whose names match this regular expression")
 
 var (
 	// seed and round match the seed or round in which the defect was detected. Both count from 1.
@@ -28,21 +29,28 @@ var (
 	found = regexp.MustCompile(`(?m)VIOLATION:? (.*)$`)
 )
 
-// TestPlantedDefectsAreDetected builds each defect into the product and prints a table of the seeds needed to
-// detect it.
+// TestPlantedDefectsAreDetected activates each defect in turn, and prints a table of the seeds needed to detect it.
 func TestPlantedDefectsAreDetected(t *testing.T) {
-	which, matched := regexp.MustCompile(*planted), false
+	which := regexp.MustCompile(*planted)
+	selected := slices.DeleteFunc(slices.Clone(defects.All), func(d defects.Defect) bool { return !which.MatchString(d.Name) })
+	if len(selected) == 0 {
+		t.Fatalf("no defect matches %s", *planted)
+	}
+	env := append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay(t))
+	sim := filepath.Join(t.TempDir(), "sim.test")
+	build := exec.Command("go", "test", "-c", "-vet=off", "-o", sim, proctest.Package("scripts/lab/sim"))
+	build.Env = env
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the simulation: %v\n%s", err, out)
+	}
 	fmt.Println("| defect | seeds | seconds | first violation |\n|---|---|---|---|")
-	for _, d := range defects.All {
-		if !which.MatchString(d.Name) {
-			continue
-		}
-		matched = true
+	for _, d := range selected {
 		t.Run(d.Name, func(t *testing.T) {
 			if d.Chaos == nil { // the chaos test runs in real time and needs the CPUs to itself
 				t.Parallel()
 			}
-			search, number := find(t, d)
+			search, number := find(d, sim)
+			search.Env = append(slices.Clone(env), defects.Variable+"="+d.Name)
 			start := time.Now()
 			out, err := search.CombinedOutput()
 			if err == nil {
@@ -54,9 +62,6 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 			}
 			fmt.Printf("| %s | %s | %.0f | %s |\n", d.What, when[1], time.Since(start).Seconds(), shorten(string(sign[1])))
 		})
-	}
-	if !matched {
-		t.Errorf("no defect matches %s", *planted)
 	}
 }
 
@@ -72,32 +77,31 @@ func shorten(s string) string {
 }
 
 // find returns the command that must detect d, and a regular expression for the seed or round in its output.
-func find(t *testing.T, d defects.Defect) (*exec.Cmd, *regexp.Regexp) {
-	t.Helper()
-	overlay := overlay(t, d)
+func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 	if d.Chaos != nil {
-		cmd := exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...)
-		cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
-		return cmd, round
+		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
-	program := filepath.Join(t.TempDir(), "sim.test")
-	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, proctest.Package("scripts/lab/sim")).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return exec.Command(program, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
+	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
-// overlay writes the overlay file that makes the go command build d into the product.
-func overlay(t *testing.T, d defects.Defect) string {
+// overlay writes the overlay file that makes the go command build all defects into the product. Planting all of
+// them, whichever are selected, lets runs share the build cache.
+func overlay(t *testing.T) string {
 	t.Helper()
-	file, text, err := d.Plant("../../../..")
+	files, err := defects.Plant("../../../..", defects.All)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	changed, overlay := filepath.Join(dir, d.Name+".go"), filepath.Join(dir, "overlay.json")
-	list, err := json.Marshal(map[string]map[string]string{"Replace": {file: changed}})
-	if err = errors.Join(err, os.WriteFile(changed, []byte(text), 0o600), os.WriteFile(overlay, list, 0o600)); err != nil {
+	dir, replace := t.TempDir(), map[string]string{}
+	for path, text := range files {
+		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
+		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	list, err := json.Marshal(map[string]map[string]string{"Replace": replace})
+	if err = errors.Join(err, os.WriteFile(overlay, list, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	return overlay
