@@ -101,7 +101,7 @@ func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
 	for _, tt := range []struct {
 		what       string
 		fast       []time.Duration
-		last, want int64 // relative to the true time
+		last, want int64 // the group's previous and expected wall time, relative to the true time
 	}{
 		{"a majority sets it ahead", []time.Duration{time.Hour, 0, 0}, -24 * hour, 0},
 		{"a majority brings it back", []time.Duration{time.Hour, 0, 0}, hour, 0},
@@ -176,7 +176,7 @@ func TestSlowClockReportDoesNotReplacePreciseOne(t *testing.T) {
 	for range 100 {
 		w.up += 5 * time.Second
 		asked := w.up
-		a := Report{Wall: w.right()} // read immediately, delivered late
+		a := Report{Wall: w.right()} // the clock is read now, but the report arrives late
 		w.up += 2 * time.Second
 		w.Record("a-2", a, asked)
 		w.Record("a-3", a, asked)

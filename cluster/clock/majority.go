@@ -11,7 +11,7 @@ import (
 // uptime was 0. It stays constant unless the clock is stepped.
 type reading struct {
 	zero   time.Duration
-	err    time.Duration            // error bound of zero
+	err    time.Duration            // error bound of the estimate in zero
 	at     time.Duration            // local uptime at the node's last report
 	groups map[string]time.Duration // offset of each led group's cluster wall time from the node's clock
 }
@@ -44,8 +44,8 @@ type Comparison struct {
 	// Agreed is true if more than half of the clocks, and at least two, agree. A single-node cluster always
 	// agrees.
 	Agreed bool
-	Clocks []Clock // one for each node of the cluster, sorted
-	Groups []Group // sorted by name
+	Clocks []Clock // one clock per node of the cluster, sorted
+	Groups []Group // each group's wall time, sorted by group name
 
 	zero, own time.Duration // reading.zero of the majority and of this node
 	earliest  time.Duration // the lowest reading.zero of any node
@@ -151,7 +151,7 @@ func (f *Comparison) time(uptime time.Duration, last int64) int64 {
 	switch {
 	case f.Agreed:
 		return (f.zero + uptime).Milliseconds()
-	case here < minValidTime: // the group has no time yet; start early, because a late start would expire keys early
+	case here < minValidTime: // a new group has no wall time: use the earliest clock, since a later one could expire keys early
 		return (f.earliest + uptime).Milliseconds()
 	case (own - here).Abs() <= MaxSkew:
 		return own.Milliseconds()

@@ -26,7 +26,7 @@ type Monitor struct {
 	Uptime func() time.Duration
 	// GroupTimes yields the cluster wall time of each group that this node leads and that has one.
 	GroupTimes iter.Seq2[string, time.Time]
-	// Greet exchanges hellos with a node, which records a reading of its clock.
+	// Greet exchanges hello messages with a node, and thereby records a reading of its clock.
 	Greet func(ctx context.Context, node string)
 	// CanSetTime returns an error unless all nodes support the command behind SetTime.
 	CanSetTime func() error
@@ -43,13 +43,13 @@ func (m *Monitor) Handlers() map[string]rpc.Handler {
 func (m *Monitor) Local() Report {
 	a := Report{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
 	for name, at := range m.GroupTimes {
-		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // on a busy machine, a.Wall is already stale
+		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // express the time as of a.Wall, which on a busy machine is already stale
 	}
 	return a
 }
 
 func (m *Monitor) readLocal() {
-	start := m.Uptime() // before the reading, which may take seconds on a busy machine
+	start := m.Uptime() // take the uptime first: reading the clocks may take seconds on a busy machine
 	m.Clocks.Record(m.Peers.Self, m.Local(), start)
 }
 
@@ -110,7 +110,7 @@ func (m *Monitor) Poll() {
 		if node == m.Peers.Self {
 			return a, nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a slow reply is too imprecise
+		ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/2) // a slower reply would be too imprecise a clock reading
 		defer cancel()
 		start := m.Uptime()
 		if a, err = rpc.CallJSON[Report](ctx, m.Peers, node, "clock", nil); err == nil {

@@ -162,9 +162,9 @@ func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 	}{
 		"another node's":            {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
 		"another region's":          {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
-		"without a name":            {"", nil, nil, "it names no node"},
-		"with another name":         {"spiffe://phonond/east/n1", nil, nil, "it names no node"},
-		"with two names":            {uri, func(c *x509.Certificate) { c.URIs = append(c.URIs, c.URIs[0]) }, nil, "it names two nodes"},
+		"without a name":            {"", nil, nil, "the certificate names no node"},
+		"with another name":         {"spiffe://phonond/east/n1", nil, nil, "the certificate names no node"},
+		"with two names":            {uri, func(c *x509.Certificate) { c.URIs = append(c.URIs, c.URIs[0]) }, nil, "the certificate names two nodes"},
 		"with a long path":          {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
 		"with a short path":         {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
 		"with a query":              {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},

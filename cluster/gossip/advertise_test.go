@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A machine may have only public addresses.
+// A private address is preferred, but a machine that has only public ones uses one of those.
 func TestChooseAddrPrefersPrivateOverPublic(t *testing.T) {
 	for addrs, want := range map[string]string{
 		"127.0.0.1/8 ::1/128 203.0.113.5/24 2001:db8::5/64":       "203.0.113.5",
@@ -50,7 +50,7 @@ func TestRoutableAddressIsAdvertisedWhenHostnameIsLoopback(t *testing.T) {
 		Seeds: func() []string { return []string{"a.example.com:7946", "b.example.com:7946"} },
 		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
 			if host == "b.example.com" && own.IsValid() {
-				return []netip.Addr{own}, nil // use this machine as the other seed
+				return []netip.Addr{own}, nil // the second seed resolves to this machine's own address
 			}
 			return []netip.Addr{netip.MustParseAddr("127.0.1.1")}, nil
 		},

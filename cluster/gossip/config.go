@@ -100,7 +100,7 @@ func (c *Config) check() error {
 	}
 	for i, key := range c.Keys {
 		if n := len(key); n != 16 && n != 24 && n != 32 {
-			return fmt.Errorf("%w: key %d has %d", ErrKey, i+1, n)
+			return fmt.Errorf("%w: key %d has %d bytes", ErrKey, i+1, n)
 		}
 	}
 	if c.Transport == nil && len(c.Keys) == 0 && !(loopback(c.BindAddr) && (c.AdvertiseAddr == "" || loopback(c.AdvertiseAddr))) {
@@ -143,7 +143,7 @@ func (c *Config) resolve(ctx context.Context, addr string) ([]netip.AddrPort, er
 		}
 	}
 	if found == nil {
-		return nil, fmt.Errorf("%q has no address", addr)
+		return nil, fmt.Errorf("%q resolves to no address", addr)
 	}
 	return found, nil
 }

@@ -135,12 +135,12 @@ func TestNodesDiscoverEachOther(t *testing.T) {
 
 func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const most = 200 // in an hour: a few at first, then one every 30 s
+		const most = 200 // join attempts allowed in an hour: a few at first, then one every 30 s
 		looked := 0
 		g := startSim(t, simnet.New(), "us-1", self("us-1", "us", 1), func(c *gossip.Config) {
 			c.Seeds = func() []string {
 				if looked++; looked > most {
-					time.Sleep(time.Hour) // virtual time stands still while a goroutine spins
+					time.Sleep(time.Hour) // would hang if the join loop spun, because virtual time would not advance
 				}
 				return nil
 			}

@@ -29,7 +29,7 @@ type Member struct {
 
 // The maximum lengths of a member's fields, in bytes. They keep the metadata below memberlist's limit of 512.
 const (
-	maxName    = 64 // id, region, version
+	maxName    = 64 // limit for the node ID, region and version
 	maxAddress = 96
 )
 

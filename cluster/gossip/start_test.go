@@ -45,7 +45,7 @@ func TestAdvertisedHostnameResolvesToNonLoopbackAddress(t *testing.T) {
 	for name, test := range map[string]struct {
 		found []netip.Addr
 		err   error
-		want  string // "" means any address other than those found
+		want  string // expected advertised address; "" means any that the lookup did not return
 	}{
 		"known":                  {[]netip.Addr{netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
 		"loopback in /etc/hosts": {[]netip.Addr{netip.MustParseAddr("127.0.1.1"), netip.MustParseAddr("192.0.2.7")}, nil, "192.0.2.7:7946"},
@@ -87,7 +87,7 @@ func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 		return g, told
 	}
 	a, toldA := startReal("a", nil, old, key)
-	b, toldB := startReal("b", []string{"localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]}, key, old) // as during a key rotation
+	b, toldB := startReal("b", []string{"localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]}, key, old) // same keys in the opposite order, as during a key rotation
 	for _, told := range []chan []gossip.Member{toldA, toldB} {
 		deadline := time.After(time.Minute)
 		for found := []string(nil); !slices.Equal(found, []string{"a/1", "b/1"}); {
@@ -103,7 +103,7 @@ func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 	// A node with the wrong key and a node without a key can neither join nor learn of any members.
 	stranger, _ := startReal("c", []string{a.Addr(), b.Addr()}, wrong)
 	plain, _ := startReal("d", []string{a.Addr(), b.Addr()})
-	deadline := time.After(time.Second) // enough for ten attempts
+	deadline := time.After(time.Second) // long enough for ten join attempts
 	for {
 		select {
 		case members := <-toldA:

@@ -26,7 +26,7 @@ const (
 // Conflict means that two processes claim to be the same node.
 type Conflict struct {
 	ID    string
-	Addrs [2]string // their gossip addresses
+	Addrs [2]string // the gossip addresses of the two processes
 }
 
 // table records the members that memberlist reports. memberlist calls its methods while it holds locks:
@@ -37,14 +37,14 @@ type table struct {
 
 	mu        sync.Mutex
 	live      map[string]Member      // the members that memberlist considers alive, by their names in memberlist
-	known     map[string]knownMember // by id
+	known     map[string]knownMember // each node's newest known incarnation, by node ID
 	conflicts map[Conflict]span
 }
 
 // knownMember is a node's newest known incarnation.
 type knownMember struct {
 	Member
-	seen time.Time // when the node was last alive; zero while it is
+	seen time.Time // when the node was last alive; zero if it is alive now
 }
 
 // span has the times when a conflict was first and last noticed.
@@ -122,7 +122,7 @@ func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 
 func (t *table) noteConflict(c Conflict, now time.Time) {
 	if c.Addrs[0] == c.Addrs[1] {
-		return // this is a restarted node, because two processes cannot listen at one address
+		return // not a conflict but a restart: two processes cannot listen on one address
 	}
 	s, ok := t.conflicts[c]
 	if !ok {
@@ -162,7 +162,7 @@ func (t *table) NotifyUpdate(n *memberlist.Node) { t.observe(n) }
 func (t *table) observe(n *memberlist.Node) {
 	m, err := fromNode(n)
 	if err != nil {
-		return // NotifyAlive rejects such nodes
+		return // skip invalid metadata; NotifyAlive rejects such nodes
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

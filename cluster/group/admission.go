@@ -81,7 +81,7 @@ func (g *Group) watchSpace() {
 		g.updateAdmission()
 		if g.cfg.Space().Level == storage.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !unfilled {
-				unfilled = true // log it only once
+				unfilled = true // log the preallocation failure only once
 				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
 			}
 		}
@@ -147,7 +147,7 @@ func (g *Group) updateAdmission() *NoSpaceError {
 	}
 	was := s.rejection.Swap(now)
 	if was.level() != level {
-		g.queue.wakeProposer() // keys may have become due while the disks were full
+		g.queue.wakeProposer() // keys may have expired while the disks were full
 		switch {
 		case !g.IsLeader():
 		case now != nil:
@@ -214,7 +214,7 @@ func (g *Group) admit(c *proposal) error {
 		return why
 	case raftshim.DiskUsage(len(c.Request)) > mine.Room:
 		why := &NoSpaceError{Level: storage.SpaceLow}
-		mine.Level = storage.SpaceLow // too low for this request
+		mine.Level = storage.SpaceLow // the free space does not suffice for this request
 		why.add(g.cfg.Replica, mine)
 		return why
 	}
@@ -226,7 +226,7 @@ func (g *Group) admit(c *proposal) error {
 func (g *Group) grows(c *proposal) bool {
 	r, _, err := fsm.DecodeRequest(c.Request)
 	if err != nil {
-		return true // cannot happen: requests are valid
+		return true // unreachable: the leader queues only valid requests
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()

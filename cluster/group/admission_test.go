@@ -111,7 +111,7 @@ func TestLowDiskRejectsOnlyWritesThatGrowState(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// Reads work and nothing is written. Expired keys stay until space is freed.
+// On full disks, reads work but nothing is written, so expired keys stay until space is freed.
 func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -207,8 +207,8 @@ func TestFollowerCatchesUpAfterItsDiskWasFull(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// A replica led while the disks were low on space, and leads again after space was freed. It must not use its
-// old reports.
+// A replica was leader while the disks were low on space, and is re-elected after space was freed. It must not
+// act on the disk space reports from its earlier term.
 func TestReelectedLeaderRefreshesDiskSpaceReports(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -255,7 +255,7 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 		_, err := n.do("SET", "k", "2")
 		wantNoSpace(t, err, storage.SpaceLow)
 		n.must("DEL", "k")
-		// Nothing is known about the disk of a voter that is down.
+		// A voter that is down does not report its disk space.
 		r.crash(others[1])
 		time.Sleep(2 * spaceMaxAge)
 		_, err = n.do("DEL", "k")
@@ -336,7 +336,7 @@ func TestSnapshotFailingWithENOSPCIsNotFatal(t *testing.T) {
 	}, "v")
 }
 
-// Old entries are deleted to free space for new ones.
+// A replica that is low on disk space deletes old log entries to make space for new ones.
 func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -360,7 +360,7 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 	}, "v")
 }
 
-// Operators know node IDs, not replica names.
+// The error must list node IDs, because operators do not know replica names.
 func TestNoSpaceErrorListsNodesNotReplicas(t *testing.T) {
 	var e NoSpaceError
 	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})

@@ -69,7 +69,7 @@ func (g *Group) apply(l *raft.Log) any {
 		}
 	}
 	if err != nil {
-		if g.fail() { // Fatal may block, so call it outside the lock and off raft's goroutine
+		if g.fail() { // Config.Fatal may block, so call it outside the lock and off raft's goroutine
 			go g.cfg.Fatal(fmt.Errorf("group %s: entry %d in %s: %w", g.cfg.Name, l.Index, g.cfg.Storage.Path, err))
 		}
 		return ErrStopped

@@ -22,7 +22,7 @@ func TestPanicInWatchCallbackIsFatalButDoesNotDivergeState(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// The changes in a snapshot are not reported individually.
+// A snapshot restore does not report each changed key, so the watcher is told that any key may have changed.
 func TestWatcherIsNotifiedOfSnapshotRestore(t *testing.T) {
 	runDuringInstall(t, func(r *harness, _, installs *replica, _ *slowSnapshots) {
 		var replaced atomic.Bool

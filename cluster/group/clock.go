@@ -17,8 +17,8 @@ type clockRef struct {
 	// arrived is when the last entry that advanced the clock or held requests reached this replica. If that is
 	// unknown, it is when the entry was applied or its snapshot restored.
 	arrived time.Time
-	// index is the index of that entry. A new leader ignores the estimates of replicas that have not applied
-	// it, because they may be too high.
+	// index is the index of the entry that set arrived. A new leader ignores the clock estimates of replicas
+	// that have not applied that entry, because they may be too high.
 	//
 	// For example, A, B and C lead in turn. B's clock is ten seconds behind A's (see [Group.recoverClock]), and
 	// B sets a key's deadline by its own clock. A replica that never heard from B still follows A's clock. If C
@@ -53,7 +53,7 @@ type HeartbeatResponse struct {
 func (g *Group) Heartbeat(lease bool) HeartbeatResponse {
 	var granted time.Duration
 	if lease && g.cfg.LeaseGrant > 0 {
-		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // must precede reading the term
+		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // grant before reading the term, so that no vote can come in between
 	}
 	p := HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
@@ -81,7 +81,7 @@ func (g *Group) WallTime() (ms int64, ok bool) {
 	defer g.mu.RUnlock()
 	clock := g.estimateClock()
 	if lead != nil {
-		clock = lead.now() // higher than the estimate if another replica reported a later clock
+		clock = lead.now() // the leader's clock may exceed the local estimate: see recoverClock
 	}
 	return clock + g.machine.Offset(), g.machine.Clock()+g.machine.Offset() != 0
 }

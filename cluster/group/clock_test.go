@@ -88,7 +88,7 @@ func (r *harness) changeLeaders(rnd *rand.Rand) {
 // checkClock checks the timestamps in the committed log.
 func (r *harness) checkClock() {
 	r.t.Helper()
-	// Both times are rounded down to milliseconds.
+	// tolerance is in ms, because both the cluster clock and real time are rounded down to ms.
 	const tolerance = 1
 	n := r.leader()
 	last, _ := r.disks[n.name].LastIndex()
@@ -185,7 +185,7 @@ func TestNewLeaderIgnoresClockOfStaleReplica(t *testing.T) {
 				t.Errorf("cluster wall time under leader %s is off by %v, want at most 1s", n.name, ahead)
 			}
 		}
-		time.Sleep(2 * clockLogInterval) // long enough for a tick to log the clock
+		time.Sleep(2 * clockLogInterval) // long enough for the leader to record its clock in an otherwise empty entry
 		right(first)
 		// The next leader polls n3's clock before n3 has caught up.
 		r.net.HealAll()
@@ -232,7 +232,7 @@ func TestRestartedLeaderAdoptsClockOfRunningReplica(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// The leader wakes up for the earliest deadline, even if it was set while the leader slept.
+// The leader wakes up for the earliest key expiry, even one that was set while it waited for a later one.
 func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
@@ -254,7 +254,8 @@ func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 	}, "v")
 }
 
-// With a deadline 300 years away, the only entries are the ticks that log the clock.
+// With a key that expires in 300 years, the leader writes only the periodic empty entries that record the
+// clock.
 func TestDistantDeadlineCausesOnlyPeriodicTicks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")

@@ -17,11 +17,11 @@ import (
 
 // uniqueTimes generates the leader's TIME replies.
 type uniqueTimes struct {
-	last atomic.Int64 // the latest reply, in Unix µs
+	last atomic.Int64 // the last time returned by TIME, in Unix µs
 }
 
 const (
-	// maxTimeLead bounds how far a leader's TIME replies run ahead of its entries, which happens above 1000
+	// maxTimeLead bounds how far TIME replies run ahead of the log's timestamps, which happens above 1000
 	// replies per ms. A new leader waits this long past the last entry before it serves.
 	maxTimeLead = 10 * time.Millisecond
 	// minClockStepBack is the smallest backward step that counts as an operator's correction of the cluster

@@ -35,8 +35,8 @@ func microsOf(reply resp.Value) int64 {
 	return s*1e6 + us
 }
 
-// runTimed is [runGroup] with [timeScripts]. The times that the test passes to later must be strictly
-// increasing.
+// runTimed is [runGroup] with [timeScripts]. Its callback later checks that the times it gets strictly
+// increase.
 func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	t.Helper()
 	runGroup(t, func(r *harness) {

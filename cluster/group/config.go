@@ -17,9 +17,9 @@ import (
 type Config struct {
 	Name    string           // "system", or the region that the group is named after
 	Node    string           // this node's ID, which never changes
-	Replica string           // see [placement.ReplicaName]; defaults to Node
+	Replica string           // this replica's name (see [placement.ReplicaName]); defaults to Node
 	Machine fsm.Config       // the state machine's configuration
-	Storage *storage.Storage // log, votes and snapshots; [Group.RejectAll] closes it
+	Storage *storage.Storage // log, votes and snapshots; [Group.Close] closes it
 	Stream  raft.StreamLayer
 	// Servers is the initial membership, identical on every node. It is used only to bootstrap empty storage. A
 	// replica that joins later leaves it empty and waits for the leader to send the log.
@@ -45,7 +45,7 @@ type Config struct {
 	// must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the longest grant that
 	// the replica may have issued before it was restarted.
 	LeaseGrant, PriorLeaseGrant time.Duration
-	// Uptime is a monotonic clock that keeps running while the machine is suspended. The default does not.
+	// Uptime is a monotonic clock that should keep running during machine suspend. The default clock does not.
 	Uptime func() time.Duration
 	// Events, if not nil, receives the keyspace events of each entry. It is called only on the node that
 	// proposed the entry, and only if no other leader has been elected since. It must not block.
@@ -72,9 +72,9 @@ type Config struct {
 	// CheckFeatureLevel returns an error reply if a script calls a version-gated command whose feature level
 	// some nodes do not support. If it is nil, all levels are supported.
 	CheckFeatureLevel func(level int) resp.Value
-	// CanChunk reports whether all nodes support chunked requests. If it is nil, they do.
+	// CanChunk reports whether all nodes support chunked requests. Nil means that they do.
 	CanChunk func() bool
-	// CanDrain reports whether all nodes support [fsm.SessionStop]. If it is nil, they do.
+	// CanDrain reports whether all nodes support [fsm.SessionStop]. Nil means that they do.
 	CanDrain func() bool
 	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
 	// that may grow the state with [ErrNoMemory]. It is called before every request and must be fast. If it is
@@ -181,9 +181,9 @@ type Observer interface{ Observe(seconds float64) }
 
 // Timers record the latency of the stages of a write. Each may be nil.
 type Timers struct {
-	LogWrite Observer // writing entries to the disk
-	Apply    Observer // applying an entry
-	Commit   Observer // on the leader: from proposing an entry to replying to its requests
+	LogWrite Observer // time to write entries to disk
+	Apply    Observer // time to apply an entry
+	Commit   Observer // on the leader: time from proposing an entry to replying to its requests
 }
 
 func observe(o Observer, began time.Time) {

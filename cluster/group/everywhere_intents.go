@@ -37,7 +37,7 @@ type intent struct {
 // keep changing, such as closing a session, from starving.
 const maxWidened = 3
 
-// missesAny reports whether any of buckets is outside the intent.
+// missesAny reports whether the write intent does not cover one of the given key buckets.
 func (i *intent) missesAny(buckets fsm.Buckets) bool {
 	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
 }
@@ -65,7 +65,7 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Val
 	})
 }
 
-// predict returns the buckets that calls will probably change.
+// predict returns the buckets of the everywhere keys that calls will probably change.
 //
 // Below feature level 5, this also delays such writes until the leases granted by a leader of an older release
 // have expired.

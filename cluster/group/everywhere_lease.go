@@ -18,13 +18,13 @@ import (
 type leaseholder struct {
 	id       uint64
 	lease    everywhere.Lease
-	coverage atomic.Pointer[fsm.EverywhereKeys] // copy of the state machine's coverage; nil if it is empty
+	coverage atomic.Pointer[fsm.EverywhereKeys] // the state machine's set of everywhere keys; nil if empty
 	renew    chan struct{}                      // signalled to renew the lease immediately
 }
 
 func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
-// follow refreshes the cached coverage after the state has changed. g.mu must be held.
+// follow refreshes the cached set of everywhere keys after the state has changed. g.mu must be held.
 func (h *leaseholder) follow(m *fsm.Machine) {
 	switch c, old := m.EverywhereKeys(), h.coverage.Load(); {
 	case c.Empty():
@@ -92,14 +92,14 @@ func (g *Group) renewLease() {
 func (g *Group) requestLease() {
 	asked := g.cfg.Uptime()
 	g.sendToLeader(everywhere.Request{Holder: g.holder.id, Replica: g.cfg.Replica}, func(answer []byte, _ error) {
-		message, _ := everywhere.Parse(answer) // after an error the next renewal tries again
+		message, _ := everywhere.Parse(answer) // ignore a malformed reply: the next lease renewal retries
 		if grant, ok := message.(everywhere.Grant); ok {
 			g.holder.lease.ApplyGrant(grant, asked)
 		}
 	})
 }
 
-// releaseTimeout bounds how long a stopping replica waits for the leader.
+// releaseTimeout bounds how long a stopping replica waits for the leader to release its read lease.
 const releaseTimeout = everywhere.LeaseDuration / 4
 
 // ReleaseLease permanently stops local reads and notifies the leader, so that writes do not wait for this

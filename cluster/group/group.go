@@ -91,11 +91,11 @@ type proposal struct {
 	// block, because its goroutine serves other requests too.
 	Done func(replies []resp.Value, err error)
 
-	intent *intent // nil unless the request changes everywhere keys
-	// once forbids proposing the request again unchanged. If it lacks write intents, Done gets a noIntentError.
+	intent *intent // the request's write intent; nil unless it changes everywhere keys
+	// once forbids automatic re-proposal: if the request lacks write intents, Done gets a noIntentError.
 	once     bool
 	complete *proposal // on the last chunk of a large request: the full request
-	waiter   *waiter   // set if this is a waiter's call that waited for write intents: see [Group.proposeWaiterAfter]
+	waiter   *waiter   // the blocked call, if it had to wait for write intents: see [Group.proposeWaiterAfter]
 }
 
 // Group is one replica of a Raft group.
@@ -116,7 +116,7 @@ type Group struct {
 	waiters         waiterTable
 	expirer         sessionExpirer
 	locks           lockTracker
-	watch           atomic.Pointer[watcher] // see [Group.Watch]
+	watch           atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
 	slowScripts     atomic.Int64            // scripts still running after the proposer stopped waiting for them
 	runningScripts  runningScripts
 	lead            atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
@@ -143,7 +143,7 @@ type Group struct {
 	election  atomic.Int64
 
 	nextDeadline atomic.Int64 // the earliest deadline of a key on the cluster clock, 0 for none
-	armedFor     atomic.Int64 // the deadline for which the proposer's timer is set
+	armedFor     atomic.Int64 // the key deadline for which the proposer's timer is set
 	uniqueTimes  uniqueTimes
 	stats        counters
 	census       census
@@ -222,8 +222,8 @@ func Open(cfg Config) (*Group, error) {
 func (g *Group) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(g.cfg.Replica)
-	conf.ShutdownOnRemove = false                        // only [Group.RejectAll] stops raft, after its users have stopped
-	conf.HeartbeatTimeout = g.cfg.Timing.InitialElection // until watchLeader has seen a leader
+	conf.ShutdownOnRemove = false                        // keep raft running until this package stops it, after its users have stopped
+	conf.HeartbeatTimeout = g.cfg.Timing.InitialElection // watchLeader switches to the regular timeout once there is a leader
 	conf.ElectionTimeout = g.cfg.Timing.InitialElection
 	conf.LeaderLeaseTimeout = min(g.cfg.Timing.Lease, g.cfg.Timing.Election)
 	// Disable raft's snapshot trigger, which counts only entries. snapshot.go replaces it.
@@ -273,7 +273,7 @@ func (g *Group) Drain() {
 	g.stop()
 	g.queue.close(ErrStopped)
 	g.failWaiters()
-	g.loops.Wait() // nothing is proposed after this
+	g.loops.Wait() // once the group's goroutines have exited, nothing more is proposed
 	// Wait for the entries in flight before raft shuts down, because their futures would never complete
 	// afterwards (hashicorp/raft#498).
 	g.proposals.Wait()
@@ -377,7 +377,7 @@ type watcher struct {
 // changed is the state machine's callback for each key that an entry stores or deletes.
 func (g *Group) changed(db int, key string, by string) {
 	defer func() {
-		// The state machine would attribute the panic to the command, and roll it back on this replica only.
+		// Recover here, or the state machine would blame the command and roll it back on this replica only.
 		if p := recover(); p != nil {
 			g.cfg.Fatal(fmt.Errorf("group %s: panic while reporting a key change (a bug in phonond): %v\n%s", g.cfg.Name, p, debug.Stack()))
 		}

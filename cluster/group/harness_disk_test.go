@@ -19,11 +19,11 @@ type disk struct {
 
 	mu       sync.Mutex
 	journal  []func(*raft.InmemStore) error
-	errReply error         // the error of all writes
-	hang     chan struct{} // writes block until it is closed
+	errReply error         // if not nil, every write fails with this error
+	hang     chan struct{} // if not nil, writes block until this channel is closed
 	slow     time.Duration // how long a write takes
 	read     func(uint64, *raft.Log) error
-	rejected int // how many writes were tried while fault was set
+	rejected int // number of writes attempted while failWrites was in effect
 }
 
 func newDisk() *disk {
@@ -34,7 +34,7 @@ func (d *disk) storage() *storage.Storage {
 	return &storage.Storage{Path: "test-disk", Logs: d, Stable: d, Snapshots: d.snapshots}
 }
 
-// after returns a disk with only the first n writes.
+// after returns a copy of the disk as it was after its first n writes.
 func (d *disk) after(n int) *disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -78,7 +78,7 @@ func (d *disk) stall() {
 	d.hang = make(chan struct{})
 }
 
-// onRead replaces the reading of entries until repair is called. nil changes nothing.
+// onRead makes the disk read entries through read, unless that is nil, until repair is called.
 func (d *disk) onRead(read func(uint64, *raft.Log) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -92,7 +92,7 @@ func (d *disk) repair() {
 	d.release()
 }
 
-// release ends a stall. d.mu must be held.
+// release unblocks the writes that stall made hang. d.mu must be held.
 func (d *disk) release() {
 	if d.hang != nil {
 		close(d.hang)

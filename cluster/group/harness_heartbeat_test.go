@@ -50,7 +50,7 @@ func (r *harness) serveHeartbeats(n *replica, host *simnet.Host) Peers {
 			return HeartbeatResponse{}, err
 		}
 		defer c.Close()
-		// The deadline exceeds every delay in the tests, to check that late responses are harmless.
+		// The deadline exceeds every simulated delay, so late heartbeat responses do reach the leader.
 		c.SetDeadline(time.Now().Add(20 * time.Second))
 		request := byte(0)
 		if lease {

@@ -28,7 +28,7 @@ type harness struct {
 	disks      map[string]*disk
 	running    map[string]*replica
 	proposers  uint64
-	heartbeats bool // enables Config.Peers
+	heartbeats bool // whether replicas exchange heartbeats through Config.Peers
 	// config, if not nil, may change a replica's configuration before it is opened.
 	config func(*Config)
 }
@@ -39,7 +39,7 @@ type replica struct {
 	harness       *harness
 	name          string
 	proposerState proposerState
-	opened        atomic.Bool // true once Group is set
+	opened        atomic.Bool // true once the embedded Group is set
 
 	mu    sync.Mutex
 	fatal []error
@@ -59,7 +59,7 @@ func runGroup(t *testing.T, test func(r *harness), names ...string) {
 			r.servers = append(r.servers, s)
 			r.disks[name] = newDisk()
 		}
-		defer time.Sleep(5 * time.Minute) // virtual time, which lets the libraries' last timers fire
+		defer time.Sleep(5 * time.Minute) // advance virtual time so that the libraries' remaining timers fire
 		defer r.closeAll()
 		test(r)
 	})
@@ -222,7 +222,7 @@ type proposerState struct {
 	opened     bool
 }
 
-// result holds the arguments of Done.
+// result is the outcome of a request: the arguments of its Done callback.
 type result struct {
 	replies []resp.Value
 	err     error
@@ -245,7 +245,7 @@ func oneCall(args ...string) []command.Call { return []command.Call{call(args...
 
 // submit proposes a request and returns a channel for its outcome.
 func (n *replica) submit(req fsm.Request) <-chan result {
-	done := make(chan result, 2) // capacity for a second outcome, which would be a bug
+	done := make(chan result, 2) // capacity 2, so that an erroneous second call of Done does not block
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
 	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
 	return done

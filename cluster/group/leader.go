@@ -16,8 +16,8 @@ import (
 // the same term. See [Group.endLeadership].
 type leadership struct {
 	term   uint64
-	clock  int64     // the cluster clock at start, in ms
-	start  time.Time // on this node's monotonic clock
+	clock  int64     // the cluster clock when the leadership began, in ms
+	start  time.Time // when the leadership began, on this node's monotonic clock
 	ledger *everywhere.Ledger
 }
 
@@ -44,7 +44,7 @@ func (g *Group) handleLeaderChange(leads bool) {
 // write. beginTerm then recovers the cluster clock and starts accepting requests.
 func (g *Group) beginTerm() {
 	if g.beginningTerm.Swap(true) {
-		return // another attempt is in progress; the proposer retries if it fails
+		return // another beginTerm is in progress; the proposer retries if that one fails
 	}
 	term := g.raft.CurrentTerm()
 	f := g.raft.ApplyLog(raft.Log{Data: g.firstEntry(term)}, 0)
@@ -59,7 +59,7 @@ func (g *Group) beginTerm() {
 		var learning sync.WaitGroup
 		learning.Go(g.syncWallTime)
 		clock, start := g.recoverClock()
-		learning.Wait() // only the first entry that advances the clock may step the cluster wall time forward
+		learning.Wait() // sync the wall time before serving: only the first timestamped entry may step it forward
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)
@@ -79,8 +79,8 @@ func (g *Group) beginTerm() {
 			return
 		}
 		g.log.Info("leading", "term", term)
-		g.queue.wakeProposer() // so that the proposer checks the deadlines
-		signal(g.expirer.wake) // the previous leader may have left sessions to drain
+		g.queue.wakeProposer() // make the proposer check for expired keys
+		signal(g.expirer.wake) // the previous leader may have left closed sessions that still hold grants
 		g.leader.changed()
 	})
 }
@@ -110,7 +110,7 @@ func (g *Group) endLeadership(l *leadership) {
 // leaderWatch notifies goroutines that wait for a change of leader.
 type leaderWatch struct {
 	mu   sync.Mutex
-	next chan struct{} // closed at the next change
+	next chan struct{} // closed at the next change of leader
 }
 
 func newLeaderWatch() *leaderWatch { return &leaderWatch{next: make(chan struct{})} }

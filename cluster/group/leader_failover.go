@@ -71,7 +71,7 @@ func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	}
 	g.log.Info("leader's process has exited; starting an election", "leader", dead)
 	g.raft.Campaign()
-	g.leaderless(dead, election/turnDivisor) // until raft has forgotten the old leader
+	g.leaderless(dead, election/turnDivisor) // wait until raft has forgotten the old leader
 }
 
 // refusesConnections reports whether dialing a replica fails with ECONNREFUSED, which means that its process is

@@ -188,14 +188,14 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 	}, "n1", "n2", "n3", "l1")
 }
 
-// Requests are not rejected during a transfer, but executed after it fails.
+// Requests that arrive during a leadership transfer are not rejected; they run after the transfer fails.
 func TestRequestsWaitOutFailingLeadershipTransfer(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
 		n.must("SET", "k", "1")
 		r.net.Isolate(target.name)
-		n.must("SET", "k", "2") // the target misses this entry
+		n.must("SET", "k", "2") // the transfer target does not receive this entry
 		began := time.Now()
 		transferred := make(chan error, 1)
 		go func() { transferred <- n.TransferLeadership(context.Background(), target.name) }()

@@ -14,8 +14,8 @@ import (
 // probeInterval is how often the leader checks whether the transfer target has caught up.
 const probeInterval = 10 * time.Millisecond
 
-// transferWrites is the allowance for the leader's disk in a transfer's timeout, in average writes: two entries
-// in flight, the new term and the vote, each at twice the average.
+// transferWrites is how many average disk writes a leadership transfer's timeout allows for: two entries in
+// flight, the new term and the vote, each at twice the average latency.
 const transferWrites = 8
 
 var (
@@ -47,7 +47,7 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	}
 	defer g.transferring.Store(false)
 	select {
-	case g.membershipLock <- struct{}{}: // a configuration entry would put the target's log behind again
+	case g.membershipLock <- struct{}{}: // block membership changes, whose entries would make the target lag again
 		defer func() { <-g.membershipLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)

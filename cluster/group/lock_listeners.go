@@ -20,7 +20,7 @@ type eventListeners struct {
 type eventListener struct {
 	db      int
 	pattern string
-	signal  chan struct{} // signalled by a matching event
+	signal  chan struct{} // signalled when a matching lock event occurs
 }
 
 func (ls *eventListeners) join(l *eventListener) {

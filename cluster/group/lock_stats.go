@@ -13,11 +13,11 @@ import (
 
 // LockStats counts the lock, semaphore and reference events that occurred while this replica was the leader.
 type LockStats struct {
-	Granted   int64 // all grants
-	Contended int64 // the grants for which a client had to wait
+	Granted   int64 // number of locks, permits and references granted
+	Contended int64 // number of grants for which a client had to wait
 	Released  int64
 	Expired   int64
-	Forced    int64 // revoked by LOCK.FORCE or by a command such as DEL
+	Forced    int64 // grants revoked by LOCK.FORCE or by a command such as DEL
 	Ended     int64 // sessions closed or expired
 	Wait      Histogram
 	Hold      Histogram

@@ -61,8 +61,8 @@ type proposer struct {
 	*Group
 	timer  *time.Timer
 	sent   time.Time // when the last entry was proposed
-	ticked time.Time // when the last tick was proposed
-	leads  bool      // raft reports this replica as leader
+	ticked time.Time // when the last tick (an entry without requests) was proposed
+	leads  bool      // whether raft reports this replica as leader
 }
 
 // step waits for one event and handles it. It returns false when the group stops.
@@ -77,7 +77,7 @@ func (p *proposer) step() bool {
 		return true
 	case <-p.queue.wake:
 	case <-p.timer.C:
-		// Check again: another entry may have done the work for which the timer was set.
+		// Recompute due: another entry may already have done the work for which the timer was set.
 		due = p.lead.Load() == nil || p.sleep() == 0
 	}
 	if p.lead.Load() == nil {
@@ -133,7 +133,7 @@ func (p *proposer) send(due bool) bool {
 	}
 	// Script effects go first, because they were computed on the state before this entry. Waiters precede new
 	// requests, because they are older.
-	asked := len(first)+len(calls)+len(reads) > 0 // false for a tick
+	asked := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
 	calls = slices.Concat(first, waiting, calls)
@@ -150,7 +150,7 @@ func (p *proposer) send(due bool) bool {
 		reads = append(reads, t.finishRead)
 	}
 	var intents fsm.Buckets
-	if p.holder.guarded() { // older releases do not support the declaration
+	if p.holder.guarded() { // older releases cannot decode a declaration of write intents
 		intents = lead.ledger.Declare()
 	}
 	if len(intents) > 0 {
@@ -256,7 +256,7 @@ func statusError(s fsm.Status) error {
 	case fsm.Void: // an earlier chunk of the request was not written
 		return ErrNotLeader
 	}
-	return ErrUncertain // Stale: the proposer has already acknowledged the reply and is not waiting for it
+	return ErrUncertain // fsm.Stale: the proposer has already acknowledged the reply and is not waiting for it
 }
 
 // raftError maps an error of raft to ErrNotLeader if the entry will never be applied, else to

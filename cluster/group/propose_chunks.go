@@ -71,7 +71,7 @@ func (t *roundTrips) toQuorum(voters []string) time.Duration {
 // largeRequest is a request that is being proposed in chunks.
 type largeRequest struct {
 	*proposal
-	sent int // bytes proposed so far
+	sent int // bytes of the request proposed so far
 }
 
 // mayChunk reports whether requests larger than chunkBytes may be split.
@@ -91,7 +91,7 @@ func (q *queue) nextChunk() *proposal {
 		return chunk
 	}
 	chunk.Done = func(_ []resp.Value, err error) {
-		if err != nil && q.dropLarge(l) { // nothing was applied, because the last chunk is not in the log
+		if err != nil && q.dropLarge(l) { // the request was not applied, because its last chunk is not in the log
 			l.Done(nil, ErrNotLeader)
 		}
 	}
@@ -122,8 +122,8 @@ func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, c
 		complete, from, size := c.Request, 0, p.queue.chunkSize()
 		for ; len(complete)-from > size; from += size {
 			chunk := &proposal{Request: fsm.AppendChunk(nil, complete, from, from+size)}
-			// Wait for each chunk, because raft would batch them into one large write. After a failure, the
-			// last chunk is void.
+			// Wait for each chunk, or raft would batch them into one large write. If one fails, the last chunk
+			// has no effect.
 			if p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, []*proposal{chunk})}, 0).Error() != nil {
 				break
 			}

@@ -46,7 +46,7 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 		done, between := n.submit(req), 0
 		for ; len(done) == 0; between++ {
 			small := n.request(call("INCR", "n"))
-			small.Acked = req.Seq // the large request has no reply yet
+			small.Acked = req.Seq // do not acknowledge the large request, which has no reply yet
 			if out := <-n.submit(small); out.err != nil {
 				t.Fatal(out.err)
 			}
@@ -65,7 +65,7 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// Older releases cannot decode chunks.
+// Requests stay whole during a rolling upgrade, because older releases cannot decode chunks.
 func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.CanChunk = func() bool { return false } }
@@ -78,7 +78,7 @@ func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
 	}, "a")
 }
 
-// The request is not applied, and can be retried on the next leader.
+// A partly chunked request is not applied when its leader is lost, and can be retried on the next leader.
 func TestChunkedRequestIsNotAppliedIfLeaderIsLostMidway(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
@@ -135,7 +135,7 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 	}
 }
 
-// Large effects are chunked too, including those of a slow script.
+// The writes of a script are split into chunks like any large request, even if the script is slow.
 func TestLargeScriptEffectsAreChunked(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -23,7 +23,7 @@ const (
 type queue struct {
 	mu    sync.Mutex
 	calls []*proposal
-	large []*largeRequest // oldest first
+	large []*largeRequest // requests being proposed in chunks, oldest first
 	// chunkTarget is the chunk size in bytes; 0 means chunkBytes. canChunk reports whether chunking is allowed;
 	// nil means no.
 	chunkTarget atomic.Int64
@@ -36,7 +36,7 @@ type queue struct {
 	readyKeys map[dbKey]struct{}
 	bytes     int64
 	limit     int64
-	inFlight  int // entries in flight
+	inFlight  int // number of proposed entries whose outcome is not known yet
 	closed    error
 	// wake is signalled when the proposer has work.
 	wake chan struct{}
@@ -61,7 +61,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	case !leads():
 		return ErrNotLeader
 	}
-	// A request above the limit is accepted if no other request is queued.
+	// A request larger than the queue's limit is accepted if the queue is empty.
 	if q.bytes > 0 && q.bytes+n > q.limit {
 		return ErrBusy
 	}

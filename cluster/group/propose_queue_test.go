@@ -57,7 +57,7 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 		name     string
 		calls    int
 		size     int
-		requests int // how many requests the first entry has
+		requests int // expected number of requests in the first entry
 	}{
 		{"small", 100, 100, 100},
 		{"many", 2*maxEntryRequests + 5, 1, maxEntryRequests},

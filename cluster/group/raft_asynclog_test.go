@@ -85,7 +85,7 @@ func TestEntryNotOnLeaderDiskIsLostSafelyInCrash(t *testing.T) {
 		}
 		r.net.Isolate(away.name)
 		_, outcome := n.stallLeaderWrite(has)
-		time.Sleep(200 * time.Millisecond) // time for the follower to learn that the entry is committed
+		time.Sleep(200 * time.Millisecond) // give the follower time to learn a new commit index, if the leader sent one
 
 		r.net.Crash(n.name)
 		r.disks[n.name].failWrites()

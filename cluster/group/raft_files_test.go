@@ -43,7 +43,7 @@ func TestSnapshotInstallAndRestartWorkOnEachLogStore(t *testing.T) {
 			for i := range more {
 				n.must("SET", fmt.Sprintf("key-%d", i), "v")
 			}
-			time.Sleep(2 * snapshotPoll) // adjustRetention has run
+			time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
 			must(t, n.Snapshot())
 			if first, _ := n.cfg.Storage.Logs.FirstIndex(); first <= had+1 {
 				t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)

@@ -11,12 +11,12 @@ import (
 	"phonond/cluster/storage"
 )
 
-// send sends the entries after prev up to last to v, acting as v's leader. Entry prev is of the same term.
+// send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev has the same term.
 func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: prev, PrevLogTerm: term, LeaderCommitIndex: commit}
 	if prev == 1 {
-		req.PrevLogTerm = 1 // the term of the first configuration
+		req.PrevLogTerm = 1 // entry 1, the bootstrap configuration, has term 1
 	}
 	for i := prev + 1; i <= last; i++ {
 		req.Entries = append(req.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: v.firstEntry(term)})
@@ -26,7 +26,7 @@ func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) r
 	return out
 }
 
-// install sends a snapshot to v, as v's leader.
+// install acts as the leader and sends a snapshot to the replica under test.
 func (p *peer) install(t *testing.T, term, index uint64, state *bytes.Buffer) raft.InstallSnapshotResponse {
 	t.Helper()
 	first := raft.Configuration{Servers: []raft.Server{{ID: "v", Address: "v"}, {ID: "a", Address: "a"}, {ID: "b", Address: "b"}}}
@@ -47,12 +47,12 @@ func TestFollowerAcceptsResentEntriesAndOldSnapshotsAfterCompaction(t *testing.T
 		n := r.open("v")
 		p := r.peer("a")
 		defer p.trans.Close()
-		const term = 1 << 20 // a higher term than v reaches by itself
+		const term = 1 << 20 // higher than any term that the replica under test reaches by itself
 		if out := p.send(t, n, term, 1, 40, 30); !out.Success {
 			t.Fatalf("initial AppendEntries failed: %+v", out)
 		}
 		r.wait("the entries to be applied", func() bool { index, _ := n.Digest(); return index == 30 })
-		time.Sleep(2 * snapshotPoll) // adjustRetention has run
+		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
 		must(t, n.Snapshot())
 		if first, _ := r.disks["v"].FirstIndex(); first < 25 {
 			t.Fatalf("first index = %d, want at least 25", first)
@@ -104,7 +104,7 @@ func TestFollowerAcceptsResentEntriesOnceDiskHasSpace(t *testing.T) {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
 		r.awaitConvergence()
-		time.Sleep(2 * snapshotPoll) // adjustRetention has run
+		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
 		must(t, n.Snapshot())
 		for i := range 20 {
 			n.must("SET", "k", fmt.Sprint(i))
@@ -142,9 +142,9 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 	onStores(t, func(t *testing.T, kind string) {
 		const term, committed, last = 1 << 20, 20, 30
 		for _, tc := range []struct {
-			at    uint64 // the snapshot's last entry
-			same  bool   // the log has the same entry there
-			first uint64 // the first entry that is left in the log, 0 if none is
+			at    uint64 // index of the snapshot's last entry
+			same  bool   // whether the log's entry at that index matches the snapshot's
+			first uint64 // expected first index of the log afterwards; 0 if the log is empty
 		}{{25, false, 26}, {25, true, 1}, {last, false, 0}, {last, true, 1}, {40, false, 0}} {
 			for _, restart := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%d %v %v", tc.at, tc.same, restart), func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestInstalledSnapshotDropsConflictingLog(t *testing.T) {
 // leader that wrote that entry may be gone for good.
 func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
+		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
 		r.open("v")
 		p := r.peer("new")
 		defer p.trans.Close()

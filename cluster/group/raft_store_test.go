@@ -36,7 +36,7 @@ func (p *peer) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(p.name), Addr: []byte(p.name)}
 }
 
-// ask requests v's vote.
+// requestVote requests the vote of the replica under test, and reports whether it was granted.
 func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 	t.Helper()
 	var out raft.RequestVoteResponse
@@ -47,7 +47,7 @@ func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 	return out.Granted
 }
 
-// lead sends the entries 2 to last of a term to v.
+// replicate acts as the leader of a term, and sends the entries 2 to last to the replica under test.
 func (p *peer) lead(t *testing.T, term, last uint64) {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: 1, PrevLogTerm: 1}
@@ -65,7 +65,7 @@ func (p *peer) lead(t *testing.T, term, last uint64) {
 // term, and never for a candidate whose log is behind.
 func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 	runGroup(t, func(r *harness) {
-		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // v does not become a candidate itself
+		r.config = func(c *Config) { c.Timing = c.Timing.ForVoter(time.Minute, true) } // keep the replica from campaigning
 		a, c := r.peer("a"), r.peer("c")
 		defer a.trans.Close()
 		defer c.trans.Close()
@@ -94,7 +94,7 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 			if c.ask(t, 8, 1, 1) {
 				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.writes()-before)
 			}
-			// Once all writes are on disk, a has the vote, whether or not it received the response.
+			// If all writes reached the disk, the vote belongs to candidate a, even if a got no response.
 			if granted := c.ask(t, 8, 10, 6); granted && n == full.writes() {
 				t.Error("voted twice in one term")
 			}
@@ -132,7 +132,7 @@ func TestFailedDiskWriteStopsReplica(t *testing.T) {
 				t.Error("a write was acknowledged after the disk failed")
 			}
 		}
-		r.disks[n.name].repair() // another attempt would now succeed
+		r.disks[n.name].repair() // a retried write would succeed, but the replica must not retry
 		writes := r.disks[n.name].writes()
 		n.Snapshot()
 		if _, err := n.do("INCR", "k"); err == nil {
@@ -177,13 +177,13 @@ func TestHungDiskWriteStopsReplica(t *testing.T) {
 		if after := time.Since(began); after < 10*time.Second || after > 11*time.Second {
 			t.Errorf("hung write was detected after %v, want 10s", after)
 		}
-		// Until the process ends, its raft sends heartbeats, so no other replica can be elected
+		// The hung leader sends heartbeats until its process exits, which prevents an election
 		// (hashicorp/raft#503).
 		r.net.Crash(n.name)
-		if v := r.leader(n.name).must("GET", "k"); v.Str != "2" { // the others have the entry
+		if v := r.leader(n.name).must("GET", "k"); v.Str != "2" { // the followers have stored the entry
 			t.Errorf("GET k on the next leader = %+v, want 2", v)
 		}
-		r.disks[n.name].repair() // the write completes, but too late
+		r.disks[n.name].repair() // the hung write completes, but the replica has already failed
 		if out := <-outcome; out.err == nil {
 			t.Error("a write was acknowledged after it had hung")
 		}
@@ -251,7 +251,7 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 	}
 }
 
-// Raft scans the log for configurations at startup.
+// Raft scans the log for configurations at startup, so an unreadable entry must make Open fail.
 func TestOpenFailsOnUnreadableLog(t *testing.T) {
 	for name, read := range map[string]func(uint64, *raft.Log) error{
 		"error": func(uint64, *raft.Log) error { return errDisk },

@@ -189,7 +189,7 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 	finish(nil, orphans, ErrNotLeader)
 	if !confirmed || g.raft.CurrentTerm() != r.lead.term {
 		if g.spaceFull() != nil {
-			finish(nil, r.reads, ErrNotLeader) // the router will try again
+			finish(nil, r.reads, ErrNotLeader) // the caller, package route, retries the reads
 			return
 		}
 		for _, done := range r.reads {
@@ -200,8 +200,8 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 	g.whenApplied(r.index, func(err error) { finish(nil, r.reads, err) })
 }
 
-// orphans removes and returns the waiting reads if the leadership is lost, since no further round will serve
-// them. rs.mu must be held.
+// takeOrphans removes and returns the waiting reads if the leadership is lost, since no further round will
+// serve them. rs.mu must be held.
 func (rs *readRounds) orphans(lost bool) []func(error) {
 	if !lost {
 		return nil
@@ -215,7 +215,7 @@ func (rs *readRounds) orphans(lost bool) []func(error) {
 type progress struct {
 	mu      sync.Mutex
 	index   uint64
-	ended   error // why no further entry will be applied, nil until then
+	ended   error // why no further entry will be applied; nil while the replica runs
 	waiting []waitIndex
 }
 

@@ -96,7 +96,7 @@ func (g *Group) handleGrant(lead *leadership, voter string, p HeartbeatResponse,
 		all = append(all, l.grants[v])
 	}
 	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
-	if need := (len(all) + 1) / 2; need > 0 { // these voters and the leader form a quorum
+	if need := (len(all) + 1) / 2; need > 0 { // need is how many other voters form a quorum with the leader
 		l.until.Store(int64(all[need-1]))
 	}
 }
@@ -121,7 +121,7 @@ func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 		}
 		return l.grantsEnd - g.cfg.Uptime()
 	}
-	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // late responses extend the wait
+	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // a grant that arrives late extends the wait
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -138,8 +138,8 @@ func (g *Group) leaseValid(lead *leadership) bool {
 // confirmedRead is permission to serve a linearizable read: see [Group.beginRead].
 type confirmedRead struct {
 	g     *Group
-	lead  *leadership // its lease must still be valid after the read; nil if a quorum confirmed the leader
-	clock bool        // the replies depend on the time
+	lead  *leadership // the leadership whose lease must outlast the read; nil if a ReadIndex round confirmed it
+	clock bool        // whether the replies depend on the current time
 }
 
 // beginRead calls done once read-only calls can be served linearizably. Without a valid lease it uses

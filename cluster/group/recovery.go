@@ -13,9 +13,9 @@ import (
 
 // RecoveryTarget is the replica that starts a group's next recovery generation.
 type RecoveryTarget struct {
-	Replica string           // its name
-	Storage *storage.Storage // must be empty
-	Calls   []command.Call   // applied in one extra entry, if not nil
+	Replica string           // name of the new replica
+	Storage *storage.Storage // the new replica's storage, which must be empty
+	Calls   []command.Call   // if not nil, commands applied to the recovered state in one extra entry
 	Token   uint64           // the highest fencing token that any group is known to have issued
 }
 
@@ -82,9 +82,9 @@ func (g *Group) LogEnd() (end Position, wall int64, err error) {
 	for index := end.Index; err == nil && index > applied; index-- {
 		var l raft.Log
 		if g.raft.GetLog(index, &l) != nil {
-			break // just removed by a new leader or by compaction
+			break // the entry was just truncated by a new leader, or compacted
 		}
-		if l.Type == raft.LogCommand { // Raft's own entries have no time
+		if l.Type == raft.LogCommand { // only commands carry a timestamp; Raft's own entries do not
 			e, _, err := g.decode(&l)
 			if err == nil {
 				wall = e.Wall

@@ -39,11 +39,11 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 // auditCalls writes the buffered calls to the audit log. err is the outcome of proposing the effects.
 func (t *speculation) auditCalls(err error) {
 	if err != nil && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
-		return // nothing was applied
+		return // the script's effects were not applied, so there is nothing to audit
 	}
 	for _, a := range t.audited {
 		if err != nil {
-			a.reply = resp.Err("TIMEOUT") // another leader may still commit the entry
+			a.reply = resp.Err("TIMEOUT") // the outcome is unknown: another leader may still commit the entry
 		}
 		t.g.audit(a.call, a.reply, false)
 	}

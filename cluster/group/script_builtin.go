@@ -28,7 +28,7 @@ func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	}
 	c := calls[0]
 	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
-		return nil // only an evaluation enforces read-only mode and ACLs
+		return nil // only running the client's own script enforces read-only mode and ACLs
 	}
 	sha, text, known := g.Script(c, true)
 	if !known {
@@ -72,7 +72,7 @@ func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []comma
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	if n.machine.Misrouted([]command.Call{n.call}) != nil || n.machine.Fenced(n.call) {
-		return reply, false, false, nil // an evaluation produces the right error
+		return reply, false, false, nil // fall back to running the client's script, which produces the right error
 	}
 	if reply, changes = n.machine.TryLockScript(n.call); reply.IsError() {
 		return reply, false, false, nil

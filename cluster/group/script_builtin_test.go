@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-// Such a script is logged as the well-known lock script, or served without an entry. It is evaluated only if it
-// fails, so that the error names its own lines.
+// A script equivalent to a well-known lock script is logged as that script, or served without an entry. The
+// client's own text runs only if the script fails, so that the error names its lines.
 func TestWellKnownLockScriptRunsAsBuiltin(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("RPUSH", "list", "x")
 		n.must("SET", "k", "me", "PX", "100000")
 		if out := <-n.evaluate(n.request(call("EVAL", release, "1", "k", "you"))); out.err != nil || out.replies[0].Int != 0 {
-			t.Fatalf("unlock by another owner = %+v, want 0", out) // stores the script for EVALSHA
+			t.Fatalf("unlock by another owner = %+v, want 0", out) // this first EVAL also caches the script for EVALSHA
 		}
 		for _, step := range []struct {
 			key, owner string

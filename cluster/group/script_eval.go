@@ -54,7 +54,7 @@ type evaluation struct {
 	tries       int
 	skipBuiltin bool   // evaluate the script even if it is a known lock script
 	refreshed   bool   // the node has already refreshed its function libraries for this request
-	intent      intent // write intent for the everywhere keys that earlier attempts changed
+	intent      intent // write intent for the everywhere keys that earlier attempts tried to change
 }
 
 // submitScript queues a request with scripts for evaluation. e.Done receives the outcome.
@@ -122,7 +122,7 @@ func (g *Group) try(t *evaluated) {
 		if !t.Retry {
 			t.err = t.redirect
 		}
-		t.replies = make([]resp.Value, len(t.Request.Calls)) // only the log shows whether an earlier attempt was applied
+		t.replies = make([]resp.Value, len(t.Request.Calls)) // placeholders: only the log can tell whether an earlier attempt was applied
 		return
 	}
 	if t.Request.Kind == fsm.Exec && t.fork.Fenced(t.Request.Calls...) {
@@ -143,9 +143,9 @@ func (g *Group) try(t *evaluated) {
 // scriptBatch is a batch of evaluations for which the proposer waits.
 type scriptBatch struct {
 	mu       sync.Mutex
-	waiting  []*evaluated // not started yet
+	waiting  []*evaluated // evaluations that have not started yet
 	done     []*evaluated
-	closed   bool // the proposer has stopped waiting
+	closed   bool // the proposer has stopped waiting for this batch
 	finished chan struct{}
 }
 
@@ -239,7 +239,7 @@ func (p *proposer) evaluate(lead *leadership, batch []*evaluation, timestamp, wa
 	done, left := b.close()
 	p.queue.returnScripts(left)
 	if len(done)+len(left) < len(batch) {
-		p.slowScripts.Add(1) // until finishSlow has handled the result
+		p.slowScripts.Add(1) // the script counts as slow until finishSlow has handled its result
 	}
 	return done
 }
@@ -252,7 +252,7 @@ func (g *Group) finishSlow(t *evaluated) {
 		g.readIndex(t.clock, t.finishRead)
 	}
 	g.slowScripts.Add(-1)
-	g.queue.wakeProposer() // other scripts may be waiting for a free slot
+	g.queue.wakeProposer() // other scripts may be waiting because maxSlowScripts was reached
 }
 
 // proposeUnder proposes the effects of a script that ran under lead. If that leadership has ended, the proposal

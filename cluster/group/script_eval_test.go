@@ -152,7 +152,7 @@ func TestScriptWithoutEffectsWritesNoLogEntry(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "held")
-		n.eval("SET KEYS[1] mine NX", "k") // stores the script for EVALSHA
+		n.eval("SET KEYS[1] mine NX", "k") // this first EVAL also caches the script for EVALSHA
 		index, _ := n.Digest()
 		for range 10 {
 			if out := n.eval("SET KEYS[1] mine NX", "k"); out.err != nil || out.replies[0].Kind != resp.Nil {
@@ -218,7 +218,7 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 	})
 }
 
-// On a disk that is low on space, a script's first write is rejected, but its later writes are not.
+// On a disk that is low on space, a script can be rejected only at its first write, never half way through.
 func TestLowDiskRejectsOnlyFirstWriteOfScript(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
@@ -263,7 +263,7 @@ func TestProposerDoesNotSpinWhileScriptsWait(t *testing.T) {
 			d.repair()
 		}
 		<-write
-		<-script // any outcome is fine
+		<-script // wait for the script; its outcome does not matter
 	})
 }
 
@@ -284,7 +284,7 @@ func TestSlowScriptCompletesDespiteConstantConflicts(t *testing.T) {
 				return
 			default:
 				n.must("INCR", "k")
-				time.Sleep(time.Millisecond) // in virtual time
+				time.Sleep(time.Millisecond) // let virtual time advance
 			}
 		}
 	})
@@ -518,7 +518,7 @@ func TestScriptRejectsVersionGatedCommandUntilAllNodesSupportIt(t *testing.T) {
 		}
 		n := r.open("v")
 		r.leader()
-		n.must("SET", "other", "v") // registers the proposer, which a script needs
+		n.must("SET", "other", "v") // a first write registers the proposer ID, which scripts require
 		if out := n.eval("PFADD KEYS[1] a", "k"); out.err != nil || out.replies[0].Str != resp.ErrVersionGated.Str {
 			t.Errorf("PFADD before all nodes support it = %+v, want a feature level error", out)
 		}
@@ -541,7 +541,7 @@ func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 		for _, tt := range []struct{ text, want string }{
 			{"SET KEYS[1] w", oom},
 			{"GET KEYS[1]", "v"},
-			{"DEL none\nSET KEYS[1] x", "OK"}, // the script has written, so it is not stopped
+			{"DEL none\nSET KEYS[1] x", "OK"}, // after its first write (DEL), a script is not stopped at the memory limit
 			{"#declared\nGET KEYS[1]", oom},
 			{"#readonly\nGET KEYS[1]", "x"},
 			{"#oom\nSET KEYS[1] y", "OK"},
@@ -627,7 +627,7 @@ func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 	})
 }
 
-// Calls beyond the reply budget get empty replies, which the router resends.
+// Pipelined scripts beyond the limit on total reply size get empty replies, so that the router resends them.
 func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -15,7 +15,7 @@ import (
 // library provides functions whose names are their [lineScripts] source. A node has them only after a refresh.
 type library struct {
 	lineScripts
-	fresh *atomic.Int64 // how often nodes have refreshed
+	fresh *atomic.Int64 // number of times that a node has refreshed its function libraries
 }
 
 func (l library) Function(name string) (f Function, ok bool) {
@@ -41,7 +41,7 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 		r.config = func(cfg *Config) { cfg.Scripts = library{fresh: fresh} }
 		r.openAll()
 		n := r.leader()
-		n.must("SET", "k", "0") // also registers the proposer
+		n.must("SET", "k", "0") // this write also registers the proposer ID with the group
 		for _, tt := range []struct{ call, want string }{
 			{"FCALL SET_KEYS[1]_a 1 k", "OK"}, // the node must refresh its libraries first
 			{"FCALL GET_KEYS[1] 1 k", "a"},
@@ -63,7 +63,7 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-// A function may be named after the SHA1 of a well-known lock script.
+// A function whose name is the SHA1 of a well-known lock script must not be mistaken for that script.
 func TestFunctionNamedAfterLockScriptSHAIsNotBuiltin(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -23,7 +23,7 @@ type runningScripts struct {
 type runningScript struct {
 	began    time.Time
 	kill     context.CancelCauseFunc
-	function *RunningFunction // nil unless a function is running
+	function *RunningFunction // the FCALL in progress, or nil
 }
 
 // RunningFunction describes an FCALL in progress.

@@ -55,26 +55,26 @@ type speculation struct {
 	stateVersion uint64 // the fork's state version at the start
 
 	reads       []command.KeyVersion
-	seen        map[dbKey]struct{} // the same keys as in reads
+	seen        map[dbKey]struct{} // the keys in reads, as a set
 	everyKey    bool               // the calls may have read any key: any change of the state is a conflict
-	clock       bool               // the replies depend on the time
+	clock       bool               // whether the replies depend on the current time
 	effects     []command.Call
 	messages    []Message
 	audited     []auditedCall
 	begun       int   // len(effects) when the current script started
 	size        int   // total size of effects, in bytes
 	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
-	inTx        bool  // the calls are a transaction
-	replyBudget int64 // bytes left for further replies
+	inTx        bool  // whether the calls are a MULTI/EXEC transaction
+	replyBudget int64 // bytes that further replies may still use
 	undone      bool  // a script was rolled back
 	running     *runningScript
 }
 
 // The bounds of the effects and replies that a request with scripts may bring into the log.
 const (
-	maxEffects     = 64 << 20 // bytes of all effects
-	maxScriptReply = 16 << 20 // bytes of all replies, which the state machine stores for deduplication
-	effectOverhead = 8        // bytes per argument in addition to its length
+	maxEffects     = 64 << 20 // maximum total size of a request's effects, in bytes
+	maxScriptReply = 16 << 20 // maximum total size of the replies, which the state machine stores for deduplication
+	effectOverhead = 8        // bytes counted per argument in addition to its length
 )
 
 var (
@@ -170,7 +170,7 @@ func (t *speculation) noteReads(c command.Call) {
 	t.clock = t.clock || c.Spec.Has(command.Clock)
 	t.everyKey = t.everyKey || c.Spec.Has(command.EveryKey) || c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
 	if t.everyKey {
-		return // the effects will be conditional on the whole state's version instead
+		return // no need to list keys: any change to the state counts as a conflict
 	}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
@@ -414,8 +414,8 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 		what = s.g.cfg.WrongGroup(&c)
 	}
 	misrouted := s.fork.Misrouted([]command.Call{c}) != nil
-	// After a migration, the state machine is more authoritative about named keys than this node's routing
-	// table.
+	// Once keys have migrated, trust the state machine about who owns the call's keys, rather than this node's
+	// routing table.
 	sure := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {
 	case what != "" && (misrouted || !sure):

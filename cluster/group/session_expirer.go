@@ -22,7 +22,7 @@ type sessionExpirer struct {
 	drainingEverywhere atomic.Bool // [Group.drainEverywhere] is running
 
 	mu   sync.Mutex
-	lead *leadership // nil, and no session is tracked, unless this replica is the leader
+	lead *leadership // the current leadership; nil on a follower, which tracks no sessions
 	byID map[string]*trackedSession
 	due  sessionHeap
 	// slack is the total time for which this process was suspended, for example during a VM migration.
@@ -90,7 +90,7 @@ func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 		if known.heapIndex >= 0 {
 			heap.Remove(&k.due, known.heapIndex)
 		}
-		signal(k.wake) // the session may have to be drained
+		signal(k.wake) // the closed session may still hold grants to release
 	}
 }
 

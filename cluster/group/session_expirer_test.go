@@ -133,7 +133,7 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 			t.Errorf("lock was granted after %v, want 5s to 5.5s", since)
 		}
 		synctest.Wait()
-		if now, _ := n.Digest(); now > index+3 { // one each for the expiry, the expired session's waiter, and the next waiter
+		if now, _ := n.Digest(); now > index+3 { // one entry each for the expiry, the expired session's waiter, and the next waiter
 			t.Errorf("wrote %d entries, want at most 3", now-index)
 		}
 		for _, w := range all {
@@ -154,7 +154,7 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 	})
 }
 
-// No other client may get the lock between the close and the grant.
+// No other client may take the lock between the close of the holder's session and the grant to the next waiter.
 func TestSessionCloseAndNextLockGrantShareOneEntry(t *testing.T) {
 	for _, end := range []string{"silence", "SESSION.END"} {
 		t.Run(end, func(t *testing.T) {

@@ -62,11 +62,11 @@ func runDuringInstall(t *testing.T, test func(r *harness, leader, installs *repl
 		r.awaitConvergence()
 		away := r.follower().name
 		r.crash(away)
-		n.must("SET", "large", strings.Repeat("v", 1<<20)) // written in 32 parts
+		n.must("SET", "large", strings.Repeat("v", 1<<20)) // the snapshot writes this value in 32 parts
 		for i := range 100 {
 			n.must("SET", "k", fmt.Sprint(i))
 		}
-		time.Sleep(raftshim.RetentionTime) // the leader stops retaining the log for this follower
+		time.Sleep(raftshim.RetentionTime) // wait until the leader stops retaining the log for this follower
 		must(t, n.Snapshot())
 		s := &slowSnapshots{part: time.Second}
 		slow[away] = s
@@ -133,7 +133,7 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 				r.openAll()
 				n, value := r.leader(), strings.Repeat("v", 850)
 				taken, last := map[string]int64{}, time.Time{}
-				for range 3000 { // for five minutes
+				for range 3000 { // five minutes in total
 					n.must("SET", "k", value)
 					time.Sleep(100 * time.Millisecond)
 					for name, n := range r.running {

@@ -13,7 +13,7 @@ import (
 // snapshots use the full limits.
 type snapshotSchedule struct {
 	limits Limits
-	offset float64 // this replica's fraction, from 0 to 1
+	offset float64 // the fraction by which this replica lowers the limits, from 0 to 1
 	last   int64   // number of entries applied at the last snapshot
 
 	// The baselines from which the limits count. A new schedule starts with a time in the past and negative

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The leader has compacted the entries that the replica is missing.
+// The leader has compacted the entries that a lagging replica is missing, so it must send a snapshot.
 func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.config = func(c *Config) { c.Limits.TrailingBytes, c.Limits.CatchUpBytes = 1, 0 }
@@ -25,7 +25,7 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 		for i := range 2 * DefaultLimits().TrailingEntries {
 			n.must("SET", fmt.Sprintf("key-%d", i), "v")
 		}
-		time.Sleep(2 * snapshotPoll) // adjustRetention has run
+		time.Sleep(2 * snapshotPoll) // wait until the group has recomputed how much log to retain
 		must(t, n.Snapshot())
 		if first, _ := r.disks[n.name].FirstIndex(); first <= had+1 {
 			t.Fatalf("leader's log starts at %d, want it compacted past the follower's last entry", first)
@@ -82,7 +82,7 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 		name  string
 		limit func(*Limits)
 		write func(n *replica)
-		due   time.Duration // time from the write to the snapshot
+		due   time.Duration // expected time from the write to the snapshot
 	}{
 		{"entries", func(l *Limits) { l.SnapshotEntries = 20 }, func(n *replica) {
 			for range 25 {

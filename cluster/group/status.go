@@ -26,9 +26,9 @@ type counters struct {
 
 	snapshots     atomic.Int64
 	snapshotBytes atomic.Int64
-	snapshotStall atomic.Int64 // µs for which the last snapshot blocked Apply
-	snapshotTook  atomic.Int64 // µs to write the last snapshot
-	restored      atomic.Int64 // µs to read the snapshot that was restored last, 0 if there was none
+	snapshotStall atomic.Int64 // how long the last snapshot blocked Apply, in µs
+	snapshotTook  atomic.Int64 // duration of the last snapshot write in µs
+	restored      atomic.Int64 // duration of the last snapshot restore in µs; 0 if there was none
 }
 
 // Status is the state of a replica, with its statistics.
@@ -41,9 +41,9 @@ type Status struct {
 	Serving  bool   // the replica is leader and accepts requests
 	Term     uint64
 	Leader   string
-	Voters   []string // the nodes of the voters
-	Learners []string // the nodes of the learners
-	Replicas []string // the names of all members
+	Voters   []string // node IDs of the voters
+	Learners []string // node IDs of the learners
+	Replicas []string // replica names of all members
 	Settled  bool     // the replica is the leader, and its configuration is committed
 	Changing string   // on the leader: why the next membership change has to wait
 	Leases   bool     // lease reads are enabled: see [Config.LeaseGrant]
@@ -51,17 +51,17 @@ type Status struct {
 	LastLog  uint64   // index of the last entry in the log
 	Commit   uint64
 	Applied  uint64 // index of the last command applied
-	Digest   uint64 // the rolling digest after that command
+	Digest   uint64 // the state's rolling digest after the last command applied
 	Clock    int64  // cluster clock, ms
 	Token    uint64 // the highest fencing token issued
 
 	Bytes  int64 // estimated memory used by the keys
-	Reaped int64 // keys that have expired since the start
+	Reaped int64 // number of keys expired since the replica started
 
-	Space storage.Space // the space on the replica's disk
+	Space storage.Space // free space on the replica's disk
 
 	LogWrite time.Duration // recent latency of log writes; 0 if unknown
-	DiskWait time.Duration // total time that commits have waited for this replica's disk alone
+	DiskWait time.Duration // total time that commits were delayed only by this replica's disk
 	SlowDisk bool          // the disk was recently too slow for the node to lead any group; set by the node
 
 	LastContact time.Duration // time since the leader's last message; -1 if there was none, 0 on the leader itself
@@ -74,14 +74,14 @@ type Status struct {
 
 	// Nodes of release b77a793 do not send the fields below.
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
-	// The node sets the next four fields.
+	// The next four fields are filled in by the node, not by this package.
 	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients
 	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap
-	MemoryLimit   int64  `json:",omitempty"` // max_memory; 0 for none
+	MemoryLimit   int64  `json:",omitempty"` // the max_memory setting in bytes; 0 for no limit
 	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
 
 	Elected           int64 // how often the replica has become leader since the start
-	Entries, Requests int64 // applied since the start
+	Entries, Requests int64 // numbers of entries and requests applied since the replica started
 	Scripts           int64 // evaluations of requests with scripts on this node, retries included
 	ScriptRetries     int64 // retries caused by a change to a key that the script had read
 	Waiting           int   // blocked calls queued on this leader

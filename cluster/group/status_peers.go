@@ -46,7 +46,7 @@ const recentEnds = 3
 // entries in flight, so it counts as up to date if it has reached the oldest sample.
 type logEnds struct {
 	mu   sync.Mutex
-	ends [recentEnds]uint64 // oldest first
+	ends [recentEnds]uint64 // samples of the last log index, oldest first
 }
 
 // begin fills all samples when the replica opens, so that its log never appears empty.

@@ -10,7 +10,7 @@ import (
 
 // Request is one attempt to execute a batch of calls on the leader.
 type Request struct {
-	fsm.Request        // a read-only request has only Calls
+	fsm.Request        // the request ID and calls; a read-only request sets only Calls
 	Encoded     []byte // the encoded fsm.Request, copied into the log as is; nil if the request is read-only
 	Retry       bool   // an earlier attempt may have been applied
 	// Wait is set for a blocking call; Submit sets its Reply. It identifies this attempt in [Group.EndWait] and
@@ -20,7 +20,7 @@ type Request struct {
 
 // Result is the outcome of a [Request].
 type Result struct {
-	Replies []resp.Value // one per call
+	Replies []resp.Value // one reply per call of the request
 	Err     error
 	// Scripted is set if the request ran scripts. Their error replies are arbitrary text and must not be
 	// interpreted as redirects.
@@ -63,7 +63,7 @@ func (g *Group) Submit(r Request, done func(Result)) {
 func (g *Group) submitRead(calls []command.Call, clock bool, done func(Result)) {
 	for _, c := range calls {
 		if c.Spec.Has(command.KeepAlive) && !g.touchSession(string(c.Args[1])) {
-			done(Result{Err: ErrNotLeader}) // the session is expiring; a retry learns whether it has
+			done(Result{Err: ErrNotLeader}) // the session is being expired; the retry will see the outcome
 			return
 		}
 	}

@@ -122,7 +122,7 @@ func (g *Group) ready(w *waiter) bool {
 		return true
 	}
 	if g.machine.Misrouted([]command.Call{w.call.Call}) != nil {
-		return true // serve it with a redirect: the key and its queue are in another group
+		return true // ready to be redirected: the key and its queue belong to another group
 	}
 	if g.machine.Fenced(w.call.Call) {
 		return true

@@ -136,7 +136,7 @@ func TestLockWaitTimesOutOnlyAfterCompetingGrantIsVisible(t *testing.T) {
 	})
 }
 
-// A client may wait through a series of short calls, and its node may stop in between.
+// A client that waits for a lock in a series of short calls keeps its queue position, even if its node stops.
 func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
 	for _, c := range []struct {
 		away time.Duration
@@ -155,7 +155,7 @@ func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
 			if n.granted() != c.next {
 				t.Errorf("after a gap of %v, the lock went to the wrong waiter: %s", c.away, n.granted())
 			}
-			n.must("LOCK.RELEASE", "k", n.holderToken(0)) // so that the other call gets it
+			n.must("LOCK.RELEASE", "k", n.holderToken(0)) // release again, so that the remaining waiter gets the lock
 			if time.Sleep(2 * positionGrace); len(n.waiters.positions) != 0 {
 				t.Errorf("%d queue positions remain, want 0", len(n.waiters.positions))
 			}
@@ -198,7 +198,7 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				ttl := "60000"
 				if how == "" {
-					ttl = "50" // the lock expires
+					ttl = "50" // short TTL, so that the lock is released by expiry
 				}
 				token := n.take("first", ttl)
 				w := n.lockWait(1, "next", "60000")
@@ -228,7 +228,7 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 	}
 }
 
-// New calls never overtake waiters: neither a reader a waiting writer, nor SET NX any waiter.
+// New calls never overtake waiters: a shared request queues behind an exclusive one, and SET NX behind any.
 func TestNewCallsDoNotOvertakeLockWaiters(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first := n.take("r1", "60000", "SHARED")

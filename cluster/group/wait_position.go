@@ -19,7 +19,7 @@ type queuePosition struct {
 
 type positionID struct {
 	key    dbKey
-	client string // see [fsm.BlockingCall.Identity]
+	client string // identifies the waiting client: see [fsm.BlockingCall.Identity]
 }
 
 // takePosition attaches a waiter to its client's queue position, creating one if necessary. t.mu must be held.

@@ -30,7 +30,7 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	}
 	released := g.releasedBy(calls)
 	var unused []*proposal
-	defer func() { finish(unused, nil, errNotServed) }() // runs after t.mu is released
+	defer func() { finish(unused, nil, errNotServed) }() // fail the unused proposals after t.mu is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.newSelection()

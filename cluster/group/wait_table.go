@@ -34,7 +34,7 @@ type waiter struct {
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
 	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
 	queuePosition *queuePosition     // the client's queue position; only for queued calls
-	intent        *everywhere.Intent // held open until the reply: see [waiterTable.keepIntent]
+	intent        *everywhere.Intent // the call's write intent, held open until the reply: see [waiterTable.keepIntent]
 }
 
 type waiterState uint8
@@ -74,7 +74,7 @@ func distinct(db int, all [][]byte, except []dbKey) []dbKey {
 
 // waiterTable holds the leader's waiters. It is empty on followers.
 type waiterTable struct {
-	count      atomic.Int64 // waiters without a reply; read without mu
+	count      atomic.Int64 // number of waiters without a reply; may be read without mu
 	mu         sync.Mutex
 	byID       map[waitID]*waiter
 	pops       map[dbKey][]*waiter  // pop calls by key, oldest first
@@ -90,8 +90,8 @@ type waiterTable struct {
 // followUp is the work left for [Group.followUp] once the locks are released.
 type followUp struct {
 	known     bool    // the waiter is in the table and will get a reply
-	replaced  *Wait   // gets ErrUncertain, because the call was resent
-	cancelled *Wait   // gets ErrCancelled
+	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
+	cancelled *Wait   // the attempt to fail with ErrCancelled
 	overtaken bool    // the cancelled call's lock is free but goes to an older waiter; reply once that grant is committed
 	propose   *waiter // the waiter to include in the next entry
 }
@@ -211,7 +211,7 @@ func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, reche
 		if w.entries == 0 {
 			w.state = stateWaiting
 		}
-		if w.call.Grouped { // its consumer group may have been deleted
+		if w.call.Grouped { // the XREADGROUP call's consumer group may have been deleted
 			t.mark(w.keys[0])
 		}
 		return nil, w.call.Grouped

@@ -174,7 +174,7 @@ func TestRenamedListServesOneWaiterPerElement(t *testing.T) {
 func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		make []string // executed before the call waits
+		make []string // command that is executed before the blocking call
 		do   []string
 		wait []string
 		want string
@@ -197,7 +197,7 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {
 				wait := newWait(1, tt.wait...)
-				if tt.name == "swapdb" || tt.name == "move" { // the key arrives in database 1
+				if tt.name == "swapdb" || tt.name == "move" { // these commands move the key to database 1, so wait there
 					wait.Call.DB = 1
 				}
 				if tt.make != nil {
@@ -229,7 +229,7 @@ func TestRestoreServesBlockedPop(t *testing.T) {
 	})
 }
 
-// A call may find its element already in the list, or in an entry in flight.
+// A blocking pop gets an element that is already in the list, or that an entry in flight is about to push.
 func TestBlockingPopFindsExistingOrInFlightElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "k", "there")
@@ -257,7 +257,7 @@ func TestWaitersAreServedOldestFirst(t *testing.T) {
 		for _, w := range []*blockedCall{young, old, oldest} {
 			n.submitWait(w.Wait)
 		}
-		// The first command of the request writes a key for which only the youngest call waits.
+		// The request's first command, DEL a, writes a key for which only the newest waiter waits.
 		out := <-n.submit(n.request(call("DEL", "a"), call("RPUSH", "b", "1"), call("RPUSH", "b", "2"), call("RPUSH", "b", "3")))
 		if out.err != nil {
 			t.Fatal(out.err)
@@ -312,7 +312,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		w.want(t, ErrCancelled.Error())
 		n.must("RPUSH", "k", "a")
 		v.want(t, "a")
-		w.want(t, "") // no second reply
+		w.want(t, "") // the call gets no second reply
 
 		// A call that is cancelled while in flight gets the outcome of its entry.
 		served, empty := n.waitFor(3, "BLPOP", "k", "0"), n.waitFor(4, "BLPOP", "j", "0")
@@ -366,7 +366,7 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 		n.CancelWait(before.Wait) // the connection of the first attempt breaks
 		n.must("RPUSH", "k", "a")
 		again.want(t, "a")
-		// A further attempt gets the same reply.
+		// A third attempt of the same call gets the same reply.
 		third := newWait(1, "BLPOP", "k", "0")
 		n.submitWait(third.Wait)
 		third.want(t, "a")
@@ -374,7 +374,7 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 		over.Ended = true
 		n.submitWait(over.Wait)
 		over.want(t, "a")
-		// The time-out may end before any leader has received the call.
+		// A call may time out before any leader has received it.
 		n.must("RPUSH", "l", "a")
 		for i, key := range []string{"l", "l", "first"} {
 			late := newWait(uint64(2+i), "BLPOP", key, "0")
@@ -446,7 +446,7 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 
 		next := r.leader(n.name)
 		next.must("SET", "another", "request")
-		for _, i := range []int{3, 1, 2, 0, 4} { // in any order
+		for _, i := range []int{3, 1, 2, 0, 4} { // resend the calls out of order
 			w := newWait(uint64(i+1), "BLPOP", "k", "0")
 			w.Since = all[i].Since
 			all[i] = w
@@ -505,7 +505,7 @@ func TestFullDiskRejectsNewWaitsButKeepsQueuedOnes(t *testing.T) {
 		level.Store(uint32(storage.SpaceFull))
 		n.waitFor(2, "BLPOP", "there", "0").want(t, n.spaceFull().Error())
 		n.waitFor(3, "BLPOP", "k", "0").want(t, n.spaceFull().Error())
-		n.queue.addReadyKeys(dbKey{0, "k"}) // pretend that the key is ready
+		n.queue.addReadyKeys(dbKey{0, "k"}) // force an entry for the key's waiters, although the key is not ready
 		w.want(t, "")
 		index, _ := n.Digest()
 		level.Store(uint32(storage.SpaceOK))

@@ -15,7 +15,7 @@ type batch struct {
 	commands  [][]any
 	db        int // the database of the last command, -1 for none
 	deletions []dbKey
-	bytes     int // approximate size
+	bytes     int // approximate size of the commands, in bytes
 	copied    int // how many keys the commands copy
 	// until is the deadline for executing the commands, in Unix ms, or 0 for none. Some commands send only a
 	// delta against a key's old value; if that value expired in the target first, they would create a key that

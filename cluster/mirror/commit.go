@@ -79,7 +79,7 @@ func (c *copier) throttle(ctx context.Context, commands int) error {
 func (c *copier) transact(send func(next cursor) error) error {
 	next := c.nextCursor()
 	err := send(next)
-	if c.conn.cursor == next { // even if a command in the transaction failed
+	if c.conn.cursor == next { // the cursor was written, even if another command in the transaction failed
 		c.written = next
 	}
 	return err
@@ -100,7 +100,7 @@ func (c *copier) nextCursor() cursor {
 	var epoch, seen uint64
 	c.source.View(func(m *fsm.Machine) { epoch, seen = m.Epoch(), m.StateVersion() })
 	if epoch != c.epoch {
-		at = position{} // the data being sent is from the previous epoch
+		at = position{} // reset the position: the data being sent is from the previous epoch
 	}
 	last := c.conn.cursor
 	next := cursor{

@@ -56,9 +56,9 @@ type connection struct {
 	addr       string
 	key        string // the cursor's key
 	cursorDB   int    // the cursor's database, selected between transactions
-	cursor     cursor // as last read
+	cursor     cursor // the cursor as last read from the target
 	missingDBs []int  // configured databases that the target does not have
-	selection  string // see [Target.selection]
+	selection  string // checksum of the key selection: see [Target.selection]
 	stop       func() bool
 }
 
@@ -174,7 +174,7 @@ func (conn *connection) close() {
 func (conn *connection) checkServer(ctx context.Context) error {
 	text, err := conn.redis.Info(ctx).Result()
 	if err != nil && redis.HasErrorPrefix(err, "NOPERM") {
-		return nil // the user may be allowed to write without being allowed INFO
+		return nil // not an error: the target's ACL may allow writes but forbid INFO
 	}
 	if err != nil {
 		return classify(err)

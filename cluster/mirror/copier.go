@@ -67,7 +67,7 @@ type copier struct {
 
 	mu           sync.Mutex // guards the fields below, which other goroutines read
 	storedStatus storedStatus
-	comparison   Comparison // the latest; see [Mirror.Verified]
+	comparison   Comparison // result of the latest comparison: see [Mirror.Verified]
 }
 
 func newCopier(m *Mirror, s Source, changes *fsm.Changes) *copier {

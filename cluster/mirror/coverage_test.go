@@ -9,7 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// verified runs a comparison and fails the test if it finds differences.
+// verified compares the target with the cluster, and fails the test if they differ.
 func verified(t *testing.T, m *Mirror) Comparison {
 	t.Helper()
 	c := verifyGroups(t, m)[0]
@@ -32,7 +32,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 	add(1, "door.lock")
 	add(2, "User.2")
 	add(3, "a[1]_b")
-	c.do(4, "HSET", "phonon_legacy.nodelist", "process", "1766000000") // as phonon writes it
+	c.do(4, "HSET", "phonon_legacy.nodelist", "process", "1766000000") // a node list in the format that phonon writes
 	c.do(4, "SET", "legacy", "1")
 	for i := range 3 * pageSize {
 		add(5, fmt.Sprint("User.", i))
@@ -56,7 +56,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 	}
 }
 
-// Covers both the initial sweep and later changes.
+// A wildcard include pattern copies only payloads, both in the initial sweep and for later changes.
 func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -88,7 +88,7 @@ func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		include, released string // the checksum of release b77a793
+		include, released string // an include pattern, and the settings checksum that release b77a793 computes for it
 		resync            bool
 	}{
 		{"*.*", "17iky544jonpp", false},

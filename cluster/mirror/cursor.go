@@ -13,7 +13,7 @@ type cursor struct {
 	cluster   string // the cluster's id
 	epoch     uint64 // the group's epoch
 	version   uint64 // all changes up to this version of the group's state are in the target
-	index     uint64 // the log index of that version
+	index     uint64 // the log index of the entry that produced version
 	seen      uint64 // the writer's replica version at its last transaction; may be newer than version
 	offset    int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 	writer    string // the writer's node id, "" for none

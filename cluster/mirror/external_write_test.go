@@ -52,7 +52,7 @@ func TestValueModifiedInTargetIsResentByNextWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	sent := make(chan struct{})
-	gate.interrupt("RENAME", func() { gate.closed = true; close(sent) }) // the gate closes after this transaction
+	gate.interrupt("RENAME", func() { gate.closed = true; close(sent) }) // block the writer's traffic after this transaction
 	c.do(0, "HINCRBY", "large.1", "field7", "1")
 	rb.follow(0)
 	ra.follow(0)

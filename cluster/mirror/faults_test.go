@@ -180,7 +180,7 @@ func TestSweepDeletesKeysFromOutOfMemoryTarget(t *testing.T) {
 	}
 	m, r = c.prepare("b", Target{Addresses: []string{addr}})
 	r.follow(0)
-	r.changes.Restart(r.machine) // as after a snapshot restore
+	r.changes.Restart(r.machine) // empty the change list, as a snapshot restore does
 	m.Add(r, r.changes)
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
@@ -203,7 +203,8 @@ func TestFlushDBReachesOutOfMemoryTarget(t *testing.T) {
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
 
-// Without heartbeats, the nodes would keep taking over from each other.
+// The writer must keep updating the cursor of a full target, or the nodes would keep taking over from each
+// other.
 func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -221,7 +222,7 @@ func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	}
 }
 
-// A new writer's change list starts after the cursor's position.
+// A new writer whose change list starts after the cursor's position must sweep to find the missing changes.
 func TestNewWriterSweepsGapInChangeList(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -240,7 +241,7 @@ func TestNewWriterSweepsGapInChangeList(t *testing.T) {
 	}
 	c.do(0, "SWAPDB", "0", "1")
 	m, r = c.start("b", Target{Addresses: []string{addr}})
-	r.changes.Restart(r.machine) // as after a snapshot restore
+	r.changes.Restart(r.machine) // empty the change list, as a snapshot restore does
 	expectEqual(t, r, addr, "")
 	if s := m.Status()[0]; s.Resyncs == 0 {
 		t.Errorf("status = %+v, want at least one resync", s)

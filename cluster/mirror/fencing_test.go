@@ -70,7 +70,7 @@ func TestExpirySweepDoesNotDuplicateConcurrentAppends(t *testing.T) {
 	m.Add(b, r.changes)
 	await(t, "the copy to catch up", func() bool { return target.HGet(t.Context(), cursorKey+"east", "version").Val() == "2" })
 
-	c.term, c.ahead = 2, 2*maxDrift // a new leader's clock
+	c.term, c.ahead = 2, 2*maxDrift // simulate a new leader whose clock is ahead
 	for i := range 200 {
 		c.do(fsm.Databases-1, "RPUSH", "list.1", fmt.Sprint("later ", i))
 	}

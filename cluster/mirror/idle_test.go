@@ -43,7 +43,7 @@ func TestStandbyReplacesDeadWriterWhileIdle(t *testing.T) {
 	await(t, "the node to copy again", func() bool { s := m.Status()[0]; return s.Writer == "a" && s.Role == Writer })
 }
 
-// A resync request kept until a later takeover would start a needless resync.
+// A standby drops a resync request; keeping it would start a needless resync after a later takeover.
 func TestStandbyIgnoresResyncRequest(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

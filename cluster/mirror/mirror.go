@@ -60,7 +60,7 @@ import (
 type Target struct {
 	Addresses          []string // host:port; only an address that responds as a master is used
 	Username, Password string
-	TLS                *tls.Config // nil for none
+	TLS                *tls.Config // TLS settings for the target; nil for plaintext
 	// Databases maps cluster databases to target databases; those not in the map are not copied. Nil maps each
 	// database to the same number.
 	Databases map[int]int
@@ -150,7 +150,7 @@ type Mirror struct {
 	cancel      context.CancelFunc
 	tasks       sync.WaitGroup
 	mu          sync.Mutex
-	copiers     []*copier   // sorted by the group's name
+	copiers     []*copier   // one copier per group, sorted by group name
 	ours        atomic.Bool // set once one of this cluster's cursors was seen in the target
 	credentials atomic.Pointer[credentials]
 }

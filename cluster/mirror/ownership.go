@@ -31,11 +31,11 @@ const stallTimeout = 5 * time.Second
 // ownership is a writer's view of which group owns which keys.
 type ownership struct {
 	published string    // [fsm.Machine.Ownership] as written to the cursor
-	latest    string    // the replica's current value
+	latest    string    // the replica's current [fsm.Machine.Ownership]
 	since     time.Time // when latest last changed
 
-	others string    // see [copier.readOthers]
-	readAt time.Time // when others was read
+	others string    // what the other groups' cursors publish: see [copier.readOthers]
+	readAt time.Time // when the other groups' cursors were last read
 
 	basis string // [basisOf] at the start of the last resync
 }

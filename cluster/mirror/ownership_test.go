@@ -87,7 +87,7 @@ func TestDeletionIsCopiedDespiteStalledMigration(t *testing.T) {
 	r.expectEqual()
 }
 
-// The cost of a migration must not be its step count times the cluster's key count.
+// A key migration must not trigger a full resync at each of its steps.
 func TestMigrationDoesNotResyncOnEveryStep(t *testing.T) {
 	t.Parallel()
 	const steps = 20

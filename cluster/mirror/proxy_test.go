@@ -17,7 +17,7 @@ type gate struct {
 	mu     sync.Mutex
 	open   sync.Cond
 	closed bool
-	word   []byte // during is called once, before this word is forwarded
+	word   []byte // the during callback runs once, just before this word is forwarded
 	during func()
 	ends   []string // the local addresses of the connections to the target
 }
@@ -107,7 +107,7 @@ func (g *gate) forward(from net.Conn, target string) {
 		}
 		g.mu.Unlock()
 		if _, writeErr := to.Write(b[sent:n]); err != nil || writeErr != nil {
-			to.Close() // only after forwarding everything that was read
+			to.Close() // close only after forwarding everything that was read
 			return
 		}
 	}

@@ -76,7 +76,7 @@ func TestDisconnectDuringRateLimitPauseNeedsNoSweep(t *testing.T) {
 	m, r := c.start("a", Target{Addresses: []string{addr}, RateLimit: 10})
 	await(t, "the first comparison", func() bool { s := m.Status()[0]; return s.State == OK && s.Resyncs == 1 })
 	members := []string{"SADD", "set.1"}
-	for i := range 12_000 { // 24 commands, which take more than two seconds
+	for i := range 12_000 { // the mirror sends these as 24 commands, which take over two seconds at the rate limit
 		members = append(members, fmt.Sprint(i))
 	}
 	c.do(0, members...)

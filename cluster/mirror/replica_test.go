@@ -55,7 +55,7 @@ type replica struct {
 
 	generation uint64
 	outdated   []uint64     // the generations that its node considers superseded
-	silence    atomic.Int64 // the result of SinceLeader
+	silence    atomic.Int64 // the duration that SinceLeader returns
 }
 
 func (r *replica) Name() string { return r.c.name }

@@ -30,7 +30,7 @@ func TestRestartedWriterDoesNotWriteStaleValues(t *testing.T) {
 	m, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
 	m.Close()
-	target("HSET", cursorKey+"east", "writer", "a") // a killed node does not resign
+	target("HSET", cursorKey+"east", "writer", "a") // put the writer back in the cursor: a killed node would not have resigned
 
 	m, r = c.prepare("a", Target{Addresses: []string{addr}})
 	r.follow(last / 2)

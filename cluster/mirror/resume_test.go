@@ -65,7 +65,7 @@ func TestRestartedWriterReconnectsWhileReplicaLags(t *testing.T) {
 	}
 	m, r := c.start("a", Target{Addresses: []string{gate.addr()}})
 	expectEqual(t, r, addr, "")
-	gate.set(true) // keep the writer from resigning
+	gate.set(true) // block the writer's traffic, so that it cannot resign
 	m.Close()
 	m, r = c.startAt("a", Target{Addresses: []string{addr}}, 50)
 	await(t, "the node to stand by", func() bool { return m.Status()[0].Target != "" })

@@ -35,7 +35,7 @@ type Status struct {
 // Role is a node's role in copying a group: writer or standby.
 type Role string
 
-// The roles.
+// The roles that a node can have in copying a group.
 const (
 	Writer  Role = "writer"
 	Standby Role = "standby" // takes over when the writer fails
@@ -44,7 +44,7 @@ const (
 // State is the health of a group's copy.
 type State string
 
-// The states.
+// The states of a group's copy.
 const (
 	OK          State = "ok"
 	Resync      State = "resync"      // a sweep is running
@@ -70,10 +70,10 @@ type storedStatus struct {
 	resyncs uint64
 
 	copying int    // changes that step has taken from the list and is copying
-	index   uint64 // the log index of the first such change
-	clock   int64  // the cluster clock of that entry
+	index   uint64 // log index of the first change being copied
+	clock   int64  // cluster clock of the first change being copied
 
-	sweeps []sweep // copied from the copier by noteSuccess
+	sweeps []sweep // snapshot of the copier's pending sweeps, taken by noteSuccess
 
 	// unattended is the time of the last cursor update. It is set only while the local replica is too old to
 	// take over.
@@ -85,7 +85,7 @@ type Comparison struct {
 	Group    string `json:"group"`
 	Node     string `json:"node"`
 	Running  bool   `json:"running"`
-	Keys     uint64 `json:"keys"`     // the estimated total; when finished, the number compared
+	Keys     uint64 `json:"keys"`     // estimated number of keys to compare; when finished, the number compared
 	Compared uint64 `json:"compared"` // keys compared so far
 
 	Missing   uint64 `json:"missing"`   // keys missing from the target
@@ -99,7 +99,7 @@ type Comparison struct {
 
 	// Uncovered counts the payloads that the settings omit. They do not count as differences.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // at most maxUncovered per database, each with advice
+	UncoveredExamples []string `json:"uncovered_examples"` // examples with advice, at most maxUncovered per database
 }
 
 // Equal reports whether the comparison is finished and has found no difference.
@@ -255,7 +255,7 @@ func (c *copier) noteSuccess(role Role) {
 		n.role, n.state, n.target, n.writer = role, state, c.conn.addr, c.conn.cursor.writer
 	})
 	if c.outage.ended() {
-		c.log.Info("the mirror works again", "target", c.conn.addr, "role", role, "waiting", c.changes.Len())
+		c.log.Info("the mirror's target is available again", "target", c.conn.addr, "role", role, "waiting", c.changes.Len())
 	}
 }
 
@@ -266,7 +266,7 @@ func (c *copier) isWriterOrVacant() bool {
 	return c.storedStatus.role == Writer || c.storedStatus.writer == ""
 }
 
-// update calls f on c.condition with c.mu held.
+// update calls f on c.storedStatus with c.mu held.
 func (c *copier) update(f func(*storedStatus)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

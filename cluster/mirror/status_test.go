@@ -32,7 +32,7 @@ func (l *logBuffer) count(s string) int {
 	return strings.Count(l.text.String(), s)
 }
 
-// Every reconnect succeeds, and only the following takeover is rejected.
+// An outage is logged once, although every reconnect succeeds and only the takeover after it is rejected.
 func TestTargetOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -49,11 +49,11 @@ func TestTargetOutageIsLoggedOnce(t *testing.T) {
 		_, _ = fmt.Sscanf(scans, "%d", &n)
 		return n >= 4
 	})
-	if told, over := log.count("cannot write to the mirror's target"), log.count("the mirror works again"); told != 1 || over != 0 {
+	if told, over := log.count("cannot write to the mirror's target"), log.count("the mirror's target is available again"); told != 1 || over != 0 {
 		t.Errorf("the outage was logged %d times, and its end %d times, want 1 and 0:\n%s", told, over, log.text.String())
 	}
 	target.Del(t.Context(), "somebodys.key")
-	await(t, "the end of the outage", func() bool { return log.count("the mirror works again") == 1 })
+	await(t, "the end of the outage", func() bool { return log.count("the mirror's target is available again") == 1 })
 }
 
 // closingServer returns the address of a server that closes each connection after talk.
@@ -106,7 +106,7 @@ func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 	const says = "DENIED Redis is running in protected mode"
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Write([]byte("-" + says + "\r\n")) })
 	target := Target{Addresses: []string{closing}}
-	for range 50 { // the client races with the server's close
+	for range 50 { // repeat, because the dial races with the server's close
 		if _, err := target.dial(context.Background(), "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
 			t.Fatalf("dial error = %v, want suffix %q", err, says)
 		}
@@ -123,7 +123,7 @@ func TestPendingSweepCountsAsLag(t *testing.T) {
 	}
 	m, r := c.prepare("a", Target{Addresses: []string{proctest.RunRedis(t)}, RateLimit: 2000})
 	r.follow(0)
-	r.changes.Restart(r.machine) // as after a snapshot
+	r.changes.Restart(r.machine) // empty the change list, as a snapshot restore does
 	m.Add(r, r.changes)
 	await(t, "a part of the keys", func() bool {
 		s := m.Status()[0]

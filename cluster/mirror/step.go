@@ -46,7 +46,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		for _, ch := range c.changes.Take(pageSize) {
 			s := pendingChange{change: ch}
 			if !ownsChange(m, &ch) {
-				continue // another group copies it
+				continue // another group owns the key and copies it
 			}
 			if !ch.All {
 				s.image, s.toCopy = payload(m, ch.DB, ch.Key)

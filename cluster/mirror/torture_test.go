@@ -45,7 +45,7 @@ type stressTest struct {
 	target  *redis.Client
 	cluster *cluster
 	nodes   []*stressNode
-	lead    *replica // has applied all entries
+	lead    *replica // the replica that has applied all entries
 	watcher *watcher
 	load    int // maximum commands per iteration
 }
@@ -109,7 +109,7 @@ func (r *stressTest) run() {
 				n.replica.follow(min(len(r.cluster.entries), int(n.replica.index())+1+r.IntN(n.speed)))
 			}
 		}
-		for r.IntN(5) == 0 { // often several faults in a row
+		for r.IntN(5) == 0 { // sometimes inject several faults in a row
 			r.fail()
 		}
 	}
@@ -245,7 +245,7 @@ type watcher struct {
 
 type growing struct {
 	n    int64
-	gone bool // the key was missing after n was read
+	gone bool // the key has been seen missing since value n was read
 }
 
 func watch(t *testing.T, addr string) *watcher {

@@ -182,7 +182,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 		if time.Since(began) > catchUpTime {
 			return fmt.Errorf("timed out waiting for the mirror to catch up: see \"phononctl mirror status\"")
 		}
-		select { // not copier.wait, which would consume the copier's wake-up signal
+		select { // do not use copier.wait, which would consume the copier's wake-up signal
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(heartbeatInterval / 4):

@@ -10,15 +10,15 @@ import (
 // topology holds the validated input of a plan, and counts the replicas placed so far.
 type topology struct {
 	goal     Goal
-	nodes    []Node              // sorted by id
+	nodes    []Node              // all nodes, sorted by ID
 	regions  []string            // regions with a group, in the given order
 	witness  []string            // witness regions, sorted
 	mirror   map[string]bool     // by region: whether it has a mirror
 	at       map[string][]string // by region: the ids of its nodes, sorted
-	regionOf map[string]string   // the region of each id
+	regionOf map[string]string   // each node's region, by node ID
 	distance Distance
-	replicas map[string]int // by id: replicas placed on the node
-	leads    map[string]int // by id: groups for which the node is the preferred leader
+	replicas map[string]int // by node ID: number of replicas placed on the node
+	leads    map[string]int // by node ID: number of groups that prefer the node as leader
 	current  []Group        // the groups of an existing cluster, nil for a new one
 }
 
@@ -125,7 +125,7 @@ func voterCount(n int) int {
 // system places the system group.
 func (t *topology) system() Group {
 	want := voterCount(len(t.nodes))
-	for n := want; n >= 3; n -= 2 { // three spread voters are better than five with a quorum in one region
+	for n := want; n >= 3; n -= 2 { // prefer three voters across regions to five with a quorum in one region
 		if t.spread(n/2) >= n {
 			want = n
 			break
@@ -169,7 +169,7 @@ type assignment struct {
 	home    string
 	away    []string
 	voters  []string
-	taken   map[string]int // by region: replicas chosen there
+	taken   map[string]int // by region: number of replicas chosen there so far
 	current Group          // the group's current placement; empty for a new group
 }
 

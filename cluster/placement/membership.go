@@ -18,9 +18,9 @@ type Member struct {
 type Action string
 
 const (
-	Add     Action = "add"     // as a learner
-	Promote Action = "promote" // a learner to a voter
-	Demote  Action = "demote"  // a voter to a learner
+	Add     Action = "add"     // add a replica as a learner
+	Promote Action = "promote" // turn a learner into a voter
+	Demote  Action = "demote"  // turn a voter into a learner
 	Remove  Action = "remove"
 )
 

@@ -88,7 +88,7 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 		rnd.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = append([]string{leader}, slices.DeleteFunc(names, func(s string) bool { return s == leader })...)
 		n := 1 + rnd.IntN(5)
-		for i := range names[1:] { // some nodes get another replica
+		for i := range names[1:] { // give some nodes a replacement replica with a new name
 			if rnd.IntN(4) == 0 {
 				names[1+i] += "#1"
 			}

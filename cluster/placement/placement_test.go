@@ -41,7 +41,7 @@ func TestPlanPlacesVotersLearnersAndLeaders(t *testing.T) {
 	tests := []struct {
 		name, topology string
 		goal           Goal
-		want           map[string]string // by group: voters / learners / leaders
+		want           map[string]string // by group name: expected "voters / learners / leaders"
 	}{
 		{"one node", "a1", GoalNode, map[string]string{
 			System: "a1 /  / a1",
@@ -359,7 +359,7 @@ func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 	}
 }
 
-// A mirror that is configured later does not change the placement, so it causes a warning.
+// Adding a mirror later does not add replicas, so a region with only one replica of a group causes a warning.
 func TestMirrorAddedLaterWarnsOfSingleReplica(t *testing.T) {
 	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)

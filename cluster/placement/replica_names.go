@@ -21,7 +21,7 @@ func ReplicaName(node string, number uint64) string {
 // ReplicaNumber returns the number of a replica.
 func ReplicaNumber(name string) uint64 {
 	_, text, _ := strings.Cut(name, mark)
-	number, _ := strconv.ParseUint(text, 10, 64) // 0 if there is none
+	number, _ := strconv.ParseUint(text, 10, 64) // 0 if the name has no number
 	return number
 }
 

@@ -27,9 +27,9 @@ const MaxRules = 256
 type Default string
 
 const (
-	// DefaultPrimary places them in the first region that is not a witness.
+	// DefaultPrimary places such keys in the first region that is not a witness.
 	DefaultPrimary Default = "primary"
-	// DefaultSpread spreads them over all regions by slot.
+	// DefaultSpread spreads such keys over all regions by slot.
 	DefaultSpread Default = "spread"
 )
 

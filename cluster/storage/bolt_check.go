@@ -19,12 +19,12 @@ const (
 	boltMeta     = 16         // offset of the meta data in its page
 	boltMetaSize = 64         // length of the meta data
 	boltMagic    = 0xED0CDAED // the first four bytes of the meta data
-	boltPageSize = 8          // offset of the page size of the machine that created the file
+	boltPageSize = 8          // offset of the page size, which depends on the machine that created the file
 	boltPages    = 40         // offset of the number of pages
-	boltTxID     = 48         // offset of the number of transactions
+	boltTxID     = 48         // offset of the transaction ID
 	boltSum      = 56         // offset of the checksum, FNV-1a of the bytes before it
 
-	minBoltPage = 1 << 10 // bytes
+	minBoltPage = 1 << 10 // smallest page size to look for, in bytes
 	maxBoltPage = 1 << 24
 	// boltHead is the number of pages of a new file: two meta pages, the list of free pages, and an
 	// empty leaf.
@@ -77,7 +77,7 @@ func boltSize(f io.ReaderAt) (page, pages int64, err error) {
 		sum := fnv.New64a()
 		sum.Write(b[:boltSum])
 		if binary.NativeEndian.Uint32(b) != boltMagic || binary.NativeEndian.Uint64(b[boltSum:]) != sum.Sum64() {
-			continue // bbolt uses the other meta page
+			continue // this meta page is invalid, so bbolt uses the other one
 		}
 		size, tx := int64(binary.NativeEndian.Uint32(b[boltPageSize:])), binary.NativeEndian.Uint64(b[boltTxID:])
 		if (at == 0 || at == size) && tx >= newest {

@@ -87,8 +87,8 @@ func TestBoltFileOpensWithAnyPageSize(t *testing.T) {
 
 // cachedFile is a file whose last write is only in memory, because the sync after it failed.
 type cachedFile struct {
-	*bytes.Reader        // what reads return
-	disk          []byte // the content of the disk
+	*bytes.Reader        // the file as seen through the page cache
+	disk          []byte // the file as stored on disk
 }
 
 func (f cachedFile) WriteAt(b []byte, at int64) (int, error) { return copy(f.disk[at:], b), nil }

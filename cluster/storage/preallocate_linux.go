@@ -13,7 +13,7 @@ import (
 func fillHoles(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // the directory has the other kind of log store
+		return nil // nothing to do: the file belongs to the kind of log store that is not in use
 	}
 	if err != nil {
 		return err

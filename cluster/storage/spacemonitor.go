@@ -62,7 +62,7 @@ type watermarks struct {
 const (
 	lowFraction        = 8
 	fullFraction       = 8
-	hysteresisFraction = 4 // hysteresis: a low disk needs this fraction more than the low watermark to be OK again
+	hysteresisFraction = 4 // a low disk is OK again only 1/hysteresisFraction above the low watermark
 )
 
 func (d *SpaceMonitor) watermarks(total uint64) watermarks {

@@ -20,7 +20,7 @@ type fakeDisk struct {
 	total uint64
 
 	mu   sync.Mutex
-	left uint64 // free space without the reserve file
+	left uint64 // free space if the reserve file did not exist
 	err  error
 }
 
@@ -68,7 +68,7 @@ func (f *fakeDisk) reserved() int64 {
 func TestSpaceLevelsHaveHysteresis(t *testing.T) {
 	withMonitor(t, 64*mib, 0, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		for _, step := range []struct {
-			free uint64 // MiB
+			free uint64 // free disk space in MiB
 			want Level
 		}{
 			{64, SpaceOK}, {63, SpaceLow}, {79, SpaceLow}, {80, SpaceOK},
@@ -90,7 +90,7 @@ func TestSpaceLevelsHaveHysteresis(t *testing.T) {
 	})
 }
 
-// With the default watermarks, nobody could try a node on a small disk.
+// The default watermarks would make a small disk count as low on space from the start.
 func TestWatermarksScaleDownOnSmallDisks(t *testing.T) {
 	d := &SpaceMonitor{low: 256 * mib, reserve: 64 * mib}
 	for total, want := range map[uint64]watermarks{
@@ -103,7 +103,7 @@ func TestWatermarksScaleDownOnSmallDisks(t *testing.T) {
 	}
 }
 
-// The reserve file is also recreated once there is enough space.
+// The reserve file is deleted when the disk is full, and recreated once there is enough space.
 func TestReserveFileIsDeletedWhenDiskIsFull(t *testing.T) {
 	withMonitor(t, 64*mib, 16*mib, 1000*mib, func(f *fakeDisk, d *SpaceMonitor) {
 		if got := f.reserved(); got != 16 {
@@ -172,7 +172,7 @@ func TestDisabledSpaceMonitorReportsOK(t *testing.T) {
 	}
 }
 
-// The wait ends when space is freed or the node is stopped.
+// WaitForSpace returns when space is freed or the node is stopped.
 func TestWaitForSpaceBlocksWhileDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib}

@@ -26,7 +26,7 @@ type Storage struct {
 	Logs      raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
-	Closer    io.Closer // may be nil
+	Closer    io.Closer // closes the log store; may be nil
 }
 
 // Close closes the log store.

@@ -56,14 +56,14 @@ func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 func prepareMeta(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() == 0 {
-		return Damaged(file, errors.New("file is empty")) // the file gets this name only once it is complete
+		return Damaged(file, errors.New("file is empty")) // not a crash artifact: the library renames the file into place only once it is complete
 	}
 	return prepareBolt(file)
 }
 
 // WALConfig is the configuration of a [WAL].
 type WALConfig struct {
-	Dir string // an existing directory
+	Dir string // directory of the log, which must exist
 	Log *slog.Logger
 
 	// Files stores the segments, and Meta their list. They default to the file system and a bbolt file in Dir.

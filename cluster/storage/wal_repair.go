@@ -192,7 +192,7 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 	begun := string(existing) == name
 	f, err := r.OpenWriter(dir, name)
 	if errors.Is(err, os.ErrNotExist) && !begun {
-		return end, nil // the library creates it
+		return end, nil // the segment was never created; the library will create it
 	}
 	if err != nil {
 		return end, err
@@ -214,8 +214,8 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 		return end, fmt.Errorf("%w: corrupt frame at offset %d is followed by valid entries", wal.ErrCorrupt, end.offset)
 	}
 	clear(b[end.offset:])
-	// Only the last batch and the zeros can be missing from the disk. Every earlier batch was synced before the
-	// next was written, but the zeros may come from an earlier repair whose sync failed.
+	// Rewrite only the last batch and the zeroed tail. Every earlier batch was synced before the next was
+	// written, but the zeros may come from an earlier repair whose sync failed.
 	if _, err := f.WriteAt(b[end.last:], int64(end.last)); err != nil {
 		return end, err
 	}
@@ -225,9 +225,9 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 // segmentEnd describes the valid part of a segment.
 type segmentEnd struct {
 	last    int    // the offset of the last complete batch
-	offset  int    // the offset after that batch
+	offset  int    // the offset after the last complete batch
 	entries uint64 // the number of entries before offset
-	index   int    // the offset of the index if the segment is sealed, else 0
+	index   int    // the offset of the segment's index frame if it is sealed, else 0
 }
 
 // findEnd reads a segment and returns the end of its valid part.

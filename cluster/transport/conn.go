@@ -11,11 +11,11 @@ import (
 
 // conn is a connection that the Mux tracks until it is closed.
 type conn struct {
-	net.Conn          // what the service uses: raw, or TLS over raw
+	net.Conn          // the connection that the service uses: raw itself, or TLS over raw
 	raw      net.Conn // the underlying network connection
 	mux      *Mux
-	peer     Preamble  // for accepted connections
-	counted  bool      // whether it is counted in mux.peers
+	peer     Preamble  // the dialler's preamble; set only on accepted connections
+	counted  bool      // whether the connection counts toward Limits.PerPeer
 	listener *listener // the listener that accepted it; nil for dialled connections
 
 	closing  sync.Once
@@ -91,7 +91,7 @@ func (m *Mux) handle(key service) net.Listener {
 		return l
 	}
 	if m.services[l.key] != nil {
-		panic(fmt.Sprintf("transport: %v is registered already", l.key))
+		panic(fmt.Sprintf("transport: %v is already registered", l.key))
 	}
 	m.services[l.key] = l
 	return l
@@ -106,7 +106,7 @@ type listener struct {
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[*conn]struct{} // accepted and still open
+	conns  map[*conn]struct{} // accepted connections that are still open
 }
 
 // Accept waits for the next connection. Call [Peer] to learn who opened it.

@@ -56,7 +56,7 @@ type Preamble struct {
 	Service Service
 	Cluster ClusterID
 	Epoch   uint64 // the dialler's epoch of the group
-	Group   string // empty if the service has no groups
+	Group   string // the Raft group; empty if the service is not per group
 	From    string // the dialler's node id
 	Region  string // the dialler's region
 	// To is the id of the destination node or, for Raft, its replica name. Only Hello may leave it empty, which

@@ -32,9 +32,9 @@ type progress struct {
 
 	mu        sync.Mutex
 	midway    bool      // bytes were read since the last write
-	readBy    time.Time // the caller's deadlines
+	readBy    time.Time // the read deadline set by the caller
 	writeBy   time.Time
-	readIdle  time.Time // the deadlines derived from limit
+	readIdle  time.Time // the read deadline derived from the stall timeout
 	writeIdle time.Time
 }
 

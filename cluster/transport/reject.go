@@ -38,7 +38,7 @@ var reasons = [...]error{nil, ErrBadPreamble, ErrWrongCluster, ErrWrongNode, Err
 
 // RejectedError is the error for a connection that the peer rejected. errors.Is matches both ErrRefused and Reason.
 type RejectedError struct {
-	Reason error  // one of the errors above
+	Reason error  // one of this file's sentinel errors, such as ErrWrongCluster
 	Epoch  uint64 // with ErrStaleEpoch, the peer's epoch of the group
 	Text   string // human-readable details
 }

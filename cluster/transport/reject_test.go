@@ -23,10 +23,10 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 	}
 	good := dial{"b", transport.Raft, "us", 7}
 	for name, test := range map[string]struct {
-		caller func(*transport.Config) // configures the dialler, a
-		callee func(*transport.Config) // configures the acceptor, b
+		caller func(*transport.Config) // configures node a, which dials
+		callee func(*transport.Config) // configures node b, which accepts
 		dial   dial
-		want   error // nil if b accepts
+		want   error // expected dial error; nil if node b accepts
 	}{
 		"nothing wrong":                {dial: good},
 		"newer epoch":                  {dial: dial{"b", transport.Raft, "us", 9}},
@@ -56,7 +56,7 @@ func TestHandshakeChecksClusterNodeServiceAndEpoch(t *testing.T) {
 						test.callee(c)
 					}
 				})
-				var reached bool // a service got the connection
+				var reached bool // whether the connection reached a service
 				var services sync.WaitGroup
 				for _, ln := range []net.Listener{b.Handle(transport.Raft, "us"), b.Handle(transport.Hello, "")} {
 					services.Go(func() {

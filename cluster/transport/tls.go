@@ -12,7 +12,7 @@ import (
 // Identity identifies a node.
 type Identity struct {
 	Cluster     ClusterID // zero until the node belongs to a cluster, see Mux.SetCluster
-	ClusterName string    // as in certificates; only needed with TLS
+	ClusterName string    // the cluster's name as it appears in certificates; needed only with TLS
 	Region      string
 	Node        string // the node id
 }
@@ -40,7 +40,7 @@ func IdentityFromCert(cert *x509.Certificate) (Identity, error) {
 			continue
 		}
 		if id.Node != "" {
-			return id, fmt.Errorf("%w: it names two nodes", ErrIdentity)
+			return id, fmt.Errorf("%w: the certificate names two nodes", ErrIdentity)
 		}
 		region, node, _ := strings.Cut(strings.TrimPrefix(uri.Path, "/"), "/")
 		id = Identity{ClusterName: uri.Host, Region: region, Node: node}
@@ -49,7 +49,7 @@ func IdentityFromCert(cert *x509.Certificate) (Identity, error) {
 		}
 	}
 	if id.Node == "" {
-		return id, fmt.Errorf("%w: it names no node", ErrIdentity)
+		return id, fmt.Errorf("%w: the certificate names no node", ErrIdentity)
 	}
 	return id, nil
 }

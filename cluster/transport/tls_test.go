@@ -78,9 +78,9 @@ func (a *authority) node(t *testing.T, uris ...string) func(*transport.Config) {
 func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 	const a, b = "phonond://prod/us/a", "phonond://prod/us/b"
 	for name, test := range map[string]struct {
-		dialler  string // the URI in its certificate
+		dialler  string // the URI in the dialling node's certificate
 		acceptor string
-		want     error // nil if the connection is accepted
+		want     error // expected dial error; nil if the connection is accepted
 	}{
 		"right":                     {a, b, nil},
 		"dialler is another node":   {"phonond://prod/us/c", b, transport.ErrRefused},

@@ -79,7 +79,7 @@ type Config struct {
 type Mux struct {
 	cfg        Config
 	limits     Limits
-	tlsConfigs atomic.Pointer[tlsConfigs] // nil without TLS
+	tlsConfigs atomic.Pointer[tlsConfigs] // the current TLS configurations; nil without TLS
 	listener   net.Listener
 
 	ctx    context.Context // cancelled by Close
@@ -253,7 +253,7 @@ func (m *Mux) logHandshakeFailure(c *conn, err error) {
 	switch p := c.peer; {
 	case m.ctx.Err() != nil:
 	case p.From != "" && (p.Cluster.IsZero() || m.clusterID().IsZero()):
-		// One side has not learned of the cluster's creation yet.
+		// Expected at bootstrap: one side does not know yet that the cluster has been created.
 		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service)
 	case errors.Is(err, ErrUnknownService):
 		// This is normal while a node starts up or creates a replica; the peer redials.

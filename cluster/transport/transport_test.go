@@ -111,7 +111,7 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 func TestHandshakeReportsHigherEpochToEitherSide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
-		heard := make(map[string]uint64) // by the node whose callback ran
+		heard := make(map[string]uint64) // the higher epoch reported to OnHigherEpoch, by node
 		epoch := map[string]uint64{"a": 3, "b": 3}
 		at := func(node string) func(*transport.Config) {
 			return func(c *transport.Config) {
@@ -186,7 +186,7 @@ func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
-		b.Handle(transport.Link, "") // never calls Accept
+		b.Handle(transport.Link, "") // register a listener that never calls Accept
 		c, err := a.DialNode(t.Context(), "b", transport.Link, "", 0)
 		if err != nil {
 			t.Fatal(err)
@@ -199,7 +199,7 @@ func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
 	})
 }
 
-// synctest fails the test if a goroutine leaks.
+// Close must stop every goroutine of the Mux; synctest fails the test if one leaks.
 func TestMuxCloseClosesAllConnectionsAndListeners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()

@@ -24,13 +24,13 @@ type inbox struct {
 	store         *guardedStore
 	logs          raft.LogStore // the log as raft sees it
 	raft          *raft.Raft
-	header        raft.RPCHeader // header for responses
+	header        raft.RPCHeader // this replica's header for RPC responses
 	grants        *leaseGrants
 	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
 	response      chan raft.RPCResponse
 	campaigns     chan struct{}     // signalled when this replica should start an election
 	notices       chan commitNotice // holds the leader's newest commit notice
-	pendingNotice *commitNotice     // nil once delivered to raft
+	pendingNotice *commitNotice     // the commit notice that raft has yet to receive, or nil
 	stop          chan struct{}
 	stopped       chan struct{}
 }
@@ -117,7 +117,7 @@ func (b *inbox) close() {
 }
 
 func (b *inbox) handle(rpc raft.RPC) {
-	if err := b.store.failure(); err != nil { // a replica that stores nothing must not keep a leader in power
+	if err := b.store.failure(); err != nil { // stop responding after a disk failure, or the leader would count this replica toward its quorum
 		rpc.Respond(nil, err)
 		return
 	}

@@ -11,7 +11,7 @@ import (
 func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 	for _, tc := range []struct {
 		prev, last, commit, applied  uint64
-		wantPrev, wantFirst, wantTop uint64 // 0 means no entry
+		wantPrev, wantFirst, wantTop uint64 // expected log indexes after trimming; 0 means no entry
 		wantCommit                   uint64
 	}{
 		{prev: 10, last: 12, commit: 11, applied: 9, wantPrev: 10, wantFirst: 11, wantTop: 12, wantCommit: 11},

@@ -22,13 +22,13 @@ import (
 // old leader is one of those replicas, so it flushes all its entries before it stores a later term or a vote.
 type asyncLog struct {
 	*guardedStore
-	raft  atomic.Pointer[raft.Raft] // nil until raft runs
+	raft  atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
 	waits storage.WaitTracker       // time that entries already replicated to a quorum waited for this disk
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries not yet handed to the disk
 	firstUnwritten uint64        // index of the first entry that is not on disk; 0 if there is none
-	last           uint64        // index of the last entry that raft has stored
+	last           uint64        // index of the last entry that raft has passed to StoreLogs
 	failed         bool          // a write has failed; no further write is attempted
 	written        chan struct{} // closed when the current write ends, even if it fails
 }

@@ -29,17 +29,17 @@ func TestLogCacheAndStubsMatchUnderlyingLog(t *testing.T) {
 				next++
 			}
 			must(t, cache.StoreLogs(ls))
-		case 0: // a new leader overwrites the suffix
+		case 0: // truncate a suffix, as when a new leader overwrites it
 			if first, _ := store.FirstIndex(); first > 0 {
 				from := max(first, next-min(next-1, uint64(1+rnd.IntN(700))))
 				must(t, cache.DeleteRange(from, next-1))
 				next = from
 			}
-		case 1: // a snapshot covers the older entries
+		case 1: // compact a prefix, as after a local snapshot
 			if first, _ := store.FirstIndex(); first > 0 && next-first > 2 {
 				must(t, cache.DeleteRange(first, first+uint64(rnd.Int64N(int64(next-first-1)))))
 			}
-		case 2: // a snapshot from the leader supersedes the whole log
+		case 2: // delete the whole log, as after a snapshot from the leader
 			if first, _ := store.FirstIndex(); first > 0 {
 				must(t, cache.DeleteRange(first, next-1))
 				next += uint64(rnd.IntN(1000))

@@ -25,7 +25,7 @@ type retentionLog struct {
 
 	mu          sync.Mutex
 	end         uint64        // index of the last appended entry
-	grown       chan struct{} // closed on the next append; nil if there is no waiter
+	grown       chan struct{} // closed on the next append; nil if no goroutine is waiting for one
 	followers   map[raft.ServerID]followerState
 	lastContact map[raft.ServerID]time.Time // time of each replica's last response
 }

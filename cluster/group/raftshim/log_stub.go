@@ -42,7 +42,7 @@ func (o *stubLog) GetLog(index uint64, l *raft.Log) error {
 		}
 		term = l.Term
 		o.mu.Lock()
-		if o.removals == removals { // otherwise another leader's entry may have replaced this one
+		if o.removals == removals { // cache the term only if no DeleteRange has run meanwhile, which may have replaced the entry
 			o.terms[index] = term
 		}
 		o.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // stale copy.
 type Position struct {
 	Vote  uint64 `json:"vote"`  // the last term in which the replica may have voted
-	Term  uint64 `json:"term"`  // index of the last entry
-	Index uint64 `json:"index"` // of the last entry
+	Term  uint64 `json:"term"`  // term of the last log entry
+	Index uint64 `json:"index"` // index of the last log entry
 }
 
 // Behind reports whether p lacks a vote or an entry that q has.

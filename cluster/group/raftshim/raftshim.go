@@ -28,11 +28,11 @@ import (
 
 // Config configures a [Raft]. Fields are required unless their comment says otherwise.
 type Config struct {
-	Storage *storage.Storage // closed by [Raft.Close]
+	Storage *storage.Storage // the replica's log, votes and snapshots; closed by [Raft.Close]
 	Stream  raft.StreamLayer
-	Servers []raft.Server // bootstraps empty storage; empty for a replica that joins later
+	Servers []raft.Server // initial members, used to bootstrap empty storage; empty for a replica that joins later
 
-	RPCTimeout time.Duration // extended for large messages
+	RPCTimeout time.Duration // timeout of one Raft RPC; extended for large messages
 	DiskStall  time.Duration // a disk operation that takes longer is fatal
 
 	Space     func() storage.Space               // free space on the local disk; called before every write
@@ -56,7 +56,7 @@ type Config struct {
 
 // Raft is a [raft.Raft] that runs on this package's stores and transport.
 type Raft struct {
-	*raft.Raft // nil until Start
+	*raft.Raft // the library's instance; nil until Start
 
 	cfg          Config
 	trans        *raft.NetworkTransport
@@ -191,7 +191,7 @@ func (r *Raft) Disconnect() { r.trans.Close() }
 
 // Stop shuts the library down and flushes the log. The storage stays readable until [Raft.Close].
 func (r *Raft) Stop() error {
-	r.Disconnect() // otherwise Shutdown waits for unresponsive peers
+	r.Disconnect() // disconnect first, or raft's Shutdown waits for unresponsive peers
 	err := r.Shutdown().Error()
 	r.inbox.close()
 	r.asyncLog.flush()
@@ -249,7 +249,7 @@ func (r *Raft) Hangups() <-chan struct{} { return r.hangups }
 // Campaign starts an election immediately, as if the leader had sent TimeoutNow.
 func (r *Raft) Campaign() { r.inbox.campaign() }
 
-// NotifyCommitted passes on the leader's word that its entry at index is committed. The library alone
+// NotifyCommitted tells raft that the leader has reported its entry at index as committed. The library alone
 // would learn that with the next entries, or up to 100 ms later.
 func (r *Raft) NotifyCommitted(term, index uint64) {
 	r.inbox.notifyCommitted(commitNotice{term, index})

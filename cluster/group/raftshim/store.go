@@ -37,8 +37,8 @@ type guardedStore struct {
 	space     func() storage.Space
 	fatal     func(error)
 
-	essential  func(data []byte) bool // see [Config.Essential]
-	logWritten func(began time.Time)  // may be nil
+	essential  func(data []byte) bool // reports whether a command must be written even to a full disk
+	logWritten func(began time.Time)  // called after each log write; may be nil
 	writes     storage.WriteLatency
 
 	raftRunning atomic.Bool // raft has been started
@@ -51,7 +51,7 @@ type guardedStore struct {
 	next       int
 	closed     bool
 	err        error  // the first failure; nothing is written after it
-	unreadable error  // why the last snapshot that failed to open did so
+	unreadable error  // the most recent error from opening a snapshot
 	term       uint64 // term of a vote whose candidate raft has yet to store; used only on raft's goroutine
 	hasTerm    bool
 	arrivals   [maxArrivals]arrival // arrival times of entries, indexed by log index modulo maxArrivals
@@ -295,7 +295,7 @@ var errNotFound = errors.New("not found")
 
 func (w *guardedStore) SetUint64(key []byte, n uint64) error {
 	if string(key) == keyVoteTerm {
-		w.term, w.hasTerm = n, true // written together with the candidate, which raft stores next
+		w.term, w.hasTerm = n, true // buffer the vote's term until raft stores the candidate, then write both together
 		return nil
 	}
 	// Raft panics if its term cannot be written, but the node is already stopping and has reported why.

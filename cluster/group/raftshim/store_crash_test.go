@@ -74,20 +74,20 @@ func randomSteps(rnd *rand.Rand, n int) (all []step) {
 					return w.Set([]byte(keyVoteCand), []byte(who))
 				},
 				func(c *contents) { c.Vote = fmt.Sprintf("%d %s", t, who) }})
-		case 1: // a new leader overwrites the suffix
+		case 1: // truncate a suffix, as when a new leader overwrites it
 			if from := max(first+1, next-min(next-1, uint64(1+rnd.IntN(9)))); from < next {
 				remove(from, next-1)
 				next = from
 				term++
 				add(entries(next, 1+rnd.IntN(3), term, rnd.IntN(900)))
 			}
-		case 2: // a snapshot covers the older entries
+		case 2: // compact a prefix, as after a local snapshot
 			if next-first > 4 {
 				to := first + uint64(rnd.Int64N(int64(next-first-1)))
 				remove(first, to)
 				first = to + 1
 			}
-		case 3: // a snapshot from the leader supersedes the whole log
+		case 3: // delete the whole log, as after a snapshot from the leader
 			remove(first, next-1)
 			next += uint64(rnd.IntN(10))
 			first = next
@@ -220,7 +220,7 @@ func patch(old, full []byte, at []int) []byte {
 	return b
 }
 
-// pick returns a random selection.
+// pick returns a random subset of all.
 func pick(rnd *rand.Rand, all []int) (some []int) {
 	for _, i := range all {
 		if rnd.IntN(2) == 0 {
@@ -322,7 +322,7 @@ func flipBits(t *testing.T, batches int) {
 		t.Fatalf("segment files = %q, %v; want one", files, err)
 	}
 	var intact []byte
-	var after []contents // after each batch
+	var after []contents // the storage's contents after each batch
 	var ends []int
 	for i := range batches {
 		ls := entries(uint64(1+2*i), 2, 1, 10)
@@ -331,7 +331,7 @@ func flipBits(t *testing.T, batches int) {
 		}
 		must(t, w.StoreLogs(ls))
 		intact = read(t, files[0])
-		written := len(bytes.TrimRight(intact, "\x00")) // the rest of the segment was allocated in advance
+		written := len(bytes.TrimRight(intact, "\x00")) // ignore the zeros of the segment's preallocated tail
 		after, ends = append(after, contentsOf(t, w)), append(ends, (written+frameHeader-1)/frameHeader*frameHeader)
 	}
 	must(t, w.close())
@@ -341,7 +341,7 @@ func flipBits(t *testing.T, batches int) {
 	for at := range end {
 		for bit := range 8 {
 			if last <= at && at < end-frameHeader && bit != at%8 {
-				continue // skip these, because opening the storage takes long
+				continue // flip only one bit per byte of the last batch, because opening the storage is slow
 			}
 			b := slices.Clone(intact)
 			b[at] ^= 1 << bit
@@ -387,7 +387,7 @@ func TestWALRecoversFromTwoConsecutiveTornWrites(t *testing.T) {
 	must(t, w.StoreLogs(entries(2, 2, 1, 3*sector)))
 	must(t, w.close())
 
-	// The frame of the next batch ends where the second entry of the incomplete one began.
+	// Write a second batch whose frame ends exactly where the torn batch's second entry began.
 	dir := c.all[taken].dir
 	c = &crashRecorder{t: t, dir: dir, out: t.TempDir(), tear: torn(sector)}
 	w = guarded(t)(reopen("wal", dir, c))

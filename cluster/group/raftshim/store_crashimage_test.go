@@ -52,7 +52,7 @@ func reopen(kind, dir string, c *crashRecorder) (*storage.Storage, error) {
 type crashRecorder struct {
 	t    *testing.T
 	dir  string
-	out  string // where the crash images are stored
+	out  string // directory in which the crash images are stored
 	tear func(n int) [][]int
 
 	mu   sync.Mutex

@@ -44,7 +44,7 @@ func guarded(t *testing.T) func(*storage.Storage, error) *guardedStore {
 
 // contents is a replica's durable state.
 type contents struct {
-	First, Last uint64 // 0 if the log is empty
+	First, Last uint64 // first and last log index; 0 if the log is empty
 	Entries     map[uint64]string
 	Term        uint64
 	Vote        string
@@ -64,7 +64,7 @@ func contentsOf(t *testing.T, w *guardedStore) contents {
 	for i := c.First; i > 0 && i <= c.Last; i++ {
 		var l raft.Log
 		if err := w.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
-			continue // after a snapshot, a log of bbolt may have a gap
+			continue // a bbolt log may have a gap after a snapshot
 		} else if err != nil {
 			t.Fatal(err)
 		}
@@ -219,11 +219,11 @@ func TestLogSurvivesRepeatedTruncateAndReopen(t *testing.T) {
 				want.First = 1
 			}
 			switch i % 3 {
-			case 0: // another leader has other entries
+			case 0: // truncate a suffix, as when a new leader overwrites it
 				must(t, w.DeleteRange(want.Last, want.Last))
 				delete(want.Entries, want.Last)
 				want.Last--
-			case 1: // a snapshot covers the older entries
+			case 1: // compact a prefix, as after a local snapshot
 				must(t, w.DeleteRange(want.First, want.First+1))
 				delete(want.Entries, want.First)
 				delete(want.Entries, want.First+1)
@@ -239,7 +239,7 @@ func TestLogSurvivesRepeatedTruncateAndReopen(t *testing.T) {
 func TestCorruptStorageFailsToOpen(t *testing.T) {
 	for _, tc := range []struct {
 		kind, name, file string
-		damage           func(b []byte) []byte // nil deletes the file
+		damage           func(b []byte) []byte // corrupts the file's contents; nil deletes the file instead
 	}{
 		{"bolt", "truncated", "raft.db", func(b []byte) []byte { return b[:len(b)/2] }},
 		{"bolt", "zeros", "raft.db", func(b []byte) []byte { return make([]byte, len(b)) }},

@@ -175,8 +175,8 @@ type guardedSink struct {
 	raft.SnapshotSink
 	s       *guardedSnapshots
 	spare   uint64
-	written int // bytes since the free space was checked
-	dirty   int // bytes since the last sync
+	written int // bytes written since free space was last checked
+	dirty   int // bytes written since the last fsync
 }
 
 func (k *guardedSink) Write(b []byte) (n int, err error) {

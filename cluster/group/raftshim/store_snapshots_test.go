@@ -15,7 +15,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// The partial snapshot is deleted, and the node keeps running.
+// When disk space runs low, the partial snapshot is deleted and the node keeps running.
 func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	dir := t.TempDir()
 	onDisk, err := storage.OpenBolt(dir, slog.New(slog.DiscardHandler))
@@ -46,7 +46,7 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	if _, err := failing.Write(block); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write beyond the log's reserve = %v, want ENOSPC", err)
 	}
-	// The library leaves such a directory when its last write hits a full disk.
+	// Simulate the temporary directory that the library leaves when a snapshot's last write hits a full disk.
 	rest := filepath.Join(dir, storage.SnapshotDir, "1-6-1"+storage.TempSuffix)
 	must(t, errors.Join(os.Mkdir(rest, 0o700), os.WriteFile(filepath.Join(rest, stateFile), block, 0o600)))
 	if err := failing.Cancel(); err != nil {
@@ -69,7 +69,7 @@ func TestSnapshotIsAbortedWhenDiskSpaceRunsLow(t *testing.T) {
 	}
 }
 
-// A local snapshot and one from the leader may end at the same entry.
+// A local snapshot and one from the leader may end at the same entry, but must get different IDs.
 func TestSimultaneousSnapshotsGetDistinctIDs(t *testing.T) {
 	dir := t.TempDir()
 	files, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)
@@ -112,7 +112,7 @@ func TestSnapshotNameCollisionIsNotFatal(t *testing.T) {
 	}
 }
 
-// A single fsync at the end would block the disk for the whole snapshot.
+// A snapshot is synced in steps, because a single fsync at the end would block log writes for too long.
 func TestLargeSnapshotIsSyncedIncrementally(t *testing.T) {
 	dir := t.TempDir()
 	files, err := storage.OpenSnapshots(dir, slog.New(slog.DiscardHandler))

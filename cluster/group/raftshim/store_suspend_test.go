@@ -19,13 +19,13 @@ import (
 func TestProcessSuspensionIsNotMistakenForHungDisk(t *testing.T) {
 	t.Parallel()
 	const limit, stopped = 2 * time.Second, "PHONOND_TEST_STOPPED"
-	if os.Getenv(stopped) != "" { // this is the process that the test suspends
+	if os.Getenv(stopped) != "" { // this branch runs in the child process, which the parent suspends
 		w := newGuardedStore(storage.Memory(), limit, nil, func(err error) {
 			fmt.Println(err)
 			os.Exit(1)
 		})
 		err := w.timed("a write", func() error {
-			time.AfterFunc(limit, func() { fmt.Println("awake") }) // after the timer under test
+			time.AfterFunc(limit, func() { fmt.Println("awake") }) // fires after the hung-disk timer
 			fmt.Println("begun")
 			_, err := os.Stdin.Read(make([]byte, 1))
 			return err
@@ -49,7 +49,7 @@ func TestProcessSuspensionIsNotMistakenForHungDisk(t *testing.T) {
 	}
 	expect("begun")
 	must(t, child.Process.Signal(syscall.SIGSTOP))
-	time.Sleep(limit + limit/10) // suspended for longer than a write may take; nothing can be observed meanwhile
+	time.Sleep(limit + limit/10) // keep the child suspended beyond the write timeout; it cannot signal anything meanwhile
 	must(t, child.Process.Signal(syscall.SIGCONT))
 	expect("awake")
 	if _, err := in.Write([]byte("x")); err != nil {

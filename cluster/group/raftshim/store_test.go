@@ -33,7 +33,7 @@ func TestDiskStallTimeoutScalesWithWriteSize(t *testing.T) {
 	}
 }
 
-// Otherwise raft would send an empty entry to a follower, or panic without naming the entry.
+// An unreadable entry stops the node, or raft would replicate it as empty, or panic without naming it.
 func TestUnreadableEntryIsFatal(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
@@ -89,12 +89,12 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 		t.Errorf("truncation on a full disk = %v, want ErrDiskFull", err)
 	}
 	has(4)
-	must(t, w.DeleteRange(1, 1))          // a snapshot covers entry 1
-	for _, from := range []uint64{3, 2} { // 2 to 4 is the whole log
+	must(t, w.DeleteRange(1, 1))          // compacting a prefix is allowed on a full disk
+	for _, from := range []uint64{3, 2} { // truncating from index 2 empties the log
 		now = storage.Space{Room: 1 << 20}
 		must(t, w.DeleteRange(from, 4))
 		now = storage.Space{Level: storage.SpaceFull}
-		must(t, w.StoreLogs([]*raft.Log{log(from)})) // a failed write, which stops the node, is safer than a rejection
+		must(t, w.StoreLogs([]*raft.Log{log(from)})) // the replacement is written despite the full disk: rejecting it would be unsafe
 		if err := w.StoreLog(log(from + 1)); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("StoreLog after the replacement entries = %v, want ErrDiskFull", err)
 		}

@@ -85,7 +85,7 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *
 	case <-pause.C:
 		args.Entries, resp.Success = nil, true
 		return nil
-	case <-t.stopped: // raft is still running; an error makes it back off instead of spinning
+	case <-t.stopped: // raft outlives the stop signal; an error makes it back off instead of spinning
 		return fmt.Errorf("node %s could not store %d entries after entry %d, and this group is stopping", placement.ReplicaNode(string(id)), len(args.Entries), args.PrevLogEntry)
 	}
 }

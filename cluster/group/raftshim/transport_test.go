@@ -55,7 +55,7 @@ func TestAppendEntriesIsCutAtMaxMessageBytes(t *testing.T) {
 // A replica must never be the only holder of the entry that demotes it.
 func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 	stopped := make(chan struct{})
-	close(stopped) // skips the delays
+	close(stopped) // a stopped transport does not sleep between retries
 	trans := transport{stopped: stopped}
 	members := func(suffrage raft.ServerSuffrage) []byte {
 		return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: suffrage}}})
@@ -77,7 +77,7 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 	}
 }
 
-// The leader does not even read the snapshot.
+// If the follower's disk is full, the leader does not even read the snapshot.
 func TestNoSnapshotIsSentToAFullDisk(t *testing.T) {
 	trans := transport{space: func(node string) storage.Space {
 		return storage.Space{Level: map[string]storage.Level{"full": storage.SpaceFull}[node]}

@@ -26,7 +26,7 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("file mode = %v, %v; want 0600, since files may hold secrets", info.Mode(), err)
 	}
-	// The process crashed before the new file replaced the old one.
+	// Simulate a crash before the temporary file replaced the old one.
 	if err := os.WriteFile(path+tempSuffix, []byte("longer than the new one"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("new")
-	// The process crashed while it wrote the new file, and nothing was written after that.
+	// Simulate a crash in the middle of writing the temporary file, with no later write.
 	if err := os.WriteFile(path+tempSuffix, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 // A leftover temporary file would take up space on a full disk.
 func TestFailedReplaceLeavesNoTempFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
-	// A directory that is not empty cannot be replaced by a file.
+	// Make the rename fail: a file cannot replace a non-empty directory.
 	if err := os.MkdirAll(filepath.Join(path, "in the way"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestFailedReplaceLeavesNoTempFile(t *testing.T) {
 	}
 }
 
-// The write may fail because the disk is full, for example.
+// A failed write, for example on a full disk, must leave the old file intact.
 func TestFailedReplaceKeepsOldFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	if err := Replace(path, []byte("old")); err != nil {
