@@ -57,7 +57,7 @@ type reportedSpace struct {
 func (g *Group) watchSpace() {
 	t := time.NewTicker(spacePollInterval)
 	defer t.Stop()
-	unfilled := false
+	preallocateFailed := false
 	for {
 		select {
 		case <-t.C:
@@ -80,8 +80,8 @@ func (g *Group) watchSpace() {
 		}
 		g.updateAdmission()
 		if g.cfg.Space().Level == storage.SpaceOK {
-			if err := g.raft.Preallocate(); err != nil && !unfilled {
-				unfilled = true // log the preallocation failure only once
+			if err := g.raft.Preallocate(); err != nil && !preallocateFailed {
+				preallocateFailed = true // log the preallocation failure only once
 				g.log.Warn("failed to preallocate the vote file; this node will be unable to vote if its disk fills up", "error", err)
 			}
 		}

@@ -19,7 +19,7 @@ type disk struct {
 
 	mu       sync.Mutex
 	journal  []func(*raft.InmemStore) error
-	errReply error         // if not nil, every write fails with this error
+	writeErr error         // if not nil, every write fails with this error
 	hang     chan struct{} // if not nil, writes block until this channel is closed
 	slow     time.Duration // how long a write takes
 	read     func(uint64, *raft.Log) error
@@ -60,7 +60,7 @@ var errDisk = errors.New("input/output error")
 func (d *disk) failWrites() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.errReply = errDisk
+	d.writeErr = errDisk
 	d.release()
 }
 
@@ -88,7 +88,7 @@ func (d *disk) onRead(read func(uint64, *raft.Log) error) {
 func (d *disk) repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.errReply, d.read = nil, nil
+	d.writeErr, d.read = nil, nil
 	d.release()
 }
 
@@ -110,9 +110,9 @@ func (d *disk) write(f func(*raft.InmemStore) error) error {
 	time.Sleep(slow)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.errReply != nil {
+	if d.writeErr != nil {
 		d.rejected++
-		return d.errReply
+		return d.writeErr
 	}
 	d.journal = append(d.journal, f)
 	return f(d.InmemStore)

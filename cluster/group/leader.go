@@ -56,10 +56,10 @@ func (g *Group) beginTerm() {
 		if done, ok := f.Response().(applied); !ok || done.void {
 			return
 		}
-		var learning sync.WaitGroup
-		learning.Go(g.syncWallTime)
+		var wallTimeSync sync.WaitGroup
+		wallTimeSync.Go(g.syncWallTime)
 		clock, start := g.recoverClock()
-		learning.Wait() // sync the wall time before serving: only the first timestamped entry may step it forward
+		wallTimeSync.Wait() // sync the wall time before serving: only the first timestamped entry may step it forward
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)

@@ -133,7 +133,7 @@ func (p *proposer) send(due bool) bool {
 	}
 	// Script effects go first, because they were computed on the state before this entry. Waiters precede new
 	// requests, because they are older.
-	asked := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
+	hasRequests := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
 	calls = slices.Concat(first, waiting, calls)
@@ -143,7 +143,7 @@ func (p *proposer) send(due bool) bool {
 		}
 		return false
 	}
-	if due && !asked {
+	if due && !hasRequests {
 		p.ticked = time.Now()
 	}
 	for _, t := range readOnly {

@@ -209,7 +209,7 @@ func TestReplicaVotesForCandidateMissingFromItsConfiguration(t *testing.T) {
 			if err := p.trans.RequestPreVote("v", "v", req, &out); err != nil || out.Granted != c.granted {
 				t.Errorf("pre-vote for a candidate with %d entries: unexpected response %+v, %v", c.last, out, err)
 			}
-			if granted := p.ask(t, 5, c.last, min(c.last, 4)); granted != c.granted {
+			if granted := p.requestVote(t, 5, c.last, min(c.last, 4)); granted != c.granted {
 				t.Errorf("vote for a candidate with %d entries: granted = %v, want the opposite", c.last, granted)
 			}
 		}

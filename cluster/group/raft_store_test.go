@@ -37,7 +37,7 @@ func (p *peer) header() raft.RPCHeader {
 }
 
 // requestVote requests the vote of the replica under test, and reports whether it was granted.
-func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
+func (p *peer) requestVote(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 	t.Helper()
 	var out raft.RequestVoteResponse
 	err := p.trans.RequestVote("v", "v", &raft.RequestVoteRequest{
@@ -48,7 +48,7 @@ func (p *peer) ask(t *testing.T, term, lastIndex, lastTerm uint64) bool {
 }
 
 // replicate acts as the leader of a term, and sends the entries 2 to last to the replica under test.
-func (p *peer) lead(t *testing.T, term, last uint64) {
+func (p *peer) replicate(t *testing.T, term, last uint64) {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: 1, PrevLogTerm: 1}
 	for i := uint64(2); i <= last; i++ {
@@ -74,14 +74,14 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 			r.open("v")
 		}
 		r.open("v")
-		if !c.ask(t, 5, 1, 1) || a.ask(t, 5, 1, 1) {
+		if !c.requestVote(t, 5, 1, 1) || a.requestVote(t, 5, 1, 1) {
 			t.Fatal("term 5: want the vote granted to the first candidate only")
 		}
-		a.lead(t, 6, 10)
+		a.replicate(t, 6, 10)
 		r.crash("v")
 		before := r.disks["v"].writes()
 		reopen(r.disks["v"])
-		if !a.ask(t, 8, 10, 6) {
+		if !a.requestVote(t, 8, 10, 6) {
 			t.Fatal("term 8: an up-to-date candidate was rejected")
 		}
 		r.crash("v")
@@ -91,14 +91,14 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 		}
 		for n := before; n <= full.writes(); n++ {
 			reopen(full.after(n))
-			if c.ask(t, 8, 1, 1) {
+			if c.requestVote(t, 8, 1, 1) {
 				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.writes()-before)
 			}
 			// If all writes reached the disk, the vote belongs to candidate a, even if a got no response.
-			if granted := c.ask(t, 8, 10, 6); granted && n == full.writes() {
+			if granted := c.requestVote(t, 8, 10, 6); granted && n == full.writes() {
 				t.Error("voted twice in one term")
 			}
-			if !a.ask(t, 9, 10, 6) {
+			if !a.requestVote(t, 9, 10, 6) {
 				t.Errorf("crash after %d writes: replica does not vote in the next term", n-before)
 			}
 			r.crash("v")

@@ -182,7 +182,7 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 	if lead := g.lead.Load(); lead != nil {
 		next = g.beginRound(lead)
 	}
-	orphans := g.readRounds.orphans(next == nil)
+	orphans := g.readRounds.takeOrphans(next == nil)
 	g.readRounds.mu.Unlock()
 	r.timer.Stop()
 	g.sendRound(next)
@@ -202,7 +202,7 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 
 // takeOrphans removes and returns the waiting reads if the leadership is lost, since no further round will
 // serve them. rs.mu must be held.
-func (rs *readRounds) orphans(lost bool) []func(error) {
+func (rs *readRounds) takeOrphans(lost bool) []func(error) {
 	if !lost {
 		return nil
 	}

@@ -416,9 +416,9 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 	misrouted := s.fork.Misrouted([]command.Call{c}) != nil
 	// Once keys have migrated, trust the state machine about who owns the call's keys, rather than this node's
 	// routing table.
-	sure := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
+	trustState := s.fork.Migration().Number > 0 && c.Spec.Scatter != command.AllGroups && c.Spec.Patterns == nil
 	switch {
-	case what != "" && (misrouted || !sure):
+	case what != "" && (misrouted || !trustState):
 		return resp.Err(errScriptForeign + what)
 	case misrouted:
 		s.stop(errScriptMoving) // roll back, because TRYAGAIN guarantees that nothing was applied

@@ -25,7 +25,7 @@ type retentionLog struct {
 
 	mu          sync.Mutex
 	end         uint64        // index of the last appended entry
-	grown       chan struct{} // closed on the next append; nil if no goroutine is waiting for one
+	appended    chan struct{} // closed on the next append; nil if no goroutine is waiting for one
 	followers   map[raft.ServerID]followerState
 	lastContact map[raft.ServerID]time.Time // time of each replica's last response
 }
@@ -97,9 +97,9 @@ func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 	err := r.stubLog.StoreLogs(logs)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.end = logs[len(logs)-1].Index; r.grown != nil {
-		close(r.grown)
-		r.grown = nil
+	if r.end = logs[len(logs)-1].Index; r.appended != nil {
+		close(r.appended)
+		r.appended = nil
 	}
 	return err
 }
@@ -108,13 +108,13 @@ func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.grown == nil {
-		r.grown = make(chan struct{})
+	if r.appended == nil {
+		r.appended = make(chan struct{})
 	}
-	more := r.grown
+	more := r.appended
 	if r.end > last {
-		close(r.grown)
-		r.grown = nil
+		close(r.appended)
+		r.appended = nil
 	}
 	return more
 }
