@@ -14,20 +14,20 @@ const start = 1_700_000_000_000
 // harness simulates the clocks of several nodes, as seen from a-1.
 type harness struct {
 	*Clocks
-	up   time.Duration
-	fast map[string]time.Duration // each node's offset from the true time
-	away map[string]bool          // nodes that do not answer, or do not report their clocks
-	trip time.Duration            // round-trip time of a report
+	up        time.Duration
+	offsets   map[string]time.Duration // each node's offset from the true time
+	silent    map[string]bool          // nodes that do not answer, or do not report their clocks
+	roundTrip time.Duration            // round-trip time of a report
 }
 
 // newHarness creates the nodes a-1, a-2, and so on, with the given clock offsets.
 func newHarness(fast ...time.Duration) *harness {
-	w := &harness{up: time.Hour, fast: map[string]time.Duration{}, away: map[string]bool{}}
+	w := &harness{up: time.Hour, offsets: map[string]time.Duration{}, silent: map[string]bool{}}
 	w.Clocks = New("a-1", func() time.Duration { return w.up })
 	var names []string
 	for i, by := range fast {
 		names = append(names, fmt.Sprint("a-", i+1))
-		w.fast[names[i]] = by
+		w.offsets[names[i]] = by
 	}
 	w.SetNodes(names)
 	w.read()
@@ -39,16 +39,16 @@ func (w *harness) right() int64 { return start + w.up.Milliseconds() }
 // read reads all clocks once.
 func (w *harness) read() {
 	for _, node := range w.nodes {
-		if w.away[node] {
+		if w.silent[node] {
 			continue
 		}
 		asked := w.up
 		if node != w.node {
-			w.up += w.trip / 2
+			w.up += w.roundTrip / 2
 		}
-		a := Report{Wall: w.right() + w.fast[node].Milliseconds()}
+		a := Report{Wall: w.right() + w.offsets[node].Milliseconds()}
 		if node != w.node {
-			w.up += w.trip / 2
+			w.up += w.roundTrip / 2
 		}
 		w.Record(node, a, asked)
 	}
@@ -124,7 +124,7 @@ func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
 // Dead nodes and nodes of an older release do not report their clocks.
 func TestSilentNodesDoNotCountTowardClockMajority(t *testing.T) {
 	w := newHarness(0, 0, time.Hour, 0)
-	w.away["a-2"], w.away["a-4"] = true, true
+	w.silent["a-2"], w.silent["a-4"] = true, true
 	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
@@ -133,12 +133,12 @@ func TestSilentNodesDoNotCountTowardClockMajority(t *testing.T) {
 	if known := slices.IndexFunc(w.Comparison().Clocks, func(c Clock) bool { return !c.Known }); known != 1 {
 		t.Errorf("clock of silent node a-2 is still known: %+v", w.Comparison().Clocks)
 	}
-	w.fast["a-3"] = 0
+	w.offsets["a-3"] = 0
 	w.read()
 	if ms, agreed := w.Now(); !agreed || ms != w.right() {
 		t.Errorf("with two agreeing clocks: time is off by %d ms, agreed = %v; want 0, true", ms-w.right(), agreed)
 	}
-	w.away["a-3"] = true
+	w.silent["a-3"] = true
 	w.up += reportMaxAge + time.Second
 	w.read()
 	if _, agreed := w.Now(); agreed {
@@ -155,7 +155,7 @@ func TestSteppingOneClockDoesNotChangeMajorityTime(t *testing.T) {
 	w := newHarness(0, 0, 0)
 	for _, name := range []string{"a-1", "a-2", "a-3"} {
 		for _, by := range []time.Duration{time.Hour, -24 * time.Hour, 0} {
-			w.fast[name] = by
+			w.offsets[name] = by
 			for range 2 {
 				if ms, agreed := w.Now(); !agreed || ms != w.right() {
 					t.Errorf("%s stepped by %v: majority time is off by %d ms, agreed = %v; want 0, true", name, by, ms-w.right(), agreed)
@@ -199,7 +199,7 @@ func TestClockSkewWarningHasHysteresis(t *testing.T) {
 		ahead time.Duration
 		wrong string
 	}{{MaxSkew - 50*time.Millisecond, "a-3"}, {MaxSkew / 3, ""}, {MaxSkew - 50*time.Millisecond, ""}} {
-		w.fast["a-3"] = tt.ahead
+		w.offsets["a-3"] = tt.ahead
 		w.up += time.Second
 		w.read()
 		if w.wrong() != tt.wrong {

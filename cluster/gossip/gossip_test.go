@@ -18,7 +18,7 @@ import (
 type simNode struct {
 	*gossip.Gossip
 	mu        sync.Mutex
-	told      []gossip.Member   // the last argument of OnChange
+	reported  []gossip.Member   // the last argument of OnChange
 	conflicts []gossip.Conflict // all arguments of OnConflict
 }
 
@@ -42,7 +42,7 @@ func startSim(t *testing.T, n *simnet.Network, host string, me gossip.Member, ad
 		OnChange: func(members []gossip.Member) {
 			node.mu.Lock()
 			defer node.mu.Unlock()
-			node.told = members
+			node.reported = members
 		},
 		OnConflict: func(c gossip.Conflict) {
 			node.mu.Lock()
@@ -82,7 +82,7 @@ func await(t *testing.T, limit time.Duration, want []string, nodes ...*simNode) 
 		agreed := true
 		for _, n := range nodes {
 			n.mu.Lock()
-			told := n.told
+			told := n.reported
 			n.mu.Unlock()
 			agreed = agreed && slices.Equal(alive(n.Members()), want) && slices.Equal(alive(told), want)
 		}
