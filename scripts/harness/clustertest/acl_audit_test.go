@@ -86,7 +86,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 		c.waitLevel(admin)
 		node := c.Names()[0]
 		if node == c.Leader("us") {
-			node = c.Names()[1] // so that another node runs the scripts
+			node = c.Names()[1] // use a follower, so that scripts are forwarded to the leader
 		}
 		users := map[string]*Client{"root": c.login(node, "root", "~* &* +@all"), "app": c.login(node, "app", "~* +@all -@dangerous"), "default": c.Client(node)}
 		for _, client := range users {
@@ -188,10 +188,10 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 			args := strings.Split(name.Str, "|")
 			n := admin.Do("COMMAND", "INFO", name.Str).Elems[0].Elems[1].Int
 			if n < 0 {
-				n = 2 - n // with options
+				n = 2 - n // variadic command: send two more arguments than the minimum
 			}
 			args = append(args, slices.Repeat([]string{"s3cret"}, int(n)-len(args))...)
-			time.Sleep(time.Second) // to stay within the rate limit for logging denied commands
+			time.Sleep(time.Second) // stay within the rate limit for logging denied commands
 			said := len(c.Logs())
 			guest.Do(args...)
 			log := c.Logs()[said:]

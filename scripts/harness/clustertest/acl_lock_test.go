@@ -25,7 +25,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 		admin.Do("SET", "of-phonon.lock", secret)
 		admin.Do("SETNX", "for-ever", secret)
 		last := admin.Do("LOCK.ACQUIRE", "native", "worker", "600000").Elems[0].Int
-		tokenOf := func(key string) string { // tokens can be guessed
+		tokenOf := func(key string) string { // guesses a lock's fencing token, as any user could
 			for token := last; token > last-10; token-- {
 				if locker.Do("LOCK.CHECK", key, fmt.Sprint(token)).Int == 1 {
 					return fmt.Sprint(token)
@@ -131,7 +131,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 		tried := 0
 		for _, name := range admin.Do("COMMAND", "LIST").Elems {
 			info := admin.Do("COMMAND", "INFO", name.Str).Elems[0]
-			if slices.Contains(harmless, name.Str) || len(info.Elems[9].Elems) > 0 { // its subcommands are listed, too
+			if slices.Contains(harmless, name.Str) || len(info.Elems[9].Elems) > 0 { // skip container commands too: their subcommands are listed separately
 				continue
 			}
 			args := strings.Split(name.Str, "|")

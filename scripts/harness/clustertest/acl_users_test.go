@@ -49,7 +49,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 				{[]string{"EVAL", "return redis.call('publish', 'olds', 'x')", "0"}, "ERR The user executing the script can't publish"},
 				{[]string{"EVAL", "return redis.call('keys', '*')", "0"}, key},
 				{[]string{"EVAL", "return tostring(redis.acl_check_cmd('get', 'b')) .. tostring(redis.acl_check_cmd('get', 'a'))", "0"}, "falsetrue"},
-				{[]string{"SESSION.INFO", session}, "NOPERM "}, // it holds the lock "private"
+				{[]string{"SESSION.INFO", session}, "NOPERM "}, // the reply would reveal the forbidden lock "private", which the session holds
 				{[]string{"SESSION.CLOSE", session}, "NOPERM "},
 				{[]string{"EVAL", "return redis.call('get', KEYS[1])", "1", "a"}, "me"},
 				{[]string{"EVAL", release, "1", "a", "me"}, command},
@@ -183,7 +183,7 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 				name, arity := info.Elems[0].Str, int(info.Elems[1].Int)
 				call := strings.Split(name, "|")
 				for len(call) < max(arity, 1-arity) {
-					call = append(call, "1") // it may be a key, a channel, or a number of keys
+					call = append(call, "1") // "1" is valid as a key, a channel, or a number of keys
 				}
 				if len(info.Elems[9].Elems) > 0 { // a container command, which only has subcommands
 					visit(info.Elems[9].Elems)

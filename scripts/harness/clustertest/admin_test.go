@@ -27,7 +27,7 @@ func (c *Cluster) admin(to string, protocol int) (client.Admin, func()) {
 // and RESP3, and checks every field.
 func TestAdminClientParsesAllReports(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
-		c.CheckDigests() // so every replica has applied an entry
+		c.CheckDigests() // wait until every replica has applied an entry
 		for i, to := range c.Names() {
 			admin, done := c.admin(to, 2+i%2)
 			ctx := context.Background()
@@ -332,7 +332,7 @@ func TestClusterCommandsDescribeTopology(t *testing.T) {
 		for _, region := range []string{"east", "west"} { // the first leader may be in the other region
 			c.Transfer(region, region+"-1")
 		}
-		time.Sleep(time.Second) // for the leaders to announce themselves
+		time.Sleep(time.Second) // wait for the leaders to announce themselves
 		for _, name := range c.Names() {
 			cl := c.Client(name)
 			if text := cl.Do("CLUSTER", "INFO").Str; !strings.Contains(text, "cluster_enabled:1\r\n") || !strings.Contains(text, "cluster_state:ok\r\n") ||

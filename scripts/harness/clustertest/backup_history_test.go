@@ -50,7 +50,7 @@ func (c *Cluster) restoreInto(what, via string, spread bool, regions ...Region) 
 	}
 	fresh := next.Client(first)
 	defer fresh.Close()
-	for i := range 20 { // in all regions
+	for i := range 20 { // twenty keys, to cover all regions
 		if v := fresh.Do("LOCK.ACQUIRE", fmt.Sprint(what, i), "me", "1000"); len(v.Elems) == 0 || v.Elems[0].Int <= lost || v.Elems[0].Int >= 1<<53 {
 			c.t.Errorf("%s: grant %+v, want a token above %d", what, v, lost)
 		}
@@ -75,7 +75,7 @@ func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 		client.Do("LOCK.ACQUIRE", "held", "me", "600000")
 		client.Do("SET", "ends", "v", "EX", "6000")
 		for _, recovery := range []string{"recovered", "recovered twice"} {
-			c.CheckDigests() // so that the replicas in region west have all entries
+			c.CheckDigests() // wait until the replicas in region west have all entries
 			c.Crash("east-1")
 			c.Crash("east-2")
 			c.recover(client, "system")

@@ -89,7 +89,7 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 		if got.Kept != 2 || len(got.Places) != 2 || got.Places[0].Deleted+got.Places[1].Deleted != 2 || got.Places[0].Stored+got.Places[1].Stored != keys {
 			t.Errorf("Replace = %+v, want 2 locks kept, 2 keys deleted and all keys stored", got)
 		}
-		if v := admin.Do("DBSIZE"); int(v.Int) != keys+2 { // two locks are held
+		if v := admin.Do("DBSIZE"); int(v.Int) != keys+2 { // the restored keys plus the two held locks
 			t.Errorf("DBSIZE = %d, want the restored keys and two locks", v.Int)
 		}
 		for key, want := range map[string]string{"key-1": "1xxx", "key-2": "mine", "key-more": "text", "other": "", "released since": ""} {
@@ -242,7 +242,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 			c.Space = func(string) (free, total uint64, err error) { return uint64(2*limit - used.Load()), 100 * limit, nil }
 		}, func(t *testing.T, c *Cluster) {
 			for _, node := range c.Names() {
-				c.SetMemory(node, 1) // instead of the test's own heap size
+				c.SetMemory(node, 1) // a fixed small heap size, so that the test process's real heap does not count
 			}
 			use := func(bytes int64) {
 				if short == "disk space" {
@@ -266,7 +266,7 @@ func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
 			damage()
 			for _, n := range []int64{limit - 1<<10, limit + 1<<20} {
 				use(n)
-				time.Sleep(time.Second) // measurements are cached
+				time.Sleep(time.Second) // wait for the nodes' cached measurements to expire
 				for _, dry := range []bool{true, false} {
 					j, done := c.backupJob("solo-1")
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
@@ -332,7 +332,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				admin.Do("MSET", "w:1", "backup", "w:2", "backup")
 				file, _ := c.takeBackup(near)
 				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
-				time.Sleep(time.Second) // for the remote replica to catch up
+				time.Sleep(time.Second) // wait for the remote replica to catch up
 				var lags, lost atomic.Bool
 				cl, err := client.New(client.Config{Addrs: []string{addr(near, respPort)}, Password: password, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 					conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
@@ -422,8 +422,7 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 	}
 }
 
-// TestConcurrentRestoresInPlace checks that at least one succeeds, and that the cluster ends up with the
-// backup's keys.
+// TestConcurrentRestoresInPlace checks that at least one restore succeeds and leaves the backup's keys.
 func TestConcurrentRestoresInPlace(t *testing.T) {
 	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		for late := range 20 {

@@ -153,7 +153,7 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 		defer done()
 		half := func() {
 			t.Helper()
-			in := &failingReader{bytes.NewReader(file.Bytes()), file.Len() * 3 / 2} // the file is read twice
+			in := &failingReader{bytes.NewReader(file.Bytes()), file.Len() * 3 / 2} // Restore reads the file twice; fail halfway through the second pass
 			if _, begun, err := j.Restore(context.Background(), in); !begun || !errors.Is(err, errBroken) {
 				t.Fatal(err)
 			}
@@ -227,7 +227,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 		wins := map[bool]int{}
 		for part := 2; part < 10; part++ { // the later the cancellation, the more likely the restore wins
 			cancelled := make(chan string, 1)
-			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // the file is read twice
+			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // Restore reads the file twice; cancel during the second pass
 				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
 					t.Errorf("backup during a restore = %v, want an incomplete-data error", err)
 				}
@@ -250,7 +250,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 	})
 }
 
-// TestOnlyOneConcurrentRestoreSucceeds also checks that no key is restored twice.
+// TestOnlyOneConcurrentRestoreSucceeds checks that one of several restores wins and no key is restored twice.
 func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")

@@ -92,7 +92,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		if all := slices.Sorted(maps.Keys(maps.Collect(cache.All()))); !slices.Equal(all, []string{"b", "c", "d"}) {
 			t.Errorf("cached records = %v, want [b c d]", all)
 		}
-		for range 13 { // b is used, c and d are not
+		for range 13 { // keep record b in use while c and d stay idle
 			time.Sleep(time.Second)
 			cache.Get("b")
 		}
@@ -185,7 +185,7 @@ func TestCacheCloseWaitsForExecute(t *testing.T) {
 		update := merging
 		update.Execute = func(ctx context.Context, _ string, _ client.Completion, _ record) error {
 			close(began)
-			time.Sleep(5 * time.Second) // as a slow database would
+			time.Sleep(5 * time.Second) // simulate a slow database
 			stored = ctx.Err() == nil
 			return ctx.Err()
 		}

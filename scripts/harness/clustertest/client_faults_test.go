@@ -263,7 +263,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 			if !errors.Is(err, client.ErrSessionLost) {
 				t.Error(err)
 			}
-			p.Close(ctx) // as an application does on exit
+			p.Close(ctx) // close from the callback, as an application does when it exits
 			close(closed)
 		}})
 		if err != nil {
@@ -286,7 +286,7 @@ func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 			for _, name := range c.Names() {
 				c.Net.Cut("process", name)
 			}
-			operator.Do("LOCK.FORCE", "forced", fmt.Sprint(forced.Token())) // the process cannot be notified
+			operator.Do("LOCK.FORCE", "forced", fmt.Sprint(forced.Token())) // the partitioned process cannot be notified of this forced release
 			time.Sleep(d)
 			c.Net.HealAll()
 		}

@@ -19,9 +19,9 @@ import (
 
 // commitTap is a client's network that intercepts the request that commits a merge.
 type commitTap struct {
-	released bool         // emulate nodes of a release without REF.MERGE and DEFER
-	down     atomic.Bool  // no request gets through
-	writes   atomic.Int64 // requests and pipelines
+	released bool         // if true, emulate nodes of a release without REF.MERGE and DEFER
+	down     atomic.Bool  // while true, no request reaches a node
+	writes   atomic.Int64 // number of writes to the network: one per request or pipeline
 	// next is called once, for the next commit. send delivers the request. If next returns false, the
 	// client gets no reply.
 	next atomic.Pointer[func(send func()) (reply bool)]
@@ -57,7 +57,7 @@ func (c tapConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// worker is a process with a cache.
+// worker is a client process with a cache.
 type worker struct {
 	*client.Cache[record]
 	t   *testing.T
@@ -191,7 +191,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			if n := len(maps.Collect(w.All())); n != 100 {
 				t.Errorf("All yields %d of 100 updates", n)
 			}
-			// The references left completions without a payload, which are not records.
+			// A second worker drains the leftover completions, which have no payload and so yield no records.
 			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {
@@ -258,7 +258,7 @@ func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
 		if err := w.ExpireAll(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrUnknownOutcome) {
 			t.Errorf("ExpireAll cancelled during the merge = %v, want Canceled and ErrUnknownOutcome", err)
 		}
-		w.set("a", "3") // its merge overtakes the cancelled one
+		w.set("a", "3") // the merge of this update overtakes the cancelled merge
 		time.Sleep(2 * time.Second)
 		w.flush()
 		if got := stored.got(); got != "a:1+2 a:3" {
@@ -313,7 +313,7 @@ func TestFlushBehindOlderCompletionReturns(t *testing.T) {
 
 		token := block("first")
 		w.set("a", "1")
-		time.AfterFunc(time.Second, func() { // one transaction, so that the cache cannot interleave
+		time.AfterFunc(time.Second, func() { // finish the older completion in one transaction, so that the cache cannot interleave
 			pipe := w.cl.Redis().TxPipeline()
 			pipe.Do(context.Background(), "REF.DONE", "phonon_a", token)
 			pipe.Del(context.Background(), "phonon_phonon_a.completions")
@@ -397,7 +397,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 		if err := w.Set(ctx, "d", record{"4"}); !errors.Is(err, client.ErrRecord) {
 			t.Errorf("Set that evicts the oversized record = %v, want ErrRecord", err)
 		}
-		w.set("d", "4") // evicts a different record
+		w.set("d", "4") // this time Set succeeds, because it evicts a different record
 	}, twoByTwo...)
 }
 

@@ -37,7 +37,7 @@ func (m *killableNet) die() {
 	}
 }
 
-// killableConn counts writes.
+// killableConn is a connection of a killableNet, which counts its writes.
 type killableConn struct {
 	net.Conn
 	m *killableNet
@@ -55,7 +55,7 @@ func (c killableConn) Write(b []byte) (int, error) {
 		return 0, errDead
 	}
 	n, err := c.Conn.Write(b)
-	if last { // data already sent still arrives
+	if last { // the process dies after this write, but data already sent still arrives
 		c.m.die()
 	}
 	return n, err
@@ -202,7 +202,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// A cancelled wait.
+		// A cancelled wait must leave nothing behind.
 		l, err := p.Lock(ctx, "{r}k", client.LockOptions{Meta: "test"})
 		check(err)
 		short, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -219,7 +219,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		check(err)
 		check(l.Unlock(ctx))
 
-		// A lock with its own time to live.
+		// Acquire a lock that has its own TTL.
 		l, err = p.Lock(ctx, "{r}k", client.LockOptions{TTL: time.Second})
 		check(err)
 		check(l.Renew(ctx, 4*time.Second))
@@ -241,7 +241,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 			t.Errorf("the holder was notified after %v: %v", since, context.Cause(l.Context()))
 		}
 
-		// Readers, several keys, permits.
+		// Exercise read-write locks, multi-key locks and semaphore permits.
 		rw := p.RWLock("{r}rw")
 		r1, err := rw.RLock(ctx)
 		check(err)

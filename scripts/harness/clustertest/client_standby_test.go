@@ -15,7 +15,7 @@ func TestLockWaitersSurviveClusterOutage(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		var clients []*client.Client
-		defer func() { // before the cluster closes, so that go-redis has time to stop dialing
+		defer func() { // close the clients before the cluster, so that go-redis has time to stop dialing
 			for _, cl := range clients {
 				cl.Close()
 			}

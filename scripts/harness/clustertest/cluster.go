@@ -93,9 +93,9 @@ type node struct {
 	name, region string
 	running      atomic.Pointer[cluster.Node]
 	gossip       memberlist.Transport // the running node's transport, kept because the node may stop before it takes ownership
-	wall         atomic.Int64         // the offset of its wall clock, in ns
-	drift        atomic.Int64         // the drift of its monotonic clock, in ppm
-	memory       atomic.Int64         // the live heap size that it sees; 0 for that of the process
+	wall         atomic.Int64         // the offset of the node's wall clock, in ns
+	drift        atomic.Int64         // the drift of the node's monotonic clock, in ppm
+	memory       atomic.Int64         // the live heap size that the node sees; 0 for the real heap size of the process
 
 	mu    sync.Mutex
 	disks map[string]*storage.Storage
@@ -162,7 +162,7 @@ func (c *Cluster) Move() {
 	c.regions = regions
 }
 
-// port returns the current number of the port that started as first.
+// port returns the current number of the port that was numbered first before any Move.
 func (c *Cluster) port(first int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -369,7 +369,7 @@ func (c *Cluster) Close() {
 			c.t.Errorf("node %s: %v", name, err)
 		}
 	}
-	time.Sleep(5 * time.Minute) // virtual time, for the libraries' last timers to fire
+	time.Sleep(5 * time.Minute) // advance virtual time, so that the libraries' last timers fire
 }
 
 // Node returns the node with that name, or nil if it is not running.
@@ -440,7 +440,7 @@ func (c *Cluster) CheckDigests() {
 				have := fmt.Sprintf("%d %016x", s.Applied, s.Digest)
 				if want, ok := at[s.Group]; ok && want != have {
 					same = false
-					diverged = fmt.Sprintf("group %s: node %s has %s, another %s", s.Group, name, have, want)
+					diverged = fmt.Sprintf("replicas of group %s differ: node %s has %s, another node has %s", s.Group, name, have, want)
 				}
 				at[s.Group] = have
 			}

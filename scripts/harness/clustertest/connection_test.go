@@ -22,7 +22,7 @@ func TestConnectionStateWorksAcrossNodes(t *testing.T) {
 			expect(t, a.Pipeline([]string{"WATCH", key}, []string{"MULTI"}, []string{"INCR", key}), "OK OK QUEUED")
 			expect(t, []resp.Value{b.Do("INCR", key)}, "3")
 			expect(t, []resp.Value{a.Do("EXEC"), a.Do("GET", key)}, "nil 3")
-			// A key that was created and deleted since WATCH has changed, too.
+			// A key that was created and deleted since WATCH also counts as changed.
 			gone := fmt.Sprintf("{%s}.gone", key)
 			expect(t, []resp.Value{a.Do("WATCH", gone), b.Do("SET", gone, "1"), a.Do("GET", gone), b.Do("DEL", gone)}, "OK OK 1 1")
 			expect(t, a.Pipeline([]string{"MULTI"}, []string{"INCR", key}, []string{"EXEC"}), "OK QUEUED nil")

@@ -34,7 +34,7 @@ func TestEncodingSettingsApplyClusterWide(t *testing.T) {
 				t.Errorf("CONFIG GET %s: %+v", name, v)
 			}
 		}
-		// Replies depend on this setting, so its value is fixed.
+		// Replies depend on hll-sparse-max-bytes, so CONFIG SET accepts only its fixed value.
 		if v := at.Do("CONFIG", "SET", "hll-sparse-max-bytes", "3000"); v.Str != "OK" {
 			t.Errorf("CONFIG SET to the fixed value = %+v, want OK", v)
 		}

@@ -11,7 +11,7 @@ import (
 // startWaiter sends a blocking command on a new connection to node, and returns the channel for its reply.
 func (c *Cluster) startWaiter(node string, args ...string) <-chan resp.Value {
 	got := c.async(node, args...)
-	time.Sleep(100 * time.Millisecond) // so that the next waiter is queued after this one
+	time.Sleep(100 * time.Millisecond) // let this waiter be queued before the caller starts the next one
 	return got
 }
 

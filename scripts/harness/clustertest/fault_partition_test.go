@@ -12,7 +12,7 @@ import (
 // TestPartitionedNodeReportsNotApplied partitions each node in turn while its clients increment counters in
 // different ways. A write rejected as not applied must never take effect, and the node must soon fail fast.
 func TestPartitionedNodeReportsNotApplied(t *testing.T) {
-	ways := map[string][][]string{ // the last command of each increments the key
+	ways := map[string][][]string{ // command sequences by key; the last command of each increments that key
 		"call":        {{"INCR", "call"}},
 		"script":      {{"EVAL", "return redis.call('INCR', KEYS[1])", "1", "script"}},
 		"transaction": {{"MULTI"}, {"INCR", "transaction"}, {"EXEC"}},
@@ -20,7 +20,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 	}
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, node := range c.Names() {
-			c.Leader("solo") // the leader before the partition
+			c.Leader("solo") // look up the leader before the partition
 			var clients sync.WaitGroup
 			cut := time.Now().Add(3 * time.Second)
 			for key, commands := range ways {
@@ -51,7 +51,7 @@ func TestPartitionedNodeReportsNotApplied(t *testing.T) {
 					c.Net.HealAll()
 					var v resp.Value
 					c.Wait("the node to serve", func() bool { v = client.Do("STRLEN", key); return !v.IsError() })
-					time.Sleep(time.Minute) // for requests in flight to arrive
+					time.Sleep(time.Minute) // let requests in flight arrive
 					n := client.Do("INCRBY", key, "0").Int
 					if n < int64(done) || n > int64(done+unknown) || rejected < 500 || unknown > 2 {
 						t.Errorf("%s through %s: counter = %d after %d successes, %d unknown outcomes and %d rejections", key, node, n, done, unknown, rejected)

@@ -174,7 +174,7 @@ func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 			slowDown(disks[home])
 			time.Sleep(8 * time.Second)
 			restoreSpeed(disks[home])
-			time.Sleep(40 * time.Second) // longer than LeaderReturnDelay
+			time.Sleep(40 * time.Second) // wait longer than LeaderReturnDelay
 		}
 		if n := c.elections("east") - elected; n != 1 || c.Leader("east") == home {
 			t.Errorf("%d elections, leader %s; want 1 and a leader in the west", n, c.Leader("east"))

@@ -139,7 +139,7 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 // TestPollingHeldLockWritesNoRequests checks that a failed attempt to acquire a lock is not written to the log.
 func TestPollingHeldLockWritesNoRequests(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		c.Net.Latency("east", "west", 20*time.Millisecond) // so that polls are sent at the same time
+		c.Net.Latency("east", "west", 20*time.Millisecond) // the latency makes the clients' polls overlap
 		key := c.keyIn("east")
 		holder := c.Client("east-1")
 		defer holder.Close()
@@ -257,7 +257,7 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 		client.Do("SET", "k", "v")
 		withSpace.Store(&leader)
 		var writing sync.WaitGroup
-		for range 10 { // until the leader learns that the other disks are full
+		for range 10 { // start these writes before the leader learns that the other disks are full
 			writer := c.Client(leader)
 			defer writer.Close()
 			writing.Go(func() { writer.Try("SET", "k", "w") })
@@ -283,7 +283,7 @@ func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
 		defer client.Close()
 		var waiting sync.WaitGroup
 		waiting.Go(func() { client.Try("BLPOP", key, "0") })
-		time.Sleep(time.Second) // for BLPOP to reach the leader
+		time.Sleep(time.Second) // wait for BLPOP to reach the leader
 		c.partitionFromPeers(name)
 		began := time.Now()
 		c.Stop(name)
@@ -356,13 +356,13 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 						}
 					}
 					client.Do("SET", "k", "v")
-					time.Sleep(time.Second) // for all voters to grant their leases
+					time.Sleep(time.Second) // wait for all voters to grant their leases
 					if took := c.failoverTime(old, client); took > limit {
 						t.Errorf("round %d: failover took too long: %v", round, took)
 					}
 					client.Close()
 					c.Start(old)
-					time.Sleep(5 * time.Second) // until it follows the new leader
+					time.Sleep(5 * time.Second) // wait until the restarted node follows the new leader
 				}
 			}, Region{Name: "eu", Nodes: 3})
 		})

@@ -89,7 +89,7 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			withFaultCluster(t, func(r faultCluster) {
 				repair := test.fault(r)
-				time.Sleep(reportDelay) // the reports must be correct by then
+				time.Sleep(reportDelay) // the reports must be correct after reportDelay
 				r.checkReports(test)
 				repair()
 				time.Sleep(reportDelay)
@@ -161,7 +161,7 @@ func (r faultCluster) checkReports(test faultCase) {
 
 	healthy, writable, text := r.status(test.via)
 	expect("writable in status", writable, works, text)
-	if !works || test.why == "" { // otherwise another group may be down
+	if !works || test.why == "" { // if the write works during a fault, another group may still be down, so skip the check
 		expect("healthy in status", healthy, works, text)
 	}
 	expect("the reason in status", strings.Contains(text, test.why), true, text)

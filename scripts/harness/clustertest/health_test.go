@@ -89,7 +89,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 				t.Errorf("readiness of %s for group east = %v, want not writable", name, err)
 			}
 		}
-		c.waitReadySet("east-1") // failures of other nodes do not make it unready
+		c.waitReadySet("east-1") // east-1 stays ready despite the failures of the other nodes
 
 		full.Store(false)
 		c.Start("east-3")
@@ -120,7 +120,7 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 		}
 		c.Transfer("system", leader)
 		c.Net.Cut(others[0], others[1])
-		time.Sleep(time.Minute) // long enough to detect a dead node
+		time.Sleep(time.Minute) // wait long enough for a dead node to be detected
 		c.waitStatus(others[0], "the network is partitioned", func(s client.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
 			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && neededNodes(s, leader) != ""

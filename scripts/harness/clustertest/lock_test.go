@@ -25,7 +25,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 		}
 		grants := make(chan grant, 32)
 		lines := map[int]*Client{}
-		spare := "west-1" // no client is connected to the region's leader, because it will crash
+		spare := "west-1" // replaces the leader of group east as a client's node, because that leader will crash
 		for i := range 12 {
 			name := c.Names()[i%4]
 			if name == c.Leader("east") {
@@ -37,7 +37,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 				reply, _ := client.Try("LOCK.ACQUIRE", key, fmt.Sprint("owner-", i), "3600000", "WAIT", "0")
 				grants <- grant{i, reply}
 			}()
-			time.Sleep(100 * time.Millisecond) // so that all nodes' clocks agree on the order
+			time.Sleep(100 * time.Millisecond) // space out the waiters, so that all nodes' clocks agree on their order
 		}
 		for _, i := range []int{0, 5, 11} {
 			lines[i].Close()

@@ -24,7 +24,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 		{"crash during writes", func(t *testing.T, c *Cluster) {
 			for round := range 8 {
 				c.writeKeys(victim, 3)
-				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // before, during and after a report of log positions
+				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // vary the crash time: before, during and after a report of log positions
 				c.Crash(victim)
 				c.writeKeys("east-2", 3)
 				c.Start(victim)

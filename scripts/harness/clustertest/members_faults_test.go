@@ -49,7 +49,7 @@ func TestNodeStayCancelsLeave(t *testing.T) {
 			if v.IsError() {
 				t.Fatal(v.Str)
 			}
-			c.WaitReady("solo-1") // it must not be ready until it is a voter again
+			c.WaitReady("solo-1") // solo-1 must not become ready until it is a voter again
 			if names := c.members("solo"); after == 0 && names[0] != "solo-1" || !slices.Contains(c.voters("solo"), "solo-1") {
 				t.Errorf("after %v, solo-1 is ready, and the group has %v, with the voters %v", after, names, c.voters("solo"))
 			}
@@ -81,7 +81,7 @@ func (c *Cluster) voters(name string) []string {
 // with. It must not open a replica that it has deleted since: an empty replica would vote as if it had never
 // voted.
 func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
-	var deleted sync.Map // the replicas, as node/directory
+	var deleted sync.Map // the set of deleted replicas, as node/directory
 	withSetup(t, func(c *Cluster) {
 		c.Storage = func(node, dir string) (*storage.Storage, error) {
 			if _, again := deleted.Load(node + "/" + dir); again {
@@ -93,13 +93,13 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 		client := c.Client("east-1")
 		defer client.Close()
 		c.waitLevel(client)
-		for _, name := range []string{"east-2", "east-3"} { // so that they join with recent metadata
+		for _, name := range []string{"east-2", "east-3"} { // wipe these nodes, so that they rejoin with recent metadata
 			c.Crash(name)
 			c.Wipe(name)
 			c.Start(name)
 			c.WaitReady(name)
 		}
-		for _, name := range []string{"west-2", "west-3"} { // they replace the east's voters in group west
+		for _, name := range []string{"west-2", "west-3"} { // these new nodes replace region east's voters in group west
 			c.Add(name, "west")
 			c.Start(name)
 			c.WaitReady(name)
@@ -115,7 +115,7 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 		c.Crash(name)
 		c.Net.Isolate(name)
 		c.Start(name)
-		time.Sleep(time.Minute) // long enough for the node to open the replica, if it were to
+		time.Sleep(time.Minute) // give the node time to reopen the deleted replica by mistake
 		c.Net.HealAll()
 		c.WaitReady(name)
 		c.CheckDigests()
@@ -182,7 +182,7 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 		c.waitLevel(client)
 		c.Transfer("solo", "solo-1")
 		c.Transfer("system", "solo-1")
-		c.Net.Isolate("solo-2") // it receives no more entries
+		c.Net.Isolate("solo-2") // solo-2 receives no more log entries
 		token := client.Do("LOCK.ACQUIRE", "held", "me", "600000").Elems[0].Int
 		c.Crash("solo-1")
 		c.Crash("solo-3")
@@ -220,7 +220,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 			defer other.Close()
 			return other.Do("INCR", "n").Kind == resp.Integer
 		})
-		time.Sleep(time.Minute) // long enough for a promotion
+		time.Sleep(time.Minute) // give the leader time to promote the new node by mistake
 		c.Crash("solo-4")
 		c.Wait("writes to succeed", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
 		c.Start("solo-3")
@@ -244,7 +244,7 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 			c.Wait("solo-3 to exit", func() bool { return ends.Load() > 0 })
 			c.Crash("solo-3")
 			ends.Store(0)
-			c.Start("solo-3") // as a supervisor does
+			c.Start("solo-3") // restart the node, as a process supervisor would
 		}
 		c.Crash("solo-3")
 		c.Wipe("solo-3")

@@ -87,7 +87,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
 		c.waitBalanced(client)
-		c.crashAll() // all must remember the new region after a restart, even without the system group
+		c.crashAll() // after a restart, all nodes must remember the new region, even without the system group
 		for _, name := range c.Names() {
 			c.Start(name)
 		}
@@ -180,9 +180,9 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("PHONON.TRANSFER-LEADER = %+v, want \"is in a witness region and cannot lead\"", v)
 		}
-		for elected := false; !elected; { // either region may win the election
+		for elected := false; !elected; { // repeat until the witness wins the election
 			c.Wait("a leader in the home region", func() bool { return strings.HasPrefix(c.Leader("west"), "west-") })
-			c.Net.Cut("west", "east") // after a crash instead of a partition, the non-witness would campaign first
+			c.Net.Cut("west", "east") // partition rather than crash: after a crash, the non-witness would campaign first
 			c.Net.Cut("west", "far")
 			began := time.Now()
 			c.Wait("a leader outside the witness region", func() bool {

@@ -100,7 +100,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 			c.Wait("the new node to be rejected", ended)
 			c.Crash("solo-4")
 			c.Forget("solo-4")
-			time.Sleep(time.Minute) // long enough for the original node to exit, if it were to
+			time.Sleep(time.Minute) // give the original node time to exit by mistake
 			if v := client.Do("INCR", "n"); v.Int != 1 {
 				t.Errorf("INCR = %+v, want 1", v)
 			}

@@ -19,7 +19,7 @@ var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their roll
 func TestCancelMigrationAtEachStep(t *testing.T) {
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.Transfer("east", "east-1")
-		r.Transfer("system", "east-2") // a node that leads both groups would finish its batch before the halt
+		r.Transfer("system", "east-2") // separate the leaders: a node that leads both groups would finish its batch before the migration halts
 		for step := range uint64(8) {
 			h, checkCounters := r.hold("east-2"), r.count("west-2")
 			keys := r.must("DBSIZE").Int
@@ -80,7 +80,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
-				for step := range 3 { // halt, resolve keys in transit, return keys
+				for step := range 3 { // the steps of a rollback: halt, resolve keys in transit, return keys
 					for i, delay := range delays {
 						t.Logf("step %d, after %v", step, delay)
 						r.Transfer("system", []string{"east-1", "west-1"}[(step+i)%2])
@@ -100,7 +100,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 						}
 						r.rolledBack()
 						undo()
-						time.Sleep(2 * time.Second) // until the leaders have measured disks and memory again
+						time.Sleep(2 * time.Second) // wait until the leaders have measured disks and memory again
 						checkCounters()
 						h.check(t)
 					}
@@ -115,9 +115,9 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 // capacity runs out halfway, all keys are still served and status says what to do.
 func TestMigrationWithoutTargetCapacity(t *testing.T) {
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
-		for _, resource := range []string{"memory", "disk"} { // in this order: a low disk moves the leadership of group west to the east
+		for _, resource := range []string{"memory", "disk"} { // memory first: low disk space moves the leadership of group west to region east
 			undo := r.limit(resource, "west-1", "west-2")
-			time.Sleep(2 * time.Second) // until the nodes have measured
+			time.Sleep(2 * time.Second) // wait until the nodes have measured their disks and memory
 			number := r.list().Field("move").Int
 			for _, args := range []string{"PREFIX eu: west DRYRUN", "PREFIX eu: west", "DEFAULT spread"} {
 				if v := r.admin.Do(strings.Fields("PHONON.PLACE " + args)...); !v.IsError() || !strings.Contains(v.Str, resource) || r.list().Field("move").Int != number {
@@ -169,7 +169,7 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 			}
 			return n
 		}
-		time.Sleep(time.Second) // for the nodes to learn the migration's progress
+		time.Sleep(time.Second) // wait for the nodes to learn the migration's progress
 		for _, node := range []string{"west-1", "west-2"} {
 			if n := served(node); n != moved {
 				t.Errorf("%s serves %d keys, want the %d migrated ones", node, n, moved)

@@ -22,7 +22,7 @@ type migrationCluster struct {
 }
 
 const (
-	migrationKeys = 24 // of each kind
+	migrationKeys = 24 // number of test keys of each kind
 	lowDisk       = 512 << 20
 	migrationRTT  = 40 * time.Millisecond
 )
@@ -150,9 +150,9 @@ func (r *migrationCluster) rolledBack() {
 // holdings are the session locks, references and blocked clients that must survive a rollback.
 type holdings struct {
 	*migrationCluster
-	open, closing string // sessions; the second one is closed during the rollback
+	open, closing string // session ids; closing is closed during the rollback
 	locks, refs   []resp.Value
-	first, second <-chan resp.Value // waiters for a lock
+	first, second <-chan resp.Value // the replies of two clients that wait for a lock
 	pop           <-chan resp.Value
 }
 

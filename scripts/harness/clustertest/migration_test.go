@@ -219,7 +219,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 		if !slices.Contains(c.voters("west"), "east-1") {
 			c.t.Fatalf("the group west has the voters %v", c.voters("west"))
 		}
-		c.Crash("east-1") // the only replica outside the region
+		c.Crash("east-1") // east-1 has group west's only replica outside region west
 		client.mustDo("PHONON.PLACE", "PREFIX", "job:", "west")
 		time.Sleep(time.Minute)
 		if here := c.keysIn(client, "west"); here != 0 {

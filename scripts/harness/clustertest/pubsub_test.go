@@ -160,7 +160,7 @@ func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPublishDoesNotWaitForCrashedNode also checks that the node receives messages again after its restart.
+// TestPublishDoesNotWaitForCrashedNode crashes a subscriber's node, which must get messages after its restart.
 func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("west-2")

@@ -22,8 +22,8 @@ const westRTT = 70 * time.Millisecond
 // keys.
 type everywhereCluster struct {
 	*Cluster
-	home    *Client // connected to the leader
-	away    *Client // connected to the learner in the west
+	home    *Client // client connected to the leader
+	away    *Client // client connected to the learner in region west
 	clients []*Client
 }
 
@@ -43,7 +43,7 @@ func withEverywhereKeys(t *testing.T, prepare func(*Cluster), test func(t *testi
 		c.Wait("a leader in the home region", func() bool { return strings.HasPrefix(c.Leader("east"), "east") })
 		c.home, c.away = c.connect(c.Leader("east")), c.connect("west-1")
 		c.waitLocal("config:probe")
-		c.home.run("SET config:warm 1") // a new leader waits out earlier leases
+		c.home.run("SET config:warm 1") // warm up: a new leader's first write waits for earlier leases to expire
 		test(t, c)
 		for _, client := range c.clients {
 			client.Close()
@@ -110,9 +110,9 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 	}
 	cases := []struct {
 		name    string
-		setup   []string             // by the observer
-		observe func(client *Client) // returns when it has observed the write
-		write   []string             // sets config:k to "new"
+		setup   []string             // commands that the observing client sends first
+		observe func(client *Client) // blocks until the client has observed the write
+		write   []string             // commands that set config:k to "new"
 	}{
 		{"other key of the transaction", nil, func(client *Client) {
 			for i := 0; i < 5000 && client.run("GET version").Str != "new"; i++ {
@@ -144,7 +144,7 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 			c.waitLocal("config:k")
 			var writer sync.WaitGroup
 			writer.Go(func() {
-				time.Sleep(time.Second) // the observer is blocked by then
+				time.Sleep(time.Second) // wait until the observing client is blocked
 				c.home.run(tc.write...)
 			})
 			tc.observe(observer)
@@ -215,7 +215,7 @@ func TestSortPatternsSeeOwnWrite(t *testing.T) {
 			for _, sort := range []string{"SORT", "SORT_RO"} {
 				for _, option := range []string{"GET", "BY"} {
 					c.waitLocal("config:ids")
-					weight *= -2 // reverses the order
+					weight *= -2 // flipping the sign reverses the sort order
 					want := fmt.Sprint(weight)
 					if option == "BY" {
 						want = map[bool]string{true: "1", false: "2"}[weight < 0]
@@ -248,7 +248,7 @@ func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 			t.Errorf("the west resumed local reads only after %v, too close to the expiry", time.Since(began))
 			return
 		}
-		time.Sleep(ttl - time.Since(began)) // without an entry, which would advance the replica's clock
+		time.Sleep(ttl - time.Since(began)) // wait without writing: a log entry would advance the replica's clock
 		for c.home.run("GET config:k").Str == "v" {
 			time.Sleep(time.Millisecond)
 		}
@@ -274,7 +274,7 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 				{"INCR plain", "GET plain", "DEL plain"},
 				{"MULTI", "INCR plain", "GET plain", "EXEC"},
 				{"SESSION.OPEN 60000"},
-				{"RPUSH jobs j"}, // serves a blocked client
+				{"RPUSH jobs j"}, // this push serves a blocked client
 			} {
 				measure := func(write bool) time.Duration {
 					var popper, background sync.WaitGroup
@@ -292,7 +292,7 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 					popper.Wait()
 					return time.Since(began)
 				}
-				measure(false) // loads the script
+				measure(false) // warm-up run, which loads the script
 				if alone, concurrent := measure(false), measure(true); concurrent > alone {
 					t.Errorf("%q at %s took %v during an everywhere write, %v alone", commands, node, concurrent, alone)
 				}

@@ -25,7 +25,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 		home := c.Client("east-1")
 		defer home.Close()
 		home.Do("SET", "n", "0")
-		for _, name := range []string{"west-1", "west-2", "west-3"} { // one of them has no replica
+		for _, name := range []string{"west-1", "west-2", "west-3"} { // one of these nodes has no replica of the group
 			client := c.Client(name)
 			if v := client.Do("READONLY"); v.Str != "OK" {
 				t.Fatalf("READONLY = %+v, want OK", v)
@@ -57,7 +57,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 			if quick < 150 {
 				t.Errorf("%s: only %d of 200 reads took no round trip", name, quick)
 			}
-			time.Sleep(time.Second) // for the replica to catch up
+			time.Sleep(time.Second) // wait for the replica to catch up
 			client.Do("MULTI")
 			client.Do("GET", "n")
 			client.Do("STRLEN", "n")
@@ -142,7 +142,7 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 		}
 		c.Net.Latency("east", "west", trip)
 	}, func(t *testing.T, c *Cluster) {
-		names := []string{"east-1", "west-1", "west-2", "west-3"} // one of them has no replica
+		names := []string{"east-1", "west-1", "west-2", "west-3"} // one of these nodes has no replica of the group
 		clients := map[string]*Client{}
 		for _, name := range names {
 			clients[name] = c.Client(name)
@@ -165,7 +165,7 @@ func TestEverywhereKeysAreReadLocally(t *testing.T) {
 		slow := 0
 		for i := range 20 {
 			value := fmt.Sprint(i)
-			if took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value); took > 5*trip/2 { // a round trip to the leader, and one to all regions
+			if took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value); took > 5*trip/2 { // expect one round trip to the leader, and one from it to all regions
 				slow++ // the write queued behind other replication to the remote region
 			}
 			for _, name := range names {

@@ -12,7 +12,7 @@ import (
 // TestRandomCommandsVaryOnEveryReadPath checks that random choices are independent on every read path, both for
 // collections that are read in place and for those read from a copy of the state.
 func TestRandomCommandsVaryOnEveryReadPath(t *testing.T) {
-	const draws = 20 // of 200 or more elements: ten repeats have a probability below 1e-8
+	const draws = 20 // each draw picks from 200 or more elements, so ten repeats have a probability below 1e-8
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client, readOnly := c.Client("solo-1"), c.Client("solo-2")
 		defer client.Close()

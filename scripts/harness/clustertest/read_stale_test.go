@@ -73,7 +73,7 @@ func (c *staleReads) expectKeys(readers map[string]*Client, want int) {
 			defer reader.Close()
 			v := reader.run(command)
 			if strings.HasPrefix(command, "SCAN") && len(v.Elems) == 2 {
-				v = v.Elems[1] // one page, since only one group has keys
+				v = v.Elems[1] // SCAN needs only one page, since only one group has keys
 			}
 			got := int(v.Int)
 			for _, e := range v.Elems {
@@ -132,7 +132,7 @@ func TestReadOnlySeesOwnSessionClose(t *testing.T) {
 // read and a write.
 func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
-		c.admin.run("READONLY") // on a follower, without latency
+		c.admin.run("READONLY") // this client is on a follower with no latency to the leader
 		for i := range 20 {
 			time.Sleep(time.Duration(i%2) * time.Second)
 			c.admin.run("GET n")
@@ -179,7 +179,7 @@ func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 			t.Error("the keys arrived before the replica was stalled")
 		}
 		c.waitMigrated(c.admin)
-		time.Sleep(3 * time.Second) // for all nodes to catch up with the system group
+		time.Sleep(3 * time.Second) // wait for all nodes to catch up with the system group
 		c.expectKeys(readers, 4)
 	})
 }

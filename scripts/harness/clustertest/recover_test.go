@@ -35,7 +35,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			key := c.keyIn("east")
 			token := client.Do("LOCK.ACQUIRE", key, "me", "600000").Elems[0].Int
 			client.Do("SET", "{"+key+"}v", "before")
-			c.CheckDigests() // so that the replica in region west has it
+			c.CheckDigests() // wait until the replica in region west has the lock and the value
 			for _, name := range []string{"east-1", "east-2"} {
 				c.Crash(name)
 			}
@@ -84,7 +84,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 		key := c.keyIn("east")
 		client.Do("SET", "{"+key+"}v", "before")
 		written := time.Now()
-		c.CheckDigests() // so that the replica in region west has it
+		c.CheckDigests() // wait until the replica in region west has the lock and the value
 		client.Close()
 		c.crashAll()
 		c.Start("west-1")
@@ -118,7 +118,7 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 		key := c.keyIn("east")
 		session := east.Do("SESSION.OPEN", "3600000").Str
 		token := fmt.Sprint(east.Do("LOCK.ACQUIRE", key, "me", "0", "SESSION", session).Elems[0].Int)
-		c.CheckDigests() // so that the replica in region west has it
+		c.CheckDigests() // wait until the replica in region west has the lock and the value
 		c.Net.Cut("east", "west")
 		c.recover(west, "system")
 		c.recover(west, "east")

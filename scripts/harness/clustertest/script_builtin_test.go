@@ -16,7 +16,7 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 		client := c.Client(c.Leader("eu"))
 		defer client.Close()
 		client.Do("SET", "a", "me")
-		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // caches the script in the group
+		if v := client.Do("EVAL", release, "1", "a", "me"); v.Int != 1 { // the first EVAL caches the script in the group
 			t.Fatalf("EVAL = %+v, want 1", v)
 		}
 		var pairs [][]string

@@ -30,7 +30,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("west-1")
 		defer first.Close()
-		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // even right after the cluster has started
+		first.load(t, "put", "return redis.call('set', keys[1], args[1])") // FUNCTION LOAD must work even right after the cluster has started
 		first.load(t, "take", "return redis.call('getdel', keys[1])")
 		check := func(nodes ...string) {
 			t.Helper()

@@ -140,7 +140,7 @@ func TestConnSessionClosesWithConnection(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionsPerConnectionAreLimited also checks that closing a session frees its slot.
+// TestSessionsPerConnectionAreLimited checks the limit, and that closing a session frees its place.
 func TestSessionsPerConnectionAreLimited(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
@@ -322,7 +322,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 		}
 		expectMessages(lost, lost)
 		client.Do("SESSION.CLOSE", id)
-		expectMessages(lost, lost, ended, ended) // one per sub-session
+		expectMessages(lost, lost, ended, ended) // one "ended" message per sub-session
 	}, twoByTwo...)
 }
 
@@ -356,7 +356,7 @@ func TestWaitWithExpiredSubSessionFails(t *testing.T) {
 		})
 		c.partitionRegions()
 		for cut := time.Now(); time.Since(cut) < 40*time.Second; time.Sleep(time.Second) {
-			client.Do("SESSION.KEEPALIVE", id) // reaches only the west
+			client.Do("SESSION.KEEPALIVE", id) // during the partition, the keepalive reaches only region west
 		}
 		c.Net.HealAll()
 		c.Wait("the west to reach the east", func() bool { return !client.Do("GET", key).IsError() })

@@ -148,7 +148,7 @@ func TestLeaderExpiresKeysActively(t *testing.T) {
 		for range 3 {
 			client.Do("SET", "k", "v", "PX", "5000")
 		}
-		c.CheckDigests() // so that the last replica has applied all writes
+		c.CheckDigests() // wait until every replica has applied all writes
 		before := appliedEntries(c)
 		time.Sleep(3 * time.Second)
 		if n := appliedEntries(c) - before; n != 0 {

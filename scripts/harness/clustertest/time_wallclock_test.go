@@ -49,7 +49,7 @@ func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 				client := c.Client(wrong)
 				end := time.Now().Add(40 * time.Second).Truncate(time.Second)
 				client.Do("SET", "k", "v", "EXAT", strconv.FormatInt(end.Unix(), 10))
-				c.SetWall(wrong, by) // the node may be the leader during the jump
+				c.SetWall(wrong, by) // the node may already be the leader when its clock jumps
 				c.checkTime("after a jump")
 				for _, group := range []string{"system", "east"} {
 					c.Transfer(group, wrong)
@@ -85,7 +85,7 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 	for _, tt := range []struct {
 		what  string
 		wrong string
-		late  bool // the third node starts later
+		late  bool // if true, the third node starts later than the other two
 	}{{"all clocks correct", "", false}, {"one clock wrong", "east-1", false}, {"two nodes up", "", true}, {"two nodes up, one clock wrong", "east-1", true}} {
 		t.Run(tt.what, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *Cluster) {
@@ -113,7 +113,7 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 					c.WaitReady("east-3")
 					c.Wait("the cluster wall time to advance", func() bool { return strings.Contains(c.Logs(), "advanced the cluster wall time") })
 				}
-				time.Sleep(10 * time.Millisecond) // the new leader's clock advances the time
+				time.Sleep(10 * time.Millisecond) // give the new leader time to advance the cluster wall time
 				c.checkTime("after a day of downtime")
 			}, Region{"east", 3})
 		})

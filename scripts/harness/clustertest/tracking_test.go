@@ -17,7 +17,7 @@ import (
 // cachingClient caches what it reads until the key is invalidated.
 type cachingClient struct {
 	*Client
-	name  string // the node's name
+	name  string // the name of the node that the client is connected to
 	done  sync.WaitGroup
 	reply chan resp.Value
 
@@ -101,7 +101,7 @@ func (k *cachingClient) flushCount() int {
 
 func (k *cachingClient) close() {
 	k.Close()
-	for range k.reply { // the reader may hold a reply
+	for range k.reply { // drain the channel: the read goroutine may be blocked on sending a reply
 	}
 	k.done.Wait()
 }
@@ -119,7 +119,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 		defer writer.Close()
 		for _, key := range keys {
 			for _, change := range [][]string{
-				{"SET", key, "1"}, {"APPEND", key, "2"}, {"SET", key, "3", "PX", "500"}, {}, // the key expires
+				{"SET", key, "1"}, {"APPEND", key, "2"}, {"SET", key, "3", "PX", "500"}, {}, // the empty command stands for the key's expiry
 				{"EVAL", "return redis.call('SET', KEYS[1], 4)", "1", key}, {"SWAPDB", "0", "1"}, {"SWAPDB", "0", "1"},
 				{"DEL", key}, {"MSET", key, "5"}, {"FLUSHDB"}, {"SET", key, "6"}, {"FLUSHALL"},
 			} {
@@ -239,7 +239,7 @@ func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 			at    time.Time
 		}
 		var mu sync.Mutex
-		written := map[string][]write{} // by key, in the order of their acknowledgement
+		written := map[string][]write{} // the writes to each key, in the order of their acknowledgement
 		least := func(key string, at time.Time) (value int64) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -20,7 +20,7 @@ func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
 			if v := client.Do("PHONON.UPGRADE", "HOLD"); v.IsError() || v.Field("held").Int != 1 || v.Field("back_to").Str == "" {
 				t.Fatalf("PHONON.UPGRADE HOLD = %+v", v)
 			}
-			time.Sleep(time.Minute) // long enough for the leader to raise the level, if it were to
+			time.Sleep(time.Minute) // give the leader time to raise the feature level by mistake
 			c.Crash("solo-2")
 			c.Start("solo-2")
 			c.WaitReady("solo-2")

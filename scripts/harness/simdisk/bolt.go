@@ -16,7 +16,7 @@ import (
 // transaction.
 type boltFile struct {
 	dir    string
-	before []byte // the file before the interrupted write; nil if that write was not to this file
+	before []byte // the file's content before the interrupted write; nil if that write was not to this file
 }
 
 func (b *boltFile) path() string { return b.dir }
@@ -40,7 +40,7 @@ func (b *boltFile) begin() {
 // crash replaces the open file by a crash image.
 func (b *boltFile) crash(rng *rand.Rand, when Tear) {
 	if b.before == nil {
-		return // all transactions were synced
+		return // nothing is lost: all transactions were synced
 	}
 	after, err := os.ReadFile(b.file())
 	must(err)
@@ -62,16 +62,16 @@ func tornBolt(before, after []byte, page int, rng *rand.Rand) []byte {
 	meta := 2 * page // the offset of the first data page
 	var image []byte
 	switch rng.IntN(4) {
-	case 0: // before the new length was synced
+	case 0: // the power fails before the new file length is synced
 		image = bytes.Clone(before)
-	case 1: // before the pages were synced
+	case 1: // the power fails before the data pages are synced
 		image = make([]byte, max(len(before), len(after)))
 		copy(image, before)
 		mix(image[meta:], after[meta:], rng)
-	case 2: // after the pages were synced, before the meta page was written
+	case 2: // the power fails after the data pages are synced, before the meta page is written
 		image = bytes.Clone(after)
 		copy(image[:meta], before)
-	default: // before the meta page was synced
+	default: // the power fails before the meta page is synced
 		image = bytes.Clone(after)
 		copy(image[:meta], before)
 		mix(image[:meta], after[:meta], rng)

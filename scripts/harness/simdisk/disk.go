@@ -48,9 +48,9 @@ const total = 1 << 30
 type Tear int
 
 const (
-	Lost Tear = iota // none of it
-	Torn             // any subset of it, possibly all
-	Done             // all of it, but the writer gets an error
+	Lost Tear = iota // none of the interrupted write survives
+	Torn             // any subset of the interrupted write survives, possibly all
+	Done             // the whole write survives, but the writer gets an error
 )
 
 func (t Tear) String() string { return [...]string{"lost", "torn", "done"}[t] }
@@ -71,7 +71,7 @@ type Disk struct {
 	armed int // the number of writes until the power fails; 0 if not armed
 	when  Tear
 	then  func()
-	calls sync.WaitGroup // running calls of then
+	calls sync.WaitGroup // running calls of the callback passed to Arm
 
 	stall    chan struct{} // closed by Resume; nil unless the disk is stalled
 	min, max time.Duration // the range of the write latency
@@ -136,7 +136,7 @@ func (d *Disk) Wipe() error {
 // progress.
 func (d *Disk) crash(when Tear) {
 	d.armed = 0
-	for _, name := range slices.Sorted(maps.Keys(d.volumes)) { // in a fixed order, because each uses rng
+	for _, name := range slices.Sorted(maps.Keys(d.volumes)) { // sorted for reproducibility, because each volume's crash draws from rng
 		v := d.volumes[name]
 		// A bbolt file's length varies, and with it the amount of randomness consumed. A separate source keeps
 		// that from affecting later choices.

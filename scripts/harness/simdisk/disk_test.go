@@ -44,7 +44,7 @@ type content struct {
 	logs        map[uint64]string
 	term        uint64
 	vote        string
-	snapshots   map[string]string // at most the newest two
+	snapshots   map[string]string // the content of the snapshots; at most the newest two are kept
 }
 
 func (c content) clone() content {
@@ -176,7 +176,7 @@ func (w *writer) step() (would content, err error) {
 	before := w.observer.all()
 	notified := 1
 	switch n := w.rng.IntN(20); {
-	case n < 12: // append
+	case n < 12: // append log entries
 		var logs []*raft.Log
 		for range 1 + w.rng.IntN(8) {
 			c.last++

@@ -18,8 +18,8 @@ import (
 type files struct {
 	mu      sync.Mutex
 	names   map[string]*file // the files as the process sees them
-	durable map[string]*file // the files whose directory entries are durable
-	// Each write replaces list or stable atomically and durably.
+	durable map[string]*file // the files whose directory entries would survive a power failure
+	// list and stable are raft-wal's metadata. Each write replaces one of them atomically and durably.
 	list   types.PersistentState
 	stable map[string][]byte
 
@@ -32,8 +32,8 @@ type files struct {
 // file is the content of a file.
 type file struct {
 	data  []byte         // the data written so far; zeros follow up to size
-	size  int64          // the allocated size
-	disk  int64          // the durable size
+	size  int64          // the allocated size of the file
+	disk  int64          // the file size that would survive a power failure
 	dirty map[int][]byte // sectors written since the last sync, with their durable content
 	// unsynced holds sectors whose sync has failed, with their durable content. As on Linux, reads return the
 	// new data, but no later sync writes it.
@@ -215,7 +215,7 @@ func (fs *files) Delete(_, name string) error {
 		}
 		delete(fs.names, name)
 		fs.step()
-		fs.durable = maps.Clone(fs.names) // raft-wal syncs the directory
+		fs.durable = maps.Clone(fs.names) // raft-wal syncs the directory here, so all entries become durable
 		fs.step()
 		return nil
 	})

@@ -37,7 +37,7 @@ func (nopObserver) SnapshotStored(string, uint64, uint64) {}
 // The keys of the stable store that are reported to an observer.
 const (
 	keyTerm = "CurrentTerm"
-	keyVote = "PhononVote" // eight bytes of term, then the candidate
+	keyVote = "PhononVote" // value: eight bytes of term, then the candidate
 	// Raft stores a vote under two keys, which package raftshim combines into one. If they are written
 	// separately, their values between the two writes count as a vote.
 	keyVoteTerm = "LastVoteTerm"

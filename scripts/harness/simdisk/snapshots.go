@@ -131,7 +131,7 @@ func (s *sink) abandon() {
 // snapshotFiles is the directory of snapshots.
 type snapshotFiles struct {
 	dir    string
-	before string // a copy of the directory before the interrupted write; "" if that write was elsewhere
+	before string // path of a copy of the directory from before the interrupted write; "" if that write was elsewhere
 }
 
 func (f *snapshotFiles) begin() {
@@ -145,7 +145,7 @@ func (f *snapshotFiles) crash(rng *rand.Rand, when Tear) {
 		case when == Lost, when == Torn && rng.IntN(2) == 0:
 			must(os.RemoveAll(f.dir))
 			must(os.Rename(f.before, f.dir))
-		case when == Torn: // the write was removing older snapshots
+		case when == Torn: // the interrupted write was removing older snapshots
 			must(merge(f.dir, f.before, rng))
 			fallthrough
 		default:

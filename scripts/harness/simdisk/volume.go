@@ -23,7 +23,7 @@ type part interface {
 
 // medium holds the log and the votes of a store.
 type medium interface {
-	// crash is called before the store is closed, and closing it has no further effect.
+	// part's crash is called before the store is closed; closing the store then has no further effect.
 	part
 	path() string
 	// open opens the log store and the snapshot store.
@@ -40,7 +40,7 @@ type volume struct {
 	group     string
 	log       medium
 	snapshots *snapshotFiles
-	open      *handle  // nil if the volume is not open
+	open      *handle  // the volume's open handle; nil if it is not open
 	failed    []change // writes that failed inside the store, with unknown effect
 	// splitVote holds the values of raft's two keys for a vote.
 	splitVote struct {
@@ -58,7 +58,7 @@ func newVolume(d *Disk, name string) (*volume, error) {
 	case Bolt:
 		v.log, v.growProb = &boltFile{dir: dir}, 1
 	case WAL:
-		v.log = newSegments(dir) // preallocates, and reports ENOSPC itself
+		v.log = newSegments(dir) // raft-wal preallocates its segments and reports ENOSPC itself, so growProb stays 0
 	default:
 		return nil, fmt.Errorf("simdisk: unknown store kind %q", d.kind)
 	}
@@ -107,18 +107,18 @@ func (v *volume) crashAgain(rng *rand.Rand) {
 	v.log.begin()
 	s, err := v.log.open()
 	v.log.crash(rng, Torn)
-	if err == nil { // otherwise the next caller of Storage gets the error
+	if err == nil { // an error is ignored here; the next call of Disk.Storage returns it
 		s.Closer.Close()
 	}
 }
 
 // has reports whether change c is on the volume, which must be closed.
 func (v *volume) has(c change) bool {
-	v.log.fill(false) // a full disk makes no difference here
+	v.log.fill(false) // let the store open for this inspection even if the disk is full
 	defer func() { v.log.fill(v.disk.full) }()
 	s, err := v.log.open()
 	if err != nil {
-		return false // the next caller of Storage gets the error
+		return false // the error is ignored here; the next call of Disk.Storage returns it
 	}
 	defer s.Closer.Close()
 	return c.done(s)

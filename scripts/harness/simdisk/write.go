@@ -8,14 +8,14 @@ import (
 	"phonond/cluster/storage"
 )
 
-// change is one write.
+// change describes one write to a volume.
 type change struct {
-	on       part                        // the part of the volume that it changes
-	growProb float64                     // the probability that it needs more space from the file system
+	on       part                        // the part of the volume that the write changes
+	growProb float64                     // the probability that the write needs more space from the file system
 	do       func() error                //
 	half     func()                      // if not nil, called instead of do to leave a partial write
-	done     func(*storage.Storage) bool // reports whether it is in a reopened storage
-	notify   func(Observer)              // notifies the observer
+	done     func(*storage.Storage) bool // reports whether a reopened storage contains the write
+	notify   func(Observer)              // reports the write to the observer
 }
 
 // write executes a write, subject to the disk's current faults.

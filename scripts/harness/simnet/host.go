@@ -26,7 +26,7 @@ type Host struct {
 	name   string
 	region string
 
-	// Guarded by net.mu.
+	// The following fields are guarded by net.mu.
 	ip        netip.Addr
 	down      bool
 	listeners map[int]*listener
@@ -181,7 +181,7 @@ type listener struct {
 	port  int
 	queue chan *conn
 	done  chan struct{}
-	// gossip receives the packets for the port; nil if nothing does. Guarded by host.net.mu.
+	// gossip is the transport that receives the port's packets, or nil. Guarded by host.net.mu.
 	gossip *gossip
 }
 

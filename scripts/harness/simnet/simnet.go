@@ -22,8 +22,8 @@ type Network struct {
 	mu      sync.Mutex
 	hosts   map[string]*Host // by name; a crashed host stays in the map until it is started again
 	lastIP  netip.Addr
-	cut     map[link]bool          // by the names of two hosts
-	delays  map[link]time.Duration // by the names of hosts or regions
+	cut     map[link]bool          // the partitioned links, by the names of their two hosts
+	delays  map[link]time.Duration // one-way delays, by the names of two hosts or regions
 	noise   Noise
 	conns   map[*conn]struct{} // one end of each connection, until both ends are closed
 	changed chan struct{}      // closed and replaced when links or listeners change

@@ -21,8 +21,8 @@ type pair struct {
 	net    *Network
 	us, eu *Host
 	ln     net.Listener
-	dialer net.Conn // at us-1
-	server net.Conn // at eu-1
+	dialer net.Conn // the connection's end at host us-1
+	server net.Conn // the connection's end at host eu-1
 }
 
 func newPair(t *testing.T) *pair {
@@ -79,7 +79,7 @@ func TestLatencyDelaysDialAndData(t *testing.T) {
 		}
 		send(t, p.dialer, "ping")
 		receive(t, p.server, "ping", 50*ms)
-		p.net.Delay("eu-1", "us-1", time.Second) // only the replies between these two hosts
+		p.net.Delay("eu-1", "us-1", time.Second) // delay only the replies between these two hosts
 		send(t, p.server, "pong")
 		receive(t, p.dialer, "pong", time.Second)
 		send(t, p.dialer, "ping")
@@ -344,7 +344,7 @@ func TestGossipTransportDeliversPacketsUnlessPartitioned(t *testing.T) {
 	})
 }
 
-// Both ends get an error, and new streams can be opened.
+// After a reset, both ends of a stream get an error, and new streams can be opened.
 func TestResetBreaksStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
@@ -366,7 +366,7 @@ func TestResetBreaksStreams(t *testing.T) {
 	})
 }
 
-// Each write has a different delay, but none overtakes another.
+// With jitter, each write has a different delay, but none overtakes another.
 func TestJitterKeepsStreamsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)

@@ -28,7 +28,7 @@ const (
 	callTimeout    = 20 * time.Second
 	dialTimeout    = 5 * time.Second
 	redialPause    = 200 * time.Millisecond
-	maxWriterThink = 150 * time.Millisecond // as maxThink, for producers, stream clients, cache clients and single writers
+	maxWriterThink = 150 * time.Millisecond // the longest pause between operations of producers, stream clients, cache clients and single writers
 	maxThink       = 20 * time.Millisecond  // the longest pause of a client between two operations
 )
 
@@ -43,8 +43,8 @@ type clients struct {
 }
 
 func newClients(r *harness) *clients {
-	c := &clients{r: r, window: r.newWindow(0)} // window 0 never opens; it lists the actors
-	c.gate.Lock()                               // held until the first window opens
+	c := &clients{r: r, window: r.newWindow(0)} // window 0 is a placeholder that only supplies the list of actors
+	c.gate.Lock()                               // blocks all clients until the first round starts
 	return c
 }
 
@@ -70,7 +70,7 @@ type caller interface {
 func (c *clients) workers() (list []func(context.Context)) {
 	for i := range c.r.o.clients {
 		k := c.r.supervisors[i%len(c.r.supervisors)]
-		round := i / len(c.r.supervisors) // how often the loop has passed over all nodes
+		round := i / len(c.r.supervisors) // the number of clients already assigned to this node
 		connect := func() (caller, error) { return k.node.Dial() }
 		if (i+round)%2 == 0 {
 			protocol := 2 + round/2%2
@@ -194,7 +194,7 @@ func newRedisCaller(addr, password string, protocol int) (*redisCaller, error) {
 }
 
 func (c *redisCaller) Pipe(commands [][]string) (replies []resp.Value, err error) {
-	ctx := context.Background() // the client's own timeouts apply
+	ctx := context.Background() // no deadline is needed: go-redis applies its own timeouts
 	cmds := make([]*redis.RawCmd, len(commands))
 	for i, args := range commands {
 		words := make([]any, len(args))
@@ -237,7 +237,7 @@ func (r *harness) reachable(ctx context.Context, through []*supervisor, since ti
 		for _, k := range through {
 			for _, g := range r.groups {
 				if !r.stats.lastWrite(accessPath{k.node.ID, g}).After(since) {
-					return fmt.Errorf("no write to group %s through %s", g, k.node.ID)
+					return fmt.Errorf("no write to group %s has succeeded through node %s", g, k.node.ID)
 				}
 			}
 		}

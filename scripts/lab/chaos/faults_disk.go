@@ -34,7 +34,7 @@ var diskFaults = []*nemesis{
 		k := s.anyNode()
 		s.logf("syncs of %s fail", k.node.ID)
 		before := k.expectedExits()
-		// -short does not shorten this: strace must attach, and the node must sync something.
+		// The -short flag does not shorten this fault: strace must attach, and the node must fsync something.
 		d := 5*time.Second + time.Duration(s.rng.Int64N(int64(5*time.Second)))
 		err := s.trace(ctx, []*supervisor{k}, failing, "error=EIO", d)
 		if err == nil && s.alone && ctx.Err() == nil && k.expectedExits() == before {
@@ -179,7 +179,7 @@ func (s *injection) hangDisk(ctx context.Context) (err error) {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("the disk of %s hangs: %w", k.node.ID, err)
+			return fmt.Errorf("failover while the disk of node %s hangs: %w", k.node.ID, err)
 		}
 		s.logf("group %s has a new leader and accepts writes %v after its disk hung", group, took.Round(time.Millisecond))
 		s.stats.hang(took)
@@ -195,12 +195,12 @@ func (s *injection) otherLeader(ctx context.Context, hung *supervisor, group str
 	err := proctest.Until(ctx, func() error {
 		k := s.leaderOf(group)
 		if k == nil || k == hung {
-			return fmt.Errorf("group %s has no other leader", group)
+			return fmt.Errorf("group %s has not elected a new leader", group)
 		}
 		since := time.Now()
 		return proctest.Until(ctx, func() error {
 			if !s.stats.lastWrite(accessPath{k.node.ID, group}).After(since) {
-				return fmt.Errorf("no write through %s", k.node.ID)
+				return fmt.Errorf("no write has succeeded through node %s", k.node.ID)
 			}
 			return nil
 		})

@@ -37,7 +37,7 @@ var memberFaults = []*nemesis{
 			s.hold(ctx, 0, 20*time.Second)
 			change := s.randomPlacement()
 			s.logf("migrate keys: %s", strings.Join(change, " "))
-			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // fails if the keys are already there, or another migration is running
+			_, _ = s.operator(nil)(append([]string{"PHONON.PLACE"}, change...)...) // errors are expected: the keys may already be placed there, or another migration may be running
 		}
 		s.hold(ctx, 0, 20*time.Second)
 		return moved
@@ -111,7 +111,7 @@ func (s *injection) leaveCluster(ctx context.Context, k *supervisor) error {
 	if _, err := s.operator(k)("PHONON.NODE", "LEAVE", k.node.ID, "FORCE"); err != nil && s.alone && ctx.Err() == nil {
 		return err
 	}
-	// The command may have taken effect despite an error.
+	// Go on even after an error, because the LEAVE command may still have taken effect.
 	s.hold(ctx, 0, 40*time.Second)
 	staying, cancel := context.WithTimeout(context.WithoutCancel(ctx), recoverWithin) // the next round must start with all nodes
 	defer cancel()

@@ -102,10 +102,10 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 		_, err := (&backup.Job{Client: c}).Create(ctx, &file)
 		return err
 	}) != nil {
-		return errNoEffect // other faults interfered
+		return errNoEffect // other faults kept the writes or the backup from succeeding
 	}
 	s.logf("keys are deleted, and restored from a backup of %d KiB", file.Len()>>10)
-	certain := s.ask(damage...) == nil                                                   // otherwise the DEL may still execute at any later time
+	certain := s.ask(damage...) == nil                                                   // after an error, the DEL may still execute at any later time
 	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredWithin) // an unfinished restore would block clients forever
 	defer cancel()
 	return proctest.Until(restoring, func() error {

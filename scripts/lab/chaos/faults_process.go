@@ -53,7 +53,7 @@ func (s *injection) kill(ctx context.Context, list []*supervisor, dead func([]*s
 	for _, k := range list {
 		if err := k.awaitExit(ctx); err != nil {
 			if s.health.silentSince(k.node.ID, time.Now()) || ctx.Err() != nil {
-				return nil // another fault has the process stuck on its disk
+				return nil // the process cannot exit: another fault has frozen its disk
 			}
 			return err
 		}

@@ -111,7 +111,7 @@ func (s *injection) recoverElsewhere(ctx context.Context, lose func(in, out []*s
 	s.logs.poll()
 	s.safety.Reset()
 	s.splits.Add(1)
-	if !lost.IsZero() { // otherwise every group still had a quorum
+	if !lost.IsZero() { // lost is zero if no data group had to be recovered
 		w.recoveries = []history.Recovery{split}
 	}
 	return err
@@ -191,9 +191,9 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 // heldLocks are locks, one per group, that a client holds in the region that will be lost. After the recovery a
 // second client takes them over.
 type heldLocks struct {
-	session  string            // the first client's session
-	keys     map[string]string // by group
-	old, now map[string]string // the fencing tokens of both clients
+	session  string            // the session id of the client in the lost region
+	keys     map[string]string // the key of the lock in each group
+	old, now map[string]string // the fencing tokens of the first and of the second client, by key
 }
 
 // takeLocks acquires the locks for one round through a node.
@@ -245,7 +245,7 @@ func (h *heldLocks) takeOver(through *proctest.Node, recovered []string) error {
 			return err
 		}
 		if h.now[key] = tokenIn(v); h.now[key] == "" {
-			return fmt.Errorf("the lock %s has another holder: %v", key, v)
+			return fmt.Errorf("take over lock %s: not granted, reply %v", key, v)
 		}
 	}
 	return nil

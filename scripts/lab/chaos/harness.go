@@ -23,16 +23,16 @@ type harness struct {
 	dir   string
 	began time.Time
 
-	network  *netns.Network   // the network, nil on loopback
+	network  *netns.Network   // the network namespaces of the nodes; nil if they run on loopback
 	disks    map[string]*disk // the disk of each node; empty on loopback
-	password string           // the password of clients
+	password string           // the password with which clients authenticate
 
 	cluster     *proctest.Cluster
 	supervisors []*supervisor
 	groups      []string // the data groups, which are named after their regions
 
 	violations *suite.Violations
-	violated   context.Context // done after the first violation
+	violated   context.Context // cancelled at the first violation
 	health     *health
 	stats      *stats
 	logs       *logWatcher
@@ -95,7 +95,7 @@ func build(ctx context.Context, o options) (_ *harness, err error) {
 		return nil, err
 	}
 	r.health = newHealth(r.nodeIDs())
-	running, cancel := context.WithCancel(context.Background()) // cancelled by close
+	running, cancel := context.WithCancel(context.Background()) // cancelled by harness.close
 	r.cancel = cancel
 	for _, n := range r.cluster.Nodes() {
 		k := newSupervisor(n, r)
@@ -131,7 +131,7 @@ func (r *harness) makeCluster(ctx context.Context) (err error) {
 		return err
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
-	// The rule for "w1" makes the keys of rounds 1, 10-19 and so on everywhere keys.
+	// The rule for the prefix "w1" turns the keys of rounds 1, 10-19 and so on into everywhere keys.
 	rules := []string{suite.FreshPrefix + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)
@@ -214,7 +214,7 @@ func (r *harness) awaitReady(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range r.supervisors {
 			if !r.health.isHealthy(k.node.ID) {
-				return fmt.Errorf("%s is not ready", k.node.ID)
+				return fmt.Errorf("node %s is not ready", k.node.ID)
 			}
 		}
 		return nil
@@ -282,7 +282,7 @@ func (r *harness) stopAll() {
 	if r.cancel != nil {
 		r.cancel()
 		if r.clients != nil {
-			r.clients.gate.Unlock() // held between rounds
+			r.clients.gate.Unlock() // release the clients, which the gate blocks between rounds
 		}
 		r.running.Wait()
 	}

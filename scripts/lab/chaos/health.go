@@ -44,7 +44,7 @@ type health struct {
 	nodes   map[string]*condition
 	groups  map[string][]string // the voters of each group
 	dropped map[direction]int
-	served  map[accessPath]time.Time // the paths that must be available, and since when
+	served  map[accessPath]time.Time // the access paths that must currently be available, and since when
 	quiet   bool                     // set while availability is not measured
 }
 

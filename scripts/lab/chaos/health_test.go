@@ -20,7 +20,7 @@ func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(h *health)
-		want string // the paths that must be available
+		want string // the node and group pairs that must be available
 	}{
 		{"no faults", func(h *health) {}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
 		{"a voter of both groups is down", func(h *health) { h.setReady("e1", false) }, "e2east e2west w1east w1west w2east w2west "},
@@ -62,7 +62,7 @@ func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 func TestRequiredAvailabilityRestartsWhenNodeRecovers(t *testing.T) {
 	h := fourNodes()
 	first, _ := h.since(accessPath{"w2", "west"})
-	h.impair("e1", stopped) // w2 still reaches a quorum
+	h.impair("e1", stopped) // node w2 still reaches a quorum without e1
 	if now, required := h.since(accessPath{"w2", "west"}); !required || now != first {
 		t.Errorf("since() = %v, %v after another node stopped, want it unchanged", now, required)
 	}

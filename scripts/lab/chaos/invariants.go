@@ -55,7 +55,7 @@ type logWatcher struct {
 // tail is the read position in one log.
 type tail struct {
 	at   int64
-	rest []byte // an incomplete line at the end
+	rest []byte // the incomplete last line read so far
 }
 
 // bugMarkers are texts that must not appear in any log. Every stack trace contains "goroutine ".
@@ -135,19 +135,19 @@ func (l *logWatcher) line(node string, line []byte) {
 
 // The resource limits of a node.
 const (
-	maxRSS       = 768 << 20 // in bytes, at any time; ten times what a node of this size needs
-	spareFiles   = 24        // descriptors allowed above the first idle check; connections may still be closing
-	spareDisk    = 256 << 20 // bytes allowed above the first idle check; twice the most observed (a few thousand log entries, two snapshots, the reserve)
+	maxRSS       = 768 << 20 // limit on resident memory in bytes, at any time; ten times what a node of this size needs
+	spareFiles   = 24        // file descriptors allowed above the count at the first idle check; connections may still be closing
+	spareDisk    = 256 << 20 // disk bytes allowed above the usage at the first idle check; twice the most observed (a few thousand log entries, two snapshots, the reserve)
 	pooled       = 2         // idle connections that raft keeps to each replica
-	maxSnapshots = 2         // per group
+	maxSnapshots = 2         // snapshots allowed per group
 	idleTimeout  = 20 * time.Second
 )
 
 // footprint is the resource usage of a process.
 type footprint struct {
-	rss   int64 // memory in bytes
+	rss   int64 // resident memory in bytes
 	files int   // open file descriptors
-	disk  int64 // the size of its data directory, in bytes
+	disk  int64 // the size of the node's data directory, in bytes
 }
 
 // grown returns an error if p exceeds first by more than files descriptors or spareDisk bytes.
@@ -217,7 +217,7 @@ func leftovers(dir string) error {
 		case err != nil:
 			return err
 		case strings.HasSuffix(path, ".tmp"), strings.HasSuffix(path, ".new"):
-			return fmt.Errorf("the file %s should have been removed", path)
+			return fmt.Errorf("leftover temporary file %s", path)
 		case e.IsDir() && filepath.Base(filepath.Dir(path)) == "snapshots":
 			snapshots[filepath.Dir(path)]++
 		}

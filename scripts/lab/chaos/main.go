@@ -39,7 +39,7 @@ type options struct {
 	clients   int
 	distance  time.Duration // the round-trip time between regions
 	dir       string
-	short     bool // faults last seconds instead of up to a minute
+	short     bool // if true, faults last seconds instead of up to a minute
 	loopback  bool
 	race      bool
 	keep      bool
@@ -109,7 +109,7 @@ func parse(args []string) (o options, err error) {
 		o.duration = shortDuration
 	}
 	if !given["seed"] {
-		o.seed = rand.Uint64() >> 32 // short enough to type
+		o.seed = rand.Uint64() >> 32 // keep the seed short enough to type
 	}
 	if *nemeses != "" {
 		o.nemeses = strings.Split(*nemeses, ",")

@@ -23,7 +23,7 @@ type probe struct {
 	maybe int64 // increments with an unknown outcome
 	split int64 // the value of [harness.splits] before the last increment
 
-	from time.Time // the last write, or the time since which the path must be available
+	from time.Time // start of the current pause: the last successful write, or when the path had to become available
 }
 
 // probes returns a probe for each node and group.

@@ -15,7 +15,7 @@ import (
 // The durations of the phases of a round.
 const (
 	warmUp        = 3 * time.Second // the fault-free start of a round
-	shortWarmUp   = time.Second     // the same with -short
+	shortWarmUp   = time.Second     // the fault-free start of a round with -short
 	recoverWithin = 60 * time.Second
 	// coolDown is the fault-free end of a round. It exceeds maxLockTTL plus expiryGrace, so a lock that the
 	// final reads find held has expired late.
@@ -134,7 +134,7 @@ func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 	c.gate.Lock() // waits for the operations in flight
 	r.health.setQuiet(true)
 	if ctx.Err() != nil {
-		return c.window // with the history so far
+		return c.window // interrupted: return the history recorded so far
 	}
 	r.checkIdle(ctx)
 	if err := c.window.finish(r); err != nil && ctx.Err() == nil {

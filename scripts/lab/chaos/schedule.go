@@ -16,13 +16,13 @@ type need int
 
 const (
 	nothing     need = iota
-	spareNode        // a quorum without one node
-	otherRegion      // two regions
-	tracing          // permission to trace processes of the same user
-	privileges       // namespaces and mounts, which require root on Linux
-	twoNodes         // privileges and two nodes
-	threeNodes       // privileges and a quorum without one node
-	twoRegions       // privileges and two regions
+	spareNode        // requires a quorum that survives the loss of one node
+	otherRegion      // requires at least two regions
+	tracing          // requires permission to trace processes of the same user
+	privileges       // requires network namespaces and mounts, and hence root on Linux
+	twoNodes         // requires root and at least two nodes
+	threeNodes       // requires root and a quorum that survives the loss of one node
+	twoRegions       // requires root and at least two regions
 )
 
 // nemesis is a fault kind.
@@ -40,7 +40,7 @@ type nemesis struct {
 type injection struct {
 	*harness
 	rng   *rand.Rand
-	alone bool // no other fault runs concurrently
+	alone bool // true if no other fault runs concurrently
 }
 
 // nemeses returns all fault kinds.
@@ -105,7 +105,7 @@ func describeNemeses() string {
 	return b.String()
 }
 
-// After every aloneInRow single faults comes a combination of leastMixed to mostMixed faults.
+// After every aloneInRow single faults, the schedule combines between leastMixed and mostMixed faults.
 const (
 	aloneInRow = 2
 	leastMixed = 2
@@ -117,8 +117,8 @@ const (
 type schedule struct {
 	rng        *rand.Rand
 	list       []*nemesis
-	mixed      []*nemesis // the kinds that can be combined
-	alone, mix []*nemesis // the kinds not yet used, for single faults and for combinations
+	mixed      []*nemesis // the fault kinds that can be combined with others
+	alone, mix []*nemesis // the fault kinds not yet drawn, for single faults and for combinations
 	round      int
 }
 

@@ -71,7 +71,7 @@ func TestChooseSelectsFaultsThatTopologySupports(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		o    options
-		want int // 0 for an error
+		want int // the expected number of fault kinds; 0 if an error is expected
 	}{
 		{"all", options{topology: four}, all},
 		{"one region", options{topology: three}, all - 4},

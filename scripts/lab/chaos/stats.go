@@ -18,8 +18,8 @@ type stats struct {
 	fault            string // the current fault, to which pauses are attributed
 	ops              int
 	outcomes         map[string]int // the key-value clients' operations by outcome
-	broken           int            // broken connections
-	answer           time.Duration  // the slowest reply of a node that was not allowed to be silent
+	broken           int            // number of broken client connections
+	answer           time.Duration  // the highest latency of a node that was required to reply
 	paths            map[accessPath]*availability
 	faults           map[string]*faultStats
 	exits            map[string]int // expected process exits by reason
@@ -27,27 +27,27 @@ type stats struct {
 	regionRecoveries []time.Duration
 	peak             map[string]footprint
 	baseline         map[string]footprint // each node's resource usage at the first idle check
-	latest           map[string]footprint // the same at the last idle check
+	latest           map[string]footprint // each node's resource usage at the last idle check
 	idleChecks       int
-	windows          int // checked histories
+	windows          int // number of histories checked, one per round
 	totals           suite.Totals
 	// localReads is a lower bound on the local reads in each region: a restart resets a node's counter.
 	localReads   map[string]int64
-	lastCounters map[string]int64 // the last sample of the nodes' counters
+	lastCounters map[string]int64 // the last sample of each node's counter of local reads
 }
 
 // availability holds the availability statistics of one path.
 type availability struct {
 	last    time.Time // the time of the last write
 	seconds int       // the seconds in which the path had to be available
-	served  int       // those seconds in which a write succeeded
+	served  int       // the required seconds in which a write succeeded
 }
 
 // faultStats holds the statistics of one fault kind, or of combinations.
 type faultStats struct {
 	count      int
 	pause      time.Duration // the longest write pause on a path that had to be available
-	at         accessPath    // that path
+	at         accessPath    // the path on which the longest pause occurred
 	recovery   time.Duration // the longest time from the end of the fault until writes succeeded through all nodes
 	recoveries []time.Duration
 }
@@ -148,7 +148,7 @@ func (m *stats) pause(s accessPath, d time.Duration) {
 	}
 }
 
-// wrote records a write.
+// wrote records an acknowledged write on a path.
 func (m *stats) wrote(s accessPath) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -18,7 +18,7 @@ func TestAvailabilityCountsSecondsWithAcknowledgedWrite(t *testing.T) {
 	for i, step := range []struct {
 		last            time.Duration // the age of the first path's last write at the end of the second
 		since           func(accessPath) (time.Time, bool)
-		served, seconds int // the sums over both paths after this second
+		served, seconds int // the expected totals over both paths after this second
 	}{
 		{100 * time.Millisecond, long, 1, 2},
 		{1100 * time.Millisecond, long, 1, 4}, // the write was in the previous second

@@ -47,7 +47,7 @@ type supervisor struct {
 	logged    int64 // the size of the log when the process started
 	exits     int   // the number of exits for an expected reason
 	running   bool
-	wake      chan struct{} // closed and replaced when one of these fields changes
+	wake      chan struct{} // closed and replaced whenever the supervisor's state changes
 }
 
 func newSupervisor(n *proctest.Node, r *harness) *supervisor {
@@ -182,7 +182,7 @@ func (k *supervisor) stopWith(sig syscall.Signal, away int) {
 	defer k.mu.Unlock()
 	k.downCount += away
 	if k.running && k.noteSignal(sig) {
-		k.node.Signal(sig) // if the process has already exited, run will notice
+		k.node.Signal(sig) // errors are ignored: if the process has already exited, supervisor.run notices
 	}
 }
 

@@ -20,10 +20,10 @@ type window struct {
 	start      time.Time
 	leave      chan struct{}      // closed when blocked clients must disconnect
 	healed     time.Duration      // when the faults ended, relative to start; 0 until then
-	recoveries []history.Recovery // at most one
+	recoveries []history.Recovery // the forced recoveries of this round: at most one
 
 	mu        sync.Mutex
-	linksDown []string // see [history.CheckOptions]
+	linksDown []string // nodes whose link to clients was down; see [history.CheckOptions]
 }
 
 // linkDown records that clients cannot reach node.

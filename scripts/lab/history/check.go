@@ -56,9 +56,9 @@ const (
 
 // Violation is a part of the history that a correct cluster cannot produce.
 type Violation struct {
-	Key  string // the key or keys involved
-	Why  string // the reason, in one line
-	Text string // the operations that show it
+	Key  string // the key or keys on which the violation occurred
+	Why  string // the reason for the violation, in one line
+	Text string // a listing of the operations that show the violation
 }
 
 func (v *Violation) String() string { return fmt.Sprintf("%s: %s\n%s", v.Key, v.Why, v.Text) }
@@ -70,13 +70,13 @@ type Count struct{ Answered, Unknown, Rejected int }
 type Report struct {
 	Ops, Keys            int
 	Unknowns, Rejections int
-	Kinds                map[string]Count // by command, lower case
+	Kinds                map[string]Count // operation counts by lower-case command name
 	Longest              time.Duration    // the duration of the slowest operation
-	Steps                int              // the steps of all searches
-	MostSteps            int              // the steps of the longest search
-	Elements             int              // elements pushed into queues
-	LostToDisconnect     int              // elements that were delivered to clients that had disconnected
-	Events               int              // events acknowledged by REF.MERGE
+	Steps                int              // total steps of all linearizability searches
+	MostSteps            int              // steps of the longest linearizability search
+	Elements             int              // number of elements pushed into queues
+	LostToDisconnect     int              // number of queue elements that were delivered to disconnected clients
+	Events               int              // number of events acknowledged by REF.MERGE
 	Searches             Searches
 	Violations           []Violation
 }

@@ -21,13 +21,13 @@ import (
 // A reply that a [Recovery] has withdrawn may come from a lost state. It does not bind the cluster, but the
 // client has acted on it: it may have executed a payload, or resent an event under a new owner.
 type mergeChecker struct {
-	merges      map[string][]*Op // by event
-	events      []string         // the keys of merges, in call order
-	acquires    map[string][]*Op // by owner
+	merges      map[string][]*Op // the REF.MERGE operations of each event
+	events      []string         // all merged events, in call order
+	acquires    map[string][]*Op // the REF.ACQUIRE operations of each owner
 	generations map[int64]payloadRead
 	open        []payloadRead   // payloads read before their generation ended
 	seen        map[string]bool // the events in any payload, including withdrawn replies
-	final       *Op             // the last GET that was followed by a read of the completions
+	final       *Op             // the last GET of the payload that was followed by a read of the completions
 	violation   *Violation
 }
 
@@ -82,7 +82,7 @@ func (c *checker) checkMerges(p *partition) partitionResult {
 	return partitionResult{violation: m.violation}
 }
 
-// fail records the first violation.
+// fail records a violation, unless one has already been recorded.
 func (m *mergeChecker) fail(why string, ops ...*Op) {
 	if m.violation != nil {
 		return
@@ -170,7 +170,7 @@ func (m *mergeChecker) ended(generation int64, p payloadRead) {
 }
 
 func (m *mergeChecker) countEvents() {
-	stored := map[string]*Op{} // by event, the operation that showed it in an ended generation
+	stored := map[string]*Op{} // for each event, the operation that showed it in the payload of an ended generation
 	for _, generation := range slices.Sorted(maps.Keys(m.generations)) {
 		p := m.generations[generation]
 		m.checkPayload(p)
@@ -217,7 +217,7 @@ func (m *mergeChecker) doubled(event string, ops ...*Op) {
 	merges := m.merges[event]
 	for i, op := range merges {
 		if mergeStatus(op.OriginalReply) == "noref" && i+1 < len(merges) && merges[i+1].Args[2] != op.Args[2] {
-			return // a reply from a lost state made the client switch to a new owner
+			return // the client resent the event under a new owner, after a reply from a state that a recovery lost
 		}
 	}
 	m.failEvent(event, "was merged twice", ops...)

@@ -31,14 +31,14 @@ type queueChecker struct {
 // element is what the history shows about one element.
 type element struct {
 	name  string
-	key   string // the key it was pushed to
-	push  *Op    // nil if no operation pushed it
-	taken []*Op  // the operations whose replies delivered it
+	key   string // the key to which the element was pushed
+	push  *Op    // the operation that pushed the element, or nil if there was none
+	taken []*Op  // the operations whose replies delivered the element
 	left  []string
-	moved bool // it is in the destination list of BLMOVE and BRPOPLPUSH
-	// presentBy is the time by which it was certainly in its key, or Never if unknown.
+	moved bool // true if BLMOVE or BRPOPLPUSH moved the element to the destination list
+	// presentBy is the time by which the element was certainly in its key, or Never if unknown.
 	presentBy time.Duration
-	id        entryID // for a stream entry
+	id        entryID // the entry id, if the element is a stream entry
 }
 
 // item is an element with the key to which it was pushed, or from which it was taken.
@@ -285,7 +285,7 @@ func (j *queueChecker) checkOnce(e *element) {
 // checkMissing checks that each missing element can have been taken by an operation with an unknown outcome,
 // and that some operation moved each moved element.
 func (j *queueChecker) checkMissing() {
-	done := map[*Op]bool{} // pushes of which an element was seen, so that they executed in full
+	done := map[*Op]bool{} // pushes known to have executed in full, because one of their elements was seen
 	for _, e := range j.elements {
 		if e.push != nil && (len(e.taken) > 0 || e.left != nil) {
 			done[e.push] = true
@@ -331,7 +331,7 @@ func (j *queueChecker) checkMissing() {
 	}
 }
 
-// maxSuspects is the maximum number of suspects listed for an element.
+// maxSuspects limits how many operations are listed as possible takers of a missing element.
 const maxSuspects = 12
 
 // listSuspects lists the operations that were blocked on the key of a missing element after its push, and
@@ -357,8 +357,8 @@ func (j *queueChecker) mayHaveTaken(op *Op, e *element) bool {
 
 // matching is a bipartite matching of missing elements to the operations that may have taken them.
 type matching struct {
-	may [][]int // for each element, the takers that may have it
-	by  []int   // for each taker, the index of its element plus 1; 0 for none
+	may [][]int // for each missing element, the indexes of the operations that may have taken it
+	by  []int   // for each operation, 1 plus the index of the element matched to it; 0 if unmatched
 }
 
 // place finds a taker for element i by an augmenting path, and reports whether there is one.

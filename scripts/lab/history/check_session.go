@@ -18,7 +18,7 @@ import (
 // been released.
 type sessionBounds struct {
 	from, until time.Duration
-	ops         []*Op // the operations on the session itself
+	ops         []*Op // the SESSION commands on this session
 }
 
 // closedBy reports whether the client may have closed the session by time t.
@@ -55,7 +55,7 @@ func (c *checker) checkSessions(ops []Op) map[string]sessionBounds {
 		name, _, _ := strings.Cut(op.Args[1], "@")
 		opens := strings.EqualFold(op.Args[0], "SESSION.OPEN")
 		if opens && len(op.Args) == 4 {
-			name = op.Args[3] // SESSION.OPEN ttl ID name
+			name = op.Args[3] // the command has the form SESSION.OPEN ttl ID name
 		}
 		s := byName[name]
 		if s == nil {
@@ -77,7 +77,7 @@ func (c *checker) checkSessions(ops []Op) map[string]sessionBounds {
 		if s.id != "" {
 			known[s.id] = c.checkSession(s)
 		} else if s.maybeLostID != "" {
-			known[s.maybeLostID] = sessionBounds{until: Never, ops: s.ops} // unbounded, but its client may close it
+			known[s.maybeLostID] = sessionBounds{until: Never, ops: s.ops} // a possibly lost session may end at any time, but its SESSION.CLOSE still counts
 		}
 	}
 	return known

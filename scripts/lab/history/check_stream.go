@@ -20,7 +20,7 @@ type streamChecker struct {
 	queueChecker
 	ops    []*Op
 	ids    map[entryID]*element
-	sorted []*element // by value, so that reports are deterministic
+	sorted []*element // the stream's entries sorted by value, so that reports are deterministic
 }
 
 // isStream reports whether args is a stream command.

@@ -14,9 +14,9 @@ import (
 type consumerGroupChecker struct {
 	*streamChecker
 	pending map[*element][]pendingReply
-	acks    map[*element][]*Op // the XACKs that were not rejected
+	acks    map[*element][]*Op // for each entry, the XACKs that name it and were not rejected
 	unknown []*Op              // operations with an unknown outcome that may have assigned entries to their consumer
-	created time.Duration      // the time by which the group certainly existed
+	created time.Duration      // the time by which the consumer group certainly existed
 }
 
 // pendingReply is a reply that shows an entry as pending for a consumer.
@@ -93,7 +93,7 @@ func (j *consumerGroupChecker) checkAckedOnce(e *element) {
 	var by *Op
 	for _, op := range j.acks[e] {
 		if op.Outcome != Answered || int(op.Reply.Int) < len(op.Args[3:]) {
-			continue // this entry may not have been among those acknowledged
+			continue // the XACK may not have acknowledged this particular entry
 		}
 		if by != nil {
 			j.wrong(e, "acknowledged twice:\n    %s\n    %s", by, op)
@@ -108,9 +108,9 @@ func (j *consumerGroupChecker) checkAckedOnce(e *element) {
 	}
 }
 
-// mayHave reports whether e can be pending for the consumer that the reply shown names.
+// mayHave reports whether entry e can be pending for the consumer named in the given reply.
 func (j *consumerGroupChecker) mayHave(e *element, shown pendingReply) bool {
-	var last time.Duration // the earliest time at which another consumer last got e
+	var last time.Duration // lower bound on when e was last assigned to a different consumer
 	for _, h := range j.pending[e] {
 		if assigns(h.Args) && h.consumer != shown.consumer && h.Return < shown.Call {
 			last = max(last, h.Call)

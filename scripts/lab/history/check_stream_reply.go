@@ -41,7 +41,7 @@ func entriesIn(op *Op) (list []shownEntry) {
 	case "xadd":
 		return []shownEntry{{parseID(v.Str), op.Args[len(op.Args)-1]}}
 	case "xread", "xreadgroup":
-		if len(v.Elems) == 1 { // RESP2 has a pair for each stream
+		if len(v.Elems) == 1 { // in RESP2, the reply has a [key, entries] pair for each stream
 			v = v.Elems[0]
 		}
 		v = v.Elems[1]

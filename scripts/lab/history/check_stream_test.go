@@ -171,7 +171,7 @@ var streamHistories = []example{
 		2 15-20 XPENDING s g - + 20 = NOGROUP no`},
 }
 
-// given starts a history in which consumer c has received the first of two entries.
+// given is the start of a history in which consumer c has received the first of two entries.
 const given = `
 		1 0-10 XADD s * v a = 1-1
 		1 11-12 XADD s * v b = 1-2
@@ -193,9 +193,9 @@ func TestCheckStreamHistories(t *testing.T) {
 func TestStreamCheckerAllowsEntriesLostInRecovery(t *testing.T) {
 	r := &Recovery{LossFrom: 15 * time.Millisecond, Partitioned: 100 * time.Millisecond}
 	for text, good := range map[string]bool{
-		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // b is lost
+		"3 2000-2001 XRANGE s - + = 1-1:a":                                   true, // the recovery lost entry b
 		"3 2000-2001 XRANGE s - + = 1-2:b":                                   false,
-		"2 2000-2001 XREADGROUP GROUP g d COUNT 9 STREAMS s > = 1-1:a":       true, // the group has lost its position
+		"2 2000-2001 XREADGROUP GROUP g d COUNT 9 STREAMS s > = 1-1:a":       true, // the recovery lost the consumer group's position
 		"2 2000-2001 XREADGROUP GROUP g d COUNT 9 STREAMS s > = 1-1:a 1-1:a": false,
 	} {
 		ops := parseStreamOps(t, `

@@ -87,7 +87,7 @@ func (c *checker) printOrder(b *strings.Builder, j *searcher, order []int) {
 		last = append([]string{fmt.Sprintf("  (%d more)", n)}, last[n:]...)
 	}
 	fmt.Fprintf(b, "The longest partial linearization has %d operations and ends with\n%s\nresulting state: %s\n", len(order), strings.Join(last, "\n"), shorten(j.model.describe(state)))
-	limit := Never // an operation sent after this time cannot be next
+	limit := Never // an operation sent after this time cannot come next in the linearization
 	for i, op := range j.ops {
 		if !placed[i] && op.Outcome == Answered {
 			limit = min(limit, op.Return)

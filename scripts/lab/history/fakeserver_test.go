@@ -90,7 +90,7 @@ func (s *server) apply(r fsm.Request) []fsm.Outcome {
 	return s.append(fsm.Entry{Epoch: 1, Term: 1, Stamp: clock, Wall: clock, Requests: []fsm.Request{r}})
 }
 
-// run executes a command.
+// run executes a command on the fake server's state machine.
 func (s *server) run(args []string) resp.Value {
 	seq, call := uint64(len(s.log)+1), callOf(args)
 	if c := s.table.Lookup(call.Args); c != nil && c.Rewrite != nil {
@@ -319,7 +319,7 @@ func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) 
 		}
 		running.Wait()
 		s.late.Wait()
-		time.Sleep(20 * time.Second) // until the locks have expired
+		time.Sleep(20 * time.Second) // wait until all locks have expired
 		for _, args := range FinalReads(r.Ops()) {
 			r.Do(clients, "n", args, func(args ...string) (resp.Value, error) { return s.locked(args), nil })
 		}
@@ -356,7 +356,7 @@ func TestLinearizabilityCheckerAcceptsCorrectServer(t *testing.T) {
 	}
 }
 
-// Each defect is detected within a few seeds.
+// The checker must detect each defect of the fake server within a few seeds.
 func TestLinearizabilityCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{
 		losesWrite, appliesTwice, readsStale, liesRefused, liesUnknown, tearsMSET, expiresEarly, crossesReply, swapsPipeline,

@@ -45,11 +45,11 @@ const Never = time.Duration(math.MaxInt64)
 type Op struct {
 	Client int
 	Node   string   // the node that the client was connected to
-	Args   []string // the command
+	Args   []string // the command's name and arguments
 	// Call is when the client sent the operation, Return when it got the reply or gave up. Both are measured
 	// from the start of the run, on one monotonic clock for all clients.
 	Call, Return time.Duration
-	Reply        resp.Value // set if there was a reply, which may be an error
+	Reply        resp.Value // the server's reply, possibly an error reply; zero if there was none
 	Outcome      Outcome
 	Err          string // the connection error, or "" if there was a reply
 	// Malformed is true if the data received was not a valid reply.

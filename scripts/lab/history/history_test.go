@@ -30,7 +30,7 @@ func TestClassifyMapsRepliesAndErrorsToOutcomes(t *testing.T) {
 		{resp.Null, nil, Answered},
 		{resp.ErrWrongType, nil, Answered},
 		{resp.ErrNotInteger, nil, Answered},
-		{resp.ErrInternal, nil, Answered}, // a server bug, which no model accepts
+		{resp.ErrInternal, nil, Answered}, // an internal error counts as answered: it is a server bug, and no model accepts it
 		{resp.Err("MOVED 1 127.0.0.1:1"), nil, Answered},
 		{resp.Value{}, nil, Unknown},
 		{resp.Err("TIMEOUT outcome unknown: group eu did not answer"), nil, Unknown},

@@ -32,10 +32,10 @@ type lockModel struct {
 	// healed is the time after which the group has a leader and no faults, or 0 if unknown. A lock must expire
 	// within its TTL plus grace, counted from its grant or from healed, whichever is later.
 	healed, grace time.Duration
-	// After stable, a disconnected client must lose its grants within wakeWithin.
+	// From time stable on, a disconnected client must lose its grants within wakeWithin.
 	stable, wakeWithin time.Duration
-	subSessionDelay    time.Duration   // see [CheckOptions]
-	recovered          []time.Duration // see [CheckOptions]
+	subSessionDelay    time.Duration   // extra time allowed for opening a sub-session; see [CheckOptions]
+	recovered          []time.Duration // when groups were recovered after losing their quorum; see [CheckOptions]
 	sessions           map[string]sessionBounds
 	calls              map[*Op][]lockCall
 	// seen is the last time at which a reply confirmed each token as valid.

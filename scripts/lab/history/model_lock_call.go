@@ -13,25 +13,25 @@ import (
 type lockAction byte
 
 const (
-	setNX        lockAction = iota // SET NX
+	setNX        lockAction = iota // acquires a lock with SET NX
 	release                        // redis-py's release script
 	extend                         // redis-py's extend script: adds to the remaining TTL
 	replace                        // redis-py's extend or reacquire script: replaces the TTL
-	getOwner                       // GET
-	getTTL                         // PTTL
+	getOwner                       // reads the lock's owner with GET
+	getTTL                         // reads the lock's remaining TTL with PTTL
 	acquire                        // LOCK.ACQUIRE and SEM.ACQUIRE
-	renew                          // LOCK.RENEW; this and the next two name a token
-	releaseToken                   // LOCK.RELEASE
-	checkToken                     // LOCK.CHECK
+	renew                          // LOCK.RENEW, which identifies the grant by its fencing token
+	releaseToken                   // LOCK.RELEASE, which identifies the grant by its fencing token
+	checkToken                     // LOCK.CHECK, which identifies the grant by its fencing token
 )
 
 // lockCall is a parsed operation on a lock or a semaphore.
 type lockCall struct {
 	action lockAction
 	key    string
-	owner  string        // for SET NX, the random value
+	owner  string        // the owner's name; for SET NX, the random value that is stored
 	token  uint64        // the fencing token in a LOCK or SEM command, or 0
-	ttl    time.Duration // Never if the grant lasts as long as the session
+	ttl    time.Duration // the requested TTL; Never if the grant lasts as long as the session
 	acquireOptions
 }
 
@@ -40,8 +40,8 @@ type acquireOptions struct {
 	session           string
 	shared, reentrant bool
 	waits             bool
-	wait              time.Duration // 0 for no limit
-	permits, limit    int64         // 0 for a lock
+	wait              time.Duration // the timeout of the WAIT option; 0 for no limit
+	permits, limit    int64         // the permits requested and the semaphore's limit; both 0 for a lock
 }
 
 // The scripts of redis-py's lock, by SHA1.

@@ -10,9 +10,9 @@ import (
 
 // lockState is a state of [lockModel].
 type lockState struct {
-	holders []lockHolder  // in grant order; the slice is immutable
-	token   uint64        // the largest token in any reply
-	clock   time.Duration // the earliest possible time of the last change
+	holders []lockHolder  // the current holders in grant order; the slice is immutable
+	token   uint64        // the largest fencing token seen in any reply
+	clock   time.Duration // the earliest possible time of the last state change
 	at      time.Duration // the earliest possible time of the last operation
 	freed   []freed       // keys that became free after the faults ended
 }
@@ -66,7 +66,7 @@ func (h *lockHolder) mayHave(token uint64) bool {
 	return h.token == token || !h.known && h.token < token
 }
 
-// knows reports whether c certainly refers to h.
+// knows reports whether call c certainly refers to holder h: c names no token, or h's token is known.
 func (h *lockHolder) knows(c *lockCall) bool { return c.token == 0 || h.known }
 
 // leaves reports whether a release can leave a hold count of n.
@@ -212,7 +212,7 @@ func (s *lockState) freeBy(key string) (by time.Duration) {
 	return by
 }
 
-// with returns s with holder i replaced by h.
+// with returns a copy of the state in which holder i is replaced by h.
 func (s lockState) with(i int, h lockHolder) lockState {
 	s.holders = slices.Clone(s.holders)
 	s.holders[i] = h

@@ -61,7 +61,7 @@ func (l *lockModel) extended(s lockState, own int, c *lockCall, op *Op, back tim
 	return s.with(own, h)
 }
 
-// taken returns the number of permits that others certainly still held at time by.
+// taken returns the number of semaphore permits that other clients certainly still held at time by.
 func (l *lockModel) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]

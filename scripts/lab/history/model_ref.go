@@ -22,7 +22,7 @@ import (
 // Replies mostly reveal the number of references, not their owners. A state is therefore a set of possible
 // views, which differ in the sessions that have ended.
 type refModel struct {
-	*lockModel // for the session bounds and the waiting operations
+	*lockModel // supplies the session bounds and the waiting operations
 	asked      map[*Op]refCall
 	// work is the cost of the steps since it was last reset, in view comparisons. A state may have thousands of
 	// views if many sessions may have ended.
@@ -38,7 +38,7 @@ const minDeferredTTL = 590 * time.Second
 
 // refCall is a parsed REF command.
 type refCall struct {
-	name             string // without "ref.", in lower case
+	name             string // the command name in lower case, without the prefix "ref."
 	process, session string
 	token            int64
 	modified         bool
@@ -85,7 +85,7 @@ func (r *refModel) equal(a, b any) bool {
 
 func (r *refModel) step(state any, op *Op) (fits bool, next any) {
 	c, ok := r.asked[op]
-	if !ok { // a copy of an operation, made by checker.until
+	if !ok { // op is not cached because it is a copy made by checker.until
 		c, _ = parseRef(op.Args)
 		r.asked[op] = c
 	}
@@ -115,7 +115,7 @@ func (r *refModel) step(state any, op *Op) (fits bool, next any) {
 	return true, views
 }
 
-// ends returns the views that v can have become by time by, given that sessions may or must have ended.
+// ends returns the views that v can have become by the given time, as sessions may or must have ended.
 func (r *refModel) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
 	// The loop ends sessions in one order only, but any of them may have held the last reference.
@@ -145,7 +145,7 @@ func (r *refModel) ends(v refView, by time.Duration) []refView {
 		}
 	}
 	for _, v := range views {
-		if v.executor.undelivered { // its client may have disconnected, so that the node released the completion
+		if v.executor.undelivered { // the executor may have disconnected, in which case its node released the completion
 			v.executor = executor{}
 			views = append(views, v)
 		}
@@ -194,7 +194,7 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		untold := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client knew the token from a withdrawn reply; see [Recovery]
+		untold := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply that a [Recovery] has withdrawn
 		if !untold && v.executor.token != (serial{true, c.token}) {
 			t.int(0)
 			return

@@ -10,14 +10,14 @@ import (
 
 // refView is one state of a resource that is consistent with the replies so far.
 type refView struct {
-	at         time.Duration // as in [lockState]
+	at         time.Duration // the earliest possible time of the last operation
 	processes  []process
 	generation generation   // the current generation
 	left       []generation // generations whose completion is due, oldest first
-	deferred   bool         // the last of these completions is deferred
-	executor   executor     // executes the first of these completions
+	deferred   bool         // true if the newest due completion is deferred; see [refModel]
+	executor   executor     // the process that executes the oldest due completion
 	ended      []string     // the sessions that have ended
-	top        int64        // the largest generation number or token in any reply
+	top        int64        // the largest generation number or fencing token seen in any reply
 }
 
 type process struct{ name, session string }
@@ -38,7 +38,7 @@ func (g *generation) endedWith(process string) bool { return g.last == process |
 type executor struct {
 	process
 	token       serial
-	undelivered bool // as in [lockHolder]
+	undelivered bool // true while the client may have disconnected before it got the completion
 }
 
 // serial is a generation number or a token. If a reply has shown it, known is true and n is its value;
@@ -187,7 +187,7 @@ func (v *refView) elect(c *refCall, t *replyMatcher) {
 type replyMatcher struct {
 	op         *Op
 	known      bool
-	hadWaiters bool // other operations may have been waiting
+	hadWaiters bool // true if other operations may have been waiting for the completion
 	wrong      bool
 }
 

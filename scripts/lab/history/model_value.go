@@ -17,7 +17,7 @@ type valueModel struct {
 	m     *fsm.Machine
 	seq   uint64
 	keys  [][]byte // the keys of the partition, sorted
-	at    string   // the machine's current state
+	at    string   // the encoded state that the state machine currently holds
 	done  map[transition]result
 }
 
@@ -33,7 +33,7 @@ type result struct {
 	next  string
 }
 
-// The machine's proposer id and cluster clock. The clock stands still, because nothing here expires.
+// The proposer id and cluster clock of the model's state machine. The clock is fixed: no key expires.
 const (
 	modelProposer = 1
 	modelClock    = 1000
@@ -161,7 +161,7 @@ func (v *valueModel) restore(state string) {
 	}
 	calls, _, err := fsm.DecodeCalls([]byte(state))
 	if err != nil {
-		panic(err) // only the state method produces this encoding
+		panic(err) // cannot happen: the encoding comes from the state method
 	}
 	v.run(append([]command.Call{{Args: slices.Concat([][]byte{[]byte("DEL")}, v.keys)}}, calls...)...)
 	v.at = state
@@ -170,7 +170,7 @@ func (v *valueModel) restore(state string) {
 // contents holds the commands that read and create a value of each type. The elements of unordered types are
 // sorted in groups of width.
 var contents = map[string]struct {
-	read  []string // the key is the second argument
+	read  []string // the command that reads the whole value; the key goes in read[1]
 	write string
 	width int
 }{
@@ -189,7 +189,7 @@ func (v *valueModel) state() string {
 		kind := v.m.Read(command.Call{Args: [][]byte{[]byte("TYPE"), key}}).Str
 		c, ok := contents[kind]
 		if !ok {
-			continue // no such key
+			continue // the key does not exist
 		}
 		read := callOf(c.read)
 		read.Args[1] = key
@@ -207,7 +207,7 @@ func (v *valueModel) state() string {
 	return string(fsm.AppendCalls(nil, calls))
 }
 
-// run applies calls as one entry.
+// run applies calls to the state machine as one log entry.
 func (v *valueModel) run(calls ...command.Call) []resp.Value {
 	v.seq++
 	out := v.apply(fsm.Request{Kind: fsm.Run, ProposerID: modelProposer, Seq: v.seq, Acked: v.seq, Calls: calls})

@@ -12,7 +12,7 @@ type example struct {
 	text string
 }
 
-// histories are valid and invalid histories of plain values. Neighbours differ as little as possible.
+// histories are valid and invalid histories of plain values. Adjacent entries differ as little as possible.
 var histories = []example{
 	{"write, then read", true, `
 		1 0-10 SET k a = OK

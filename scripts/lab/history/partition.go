@@ -172,7 +172,7 @@ func FinalReads(ops []Op) [][]string {
 			reads = append(reads, finalPayloadReads(args[1])...)
 		}
 	}
-	seen := map[string]int{} // the index of the key's command in reads, plus 1
+	seen := map[string]int{} // for each key, 1 plus the index of its read command in reads
 	for i := range ops {
 		for _, args := range ops[i].commands() {
 			keys := r.keys(args)
@@ -180,7 +180,7 @@ func FinalReads(ops []Op) [][]string {
 				continue
 			}
 			if isReference(args) {
-				keys = keys[:1] // REF.INFO on the first key covers the others
+				keys = keys[:1] // REF.INFO on the first key also reports the command's other keys
 			}
 			for _, k := range keys {
 				if seen[k] == 0 {

@@ -42,7 +42,7 @@ func (r *Recovery) Adjust(ops []Op) []Op {
 			continue
 		}
 		if lost && op.Err != "" && op.Call < r.Healed {
-			op.Return = op.Call // the node may have been down, so the long wait is no violation
+			op.Return = op.Call // the node may have been down, so a long wait for the reply is not a violation
 		}
 		until := r.Partitioned
 		if lost {

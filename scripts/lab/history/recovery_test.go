@@ -44,7 +44,7 @@ func TestRecoveryMayEndSessionsUsedInLossWindow(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		node    string
-		call    time.Duration // in seconds; the reply comes half a second later
+		call    time.Duration // call time in seconds; the reply comes half a second later
 		outcome Outcome
 		mayEnd  bool
 	}{

@@ -50,7 +50,7 @@ type searchState struct {
 	ended     bool
 }
 
-// end is the input of the artificial end operation.
+// end is the porcupine input that stands for the artificial last operation; see [searcher].
 const end = -1
 
 // verdict is the result of a search.
@@ -59,7 +59,7 @@ type verdict byte
 const (
 	linearizable verdict = iota
 	notLinearizable
-	undecided // the search took too many steps
+	undecided // the search exceeded its step limit
 )
 
 func newSearcher(m model, ops []*Op, limit int) *searcher {
@@ -142,7 +142,7 @@ func (j *searcher) trimUnconfirmed(order []int) []int {
 
 func (j *searcher) step(at searchState, input int) (bool, searchState) {
 	if j.steps++; j.steps > j.limit {
-		return false, at // give up by making every further step illegal
+		return false, at // abort the search by making every further step illegal
 	}
 	if input == end {
 		return true, searchState{ended: true}

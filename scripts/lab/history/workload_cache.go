@@ -19,9 +19,9 @@ type CacheWorkload struct {
 	now  func() time.Duration
 
 	mu         sync.Mutex
-	number     int                        // the index of the current key
-	doubted    bool                       // the last write to the current key has an unknown outcome
-	written    map[string][]time.Duration // by key, when each value's write was acknowledged
+	number     int                        // the index of the key currently being written
+	doubted    bool                       // true if the last write to the current key has an unknown outcome
+	written    map[string][]time.Duration // for each key, when the write of each value was acknowledged
 	violations []string                   // stale values that clients have cached for too long
 }
 
@@ -114,7 +114,7 @@ func (k *Cache) Step(node string, do func(args ...string) (resp.Value, error), n
 	if !k.tracks {
 		for _, args := range [][]string{{"HELLO", "3"}, {"CLIENT", "TRACKING", "ON"}} {
 			if v, err := ask(args...); err != nil || v.IsError() {
-				return err // the next step retries
+				return err // err is nil after an error reply, and the next Step retries
 			}
 		}
 		k.tracks = true

@@ -11,7 +11,7 @@ import (
 // cacheNode is a fake node with one tracking client. It can omit an invalidation.
 type cacheNode struct {
 	values map[string]string
-	silent string // writing this value sends no invalidation
+	silent string // the value whose write triggers no invalidation
 	pushes []resp.Value
 }
 
@@ -25,7 +25,7 @@ func (n *cacheNode) do(args ...string) (resp.Value, error) {
 			n.pushes = append(n.pushes, resp.Value{Kind: resp.Push, Elems: []resp.Value{resp.Str("invalidate"), resp.Strs(args[1])}})
 		}
 		n.values[args[1]] = args[2]
-		return reply, nil // the writer is another client
+		return reply, nil // the writer is a different client, so its reply is not queued behind the invalidations
 	}
 	n.pushes = append(n.pushes, reply)
 	return n.next()
@@ -40,7 +40,7 @@ func (n *cacheNode) next() (resp.Value, error) {
 func TestCacheWorkloadDetectsLostInvalidation(t *testing.T) {
 	for silent, want := range map[string]string{
 		"":  "",
-		"2": "", // the write of 3 invalidates the key in time
+		"2": "", // no violation: the next write, of 3, invalidates the key in time
 		"4": "9s: stale cache: a client of node a still caches value 3 of k:0, overwritten at 1s",
 	} {
 		var now time.Duration
@@ -58,8 +58,8 @@ func TestCacheWorkloadDetectsLostInvalidation(t *testing.T) {
 			if err := c.Write(node.do); err != nil {
 				t.Fatal(err)
 			}
-			turn() // receives the invalidation
-			turn() // reads the key again
+			turn() // the client receives the invalidation
+			turn() // the client reads the key again
 		}
 		for ; now < 12*time.Second; now += time.Second {
 			turn()

@@ -20,9 +20,9 @@ type FreshReadWorkload struct {
 
 	mu         sync.Mutex
 	number     int // the index of the current pair of keys
-	turn       int // which of the two was written last
+	turn       int // which key of the pair was written last
 	value      [2]int
-	known      [2]int // the highest values acknowledged or read by any client
+	known      [2]int // for each key of the pair, the highest value acknowledged or read by any client
 	violations []string
 }
 

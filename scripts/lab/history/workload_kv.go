@@ -34,7 +34,7 @@ type Options struct {
 	Spin int
 	// Endless makes some clients run an infinite loop in a script. The servers need a low step limit for it.
 	Endless bool
-	// Kinds are the kinds of keys, default all.
+	// Kinds are the kinds of keys to use; the default is all kinds.
 	Kinds []Kind
 }
 
@@ -58,7 +58,7 @@ const (
 	Lock      Kind = "lock"
 )
 
-// Kinds returns all kinds.
+// Kinds returns all kinds of keys.
 func Kinds() []Kind {
 	return []Kind{Register, Counter, Hash, List, Set, SortedSet, Pair, Shared, Lock}
 }
@@ -136,11 +136,11 @@ type slot struct {
 	long bool
 }
 
-// key is a key in use.
+// key is a key that the workload's clients currently use.
 type key struct {
 	name     string
 	kind     Kind
-	left     int // operations left before it is replaced
+	left     int // operations left before the key is replaced by a new one
 	unknowns int
 }
 

@@ -159,7 +159,7 @@ func (c *KVClient) lock(name string) []string {
 		return c.evalsha(extendSHA, extendText, cmd(name), token, c.ttl(), strconv.Itoa(c.rng.IntN(2)))
 	case mine && n < 12:
 		delete(c.tokens, name)
-	case mine && n == 12: // try to acquire it again while holding it
+	case mine && n == 12: // try to acquire the lock again while holding it
 		return cmd("SET", name, c.value(), "NX", "PX", c.ttl())
 	case n < 8:
 		return cmd("SET", name, c.value(), "NX", "PX", c.ttl())

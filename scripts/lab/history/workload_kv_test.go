@@ -87,7 +87,7 @@ func TestWorkloadLimitsClientsAndOperationsPerKey(t *testing.T) {
 	}
 }
 
-// Unknown outcomes make a history expensive to check.
+// A key is retired after too many unknown outcomes, because they make its history expensive to check.
 func TestWorkloadRetiresKeyAfterTooManyUnknownOutcomes(t *testing.T) {
 	for _, kind := range Kinds() {
 		w := newTestWorkload(Options{Kinds: []Kind{kind}, MaxUnknown: 2, Pipeline: -1})
@@ -105,7 +105,7 @@ func TestWorkloadRetiresKeyAfterTooManyUnknownOutcomes(t *testing.T) {
 	}
 }
 
-// This holds for a single client. Which clients meet on a key depends on timing.
+// A seed determines the commands of a single client; with several, timing decides which ones share a key.
 func TestWorkloadIsDeterministicPerSeed(t *testing.T) {
 	work := func() string {
 		c := newTestWorkload(Options{}).Client(2)

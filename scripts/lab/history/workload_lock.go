@@ -20,7 +20,7 @@ type LockWorkload struct {
 
 	mu     sync.Mutex
 	number int // the index of the current set of keys
-	left   int // operations left on the current set
+	left   int // operations left before the current set of keys is replaced
 }
 
 // NewLockWorkload returns a workload whose keys and sessions contain name. The name consists of letters, digits
@@ -54,17 +54,17 @@ type LockClient struct {
 	number  int
 	rng     *rand.Rand
 	named   int           // the number of unique names generated so far
-	session string        // "" for none
+	session string        // the id of the client's session; "" if it has none
 	ttl     time.Duration // the session's TTL
-	heard   time.Time     // when it last sent SESSION.KEEPALIVE or SESSION.OPEN
-	held    []heldGrant   // its grants; some may have expired
+	heard   time.Time     // when the client last sent SESSION.KEEPALIVE or SESSION.OPEN
+	held    []heldGrant   // the grants that the client believes it holds; some may have expired
 	unsure  []string      // an acquire command with an unknown outcome, to be retried
 	refers  referrer
 }
 
 // heldGrant is a grant that a client believes it holds.
 type heldGrant struct {
-	claim []string // the command that acquired it
+	claim []string // the command that acquired the grant
 	token string
 }
 
@@ -101,7 +101,7 @@ const (
 	maxSessionTTL = 3 * time.Second
 )
 
-// next returns the next command.
+// next returns the command that the lock client sends next.
 func (c *LockClient) next() []string {
 	n := c.rng.IntN(40)
 	switch {
@@ -232,14 +232,14 @@ func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 		case outcome == Unknown && !reentrant: // a retry of a reentrant acquire would leave the hold count unknown
 			c.unsure = args
 		}
-	case "LOCK.MULTI": // the client releases its locks one by one
+	case "LOCK.MULTI": // track one grant per key, because the client releases them one by one
 		for _, claim := range splitMulti(args) {
 			if outcome == Answered && len(v.Elems) == 3 {
 				c.held = append(c.held, heldGrant{claim: claim, token: strconv.FormatInt(v.Elems[0].Int, 10)})
 			}
 		}
 	case "LOCK.RELEASE", "SEM.RELEASE", "LOCK.RENEW", "SEM.RENEW":
-		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // otherwise the client keeps using the grant
+		if c.rng.IntN(4) > 0 && outcome == Answered && (isNil(v) || v.Int == 0) { // one time in four, keep using a grant that is gone
 			c.held = slices.DeleteFunc(c.held, func(h heldGrant) bool { return h.claim[1] == args[1] && h.token == args[2] })
 		}
 	}

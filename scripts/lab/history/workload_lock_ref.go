@@ -11,8 +11,8 @@ import (
 // its reference was the last.
 type referrer struct {
 	resource string
-	process  string // the process name of its reference, or ""; the reference may have been lost
-	token    string // the token of the completion that it must execute, or ""
+	process  string // the process name under which the client holds a reference (possibly lost), or ""
+	token    string // the token of the completion that the client must execute, or ""
 }
 
 // refer returns the next REF command for resource.

@@ -86,7 +86,7 @@ func (l *sessionServer) end(id string) resp.Value {
 	if l.defect == endsInParts {
 		if owns := l.run(cmd("SESSION.OWNS", id)).Elems; len(owns) > 1 {
 			l.run(cmd("DEL", owns[0].Elems[3].Str))
-			return resp.Int(0) // release the rest in later calls
+			return resp.Int(0) // the defect: the session's other grants are released only by later calls
 		}
 	}
 	delete(l.heard, id)
@@ -153,7 +153,7 @@ func TestLockCheckerAcceptsCorrectServer(t *testing.T) {
 	}
 }
 
-// Each defect is detected within a few seeds.
+// The lock checker must detect each defect of the fake server within a few seeds.
 func TestLockCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{releasesAny, endsEarly, endsInParts, keepsForDead, waitsForNothing, expiresEarly} {
 		t.Run(string(d), func(t *testing.T) {

@@ -46,7 +46,7 @@ type Merger struct {
 	number    int
 	rng       *rand.Rand
 	named     int
-	session   string // "" for none
+	session   string // the id of the client's session; "" if it has none
 	ttl       time.Duration
 	keepAlive time.Time // when the next SESSION.KEEPALIVE is due
 	updates   []*update
@@ -56,7 +56,7 @@ type Merger struct {
 // update is an event that has not been merged yet.
 type update struct {
 	resource, event, owner string
-	acquired               bool      // the next command is REF.MERGE, not REF.ACQUIRE
+	acquired               bool      // true once the reference is acquired, so that the next command is REF.MERGE
 	stored                 string    // the payload that the next merge expects
 	uncertain              time.Time // when the first merge with an unknown outcome was sent, or zero
 	due                    time.Time // when to send the next command
@@ -159,7 +159,7 @@ func (c *Merger) remove(u *update) {
 func (c *Merger) observe(args []string, u *update, v resp.Value) {
 	switch {
 	case strings.HasPrefix(v.Str, "NOSESSION "), args[0] == "SESSION.CLOSE" && !v.IsError():
-		c.session = "" // the updates keep their owners; the next merge reveals their fate
+		c.session = "" // pending updates keep their owner names; their next REF.MERGE shows whether the reference is lost
 	case args[0] == "SESSION.OPEN" && !v.IsError():
 		c.session = v.Str
 	case args[0] == "REF.ACQUIRE":
@@ -189,7 +189,7 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		}
 		return
 	}
-	switch mergeStatus(v) { // an error says nothing about earlier attempts
+	switch mergeStatus(v) { // error replies match no case: they say nothing about earlier attempts
 	case "merged":
 		c.remove(u)
 		c.execute(u.resource, v.Elems[5])
@@ -199,7 +199,7 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		u.acquired = false
 		switch n := c.rng.IntN(4); {
 		case n == 0, !u.uncertain.IsZero() && !receiptsCover(v, time.Since(u.uncertain)):
-			c.remove(u) // reported as not merged, or as unknown if the receipt may have expired
+			c.remove(u) // give up: the update counts as not merged, or as unknown if its receipt may have expired
 		case n == 1: // the application gets the update back and resubmits it
 			u.owner, u.uncertain = c.name(), time.Time{}
 		}

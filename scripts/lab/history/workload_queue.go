@@ -29,7 +29,7 @@ type worker struct {
 	q      *QueueWorkload
 	number int
 	rng    *rand.Rand
-	list   string // list and other are the two lists, in any order
+	list   string // list and other are the keys of the workload's two lists, in either order
 	other  string
 	zset   string
 }
@@ -45,7 +45,7 @@ func (q *QueueWorkload) worker(number int) worker {
 type Producer struct {
 	worker
 	pushed  int
-	unknown bool // the last EVALSHA failed with NOSCRIPT
+	unknown bool // true if the last EVALSHA failed with NOSCRIPT
 }
 
 // Producer returns a producer. number must be unique in the history.
@@ -135,7 +135,7 @@ func randomBlock(rng *rand.Rand) (timeout, stay time.Duration) {
 	if rng.IntN(3) > 0 {
 		timeout = between(minTimeout, maxTimeout)
 		if rng.IntN(4) > 0 {
-			stay = 0 // wait for the reply
+			stay = 0 // never disconnect; wait for the reply
 		}
 	}
 	return timeout, stay

@@ -76,8 +76,8 @@ type StaleReader struct {
 	n     *StaleReadWorkload
 	name  string
 	begun bool
-	key   string // the key read last
-	last  int    // the value read last
+	key   string // the key that this connection read last
+	last  int    // the value that this connection read last
 	own   int    // the last value written to the connection's private key
 }
 
@@ -89,7 +89,7 @@ func (n *StaleReadWorkload) Reader(name string) *StaleReader { return &StaleRead
 func (r *StaleReader) Step(node string, write bool, do func(args ...string) (resp.Value, error)) error {
 	if !r.begun {
 		if v, err := do("READONLY"); err != nil || v.IsError() {
-			return err // the next step retries
+			return err // err is nil after an error reply, and the next Step retries READONLY
 		}
 		r.begun = true
 	}
@@ -136,7 +136,7 @@ func (r *StaleReader) readOwn(node string, do func(args ...string) (resp.Value, 
 	}
 	switch Classify(v, nil) {
 	case Unknown:
-		return fmt.Errorf("history: write has an unknown outcome: %s", v.Str) // the next connection uses a new key
+		return fmt.Errorf("history: write has an unknown outcome: %s", v.Str) // the caller reconnects, and the new connection uses a new private key
 	case Rejected:
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 func TestStaleReadWorkloadDetectsBrokenGuarantees(t *testing.T) {
 	const bound = 3 * time.Second
 	for name, tt := range map[string]struct {
-		reply func(value string, reads int) string // the server's reply in place of the value
+		reply func(value string, reads int) string // returns what the fake server replies instead of the stored value
 		own   bool
 		want  string // a substring of the violation, or "" for none
 	}{
@@ -50,7 +50,7 @@ func TestStaleReadWorkloadDetectsBrokenGuarantees(t *testing.T) {
 	}
 }
 
-// A reader's name may equal the index of a shared key.
+// A reader's private key must not collide with a shared key, even if its name equals that key's index.
 func TestStaleReaderKeyDoesNotCollideWithSharedKeys(t *testing.T) {
 	values := map[string]string{}
 	do := func(args ...string) (resp.Value, error) {

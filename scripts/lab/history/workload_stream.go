@@ -31,7 +31,7 @@ func NewStreamWorkload(rng *rand.Rand, name string) *StreamWorkload {
 // streamOps is the number of operations on one stream. It keeps the stream small enough to read in one reply.
 const streamOps = 600
 
-// consumerGroup is the name of the group.
+// consumerGroup is the name of the stream's only consumer group.
 const consumerGroup = "g"
 
 // key returns the current stream.
@@ -58,7 +58,7 @@ type StreamClient struct {
 type streamState struct {
 	key     string
 	last    string   // the id of the last entry read with XREAD, or "0"
-	grouped bool     // the consumer group exists
+	grouped bool     // true once the consumer group is known to exist
 	held    []string // the ids of entries received from the group and not acknowledged
 	others  []string // the ids of some entries that are pending for other consumers
 }
@@ -159,7 +159,7 @@ func (c *StreamClient) observe(op *Op) {
 		}
 	case name == "xreadgroup", name == "xclaim", name == "xautoclaim":
 		if name == "xreadgroup" && !readsNew(op.Args) {
-			c.held = nil // the reply lists all pending entries
+			c.held = nil // the reply lists all of this consumer's pending entries, so rebuild the list
 		}
 		for _, e := range entriesIn(op) {
 			if id := e.id.String(); !slices.Contains(c.held, id) {

@@ -95,7 +95,7 @@ func TestStreamCheckerAcceptsCorrectServer(t *testing.T) {
 	}
 }
 
-// Each defect is detected within a few seeds.
+// The stream checker must detect each defect of the fake server within a few seeds.
 func TestStreamCheckerDetectsServerDefects(t *testing.T) {
 	for _, d := range []defect{forgetsPosition, skipsEntries, forgetsPending, losesEntry, forgetsAck, liesRefused} {
 		t.Run(string(d), func(t *testing.T) {

@@ -22,15 +22,15 @@ const (
 	appendIntervalAlone, appendIntervalMixed = 300 * time.Millisecond, 600 * time.Millisecond
 	// localReadsInterval is how often the nodes' counters of local reads are sampled.
 	localReadsInterval = 10 * time.Second
-	// readerSteps is the least number of steps that a reader performs on one connection. A cache
-	// reader's take longer than a stale value may stay cached.
+	// readerSteps is the minimum number of steps that a reader performs on one connection. That keeps a caching
+	// client connected for longer than a stale value may stay cached.
 	readerSteps = 60
 )
 
-// maxPause is the longest pause between two steps of an actor. For other roles the plan decides.
+// maxPause is the longest pause between two steps of a client, by role. Other roles use the plan's thinkTime.
 var maxPause = map[suite.Role]time.Duration{
 	suite.Producer: 800 * time.Millisecond, suite.Consumer: 0, suite.StreamClient: 800 * time.Millisecond,
-	// Short, so that some leaders crash just after a write.
+	// The pauses are short, so that some leaders crash just after a write.
 	suite.CacheWriter: 400 * time.Millisecond, suite.CacheReader: 400 * time.Millisecond,
 	suite.StaleWriter: 100 * time.Millisecond, suite.StaleReader: 100 * time.Millisecond,
 	suite.FreshWriter: time.Second, suite.FreshReader: 100 * time.Millisecond,
@@ -55,7 +55,7 @@ func (r *run) newSuite() *suite.Suite {
 // timedConn adapts a client to [suite.Conn].
 type timedConn struct {
 	*clustertest.Client
-	limited bool // calls time out
+	limited bool // true if calls time out
 }
 
 func (c timedConn) setDeadline() {
@@ -97,7 +97,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 	for i, a := range r.suite.Actors {
 		if a.Role >= suite.CacheWriter && r.has("recover") {
-			continue // staleness is not checked across a recovery
+			continue // skip the staleness workloads: their checks do not hold across a recovery
 		}
 		pause, ok := maxPause[a.Role]
 		if !ok {
@@ -140,7 +140,7 @@ func (r *run) countLocalReads() {
 		case <-r.ended:
 		case <-time.After(localReadsInterval):
 		}
-		regions, _ := r.reply(r.anyNode(rng), "PHONON.REGIONS") // without a reply the count stays
+		regions, _ := r.reply(r.anyNode(rng), "PHONON.REGIONS") // errors are ignored: the count then stays unchanged
 		sum := 0
 		for _, region := range regions.Elems {
 			sum += int(region.Field("everywhere_reads").Int)

@@ -404,7 +404,7 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 // changeRegions changes the primary region, the set of regions and the survival goal a few times.
 func changeRegions(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
-	const spare = "aside" // a region without nodes
+	const spare = "aside" // the name of a region that has no nodes
 	done := false
 	for range 1 + rng.IntN(3) {
 		change := [][]string{
@@ -441,7 +441,7 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		}
 		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)
 		done = done || err == nil
-		if rng.IntN(3) == 0 { // even a small migration takes a few round trips
+		if rng.IntN(3) == 0 { // the cancellation can arrive in time: even a small migration takes a few round trips
 			r.nemesis.pause(between(rng, 0, time.Second))
 			r.operator(r.anyNode(rng))("PHONON.PLACE", "CANCEL")
 		}

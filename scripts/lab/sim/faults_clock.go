@@ -51,7 +51,7 @@ func setTime(r *run, rng *rand.Rand) bool {
 	r.setWalls(0)
 	corrected, unsure := time.Now(), false
 	err := r.retry(rng, func() error {
-		if unsure = r.has("wall") && !r.nemesis.active(); unsure { // with individual offsets, the correct time may be unknowable
+		if unsure = r.has("wall") && !r.nemesis.active(); unsure { // while nodes have individual clock offsets, the correct time may be unknowable
 			return nil
 		}
 		_, err := r.operator(r.anyNode(rng))("PHONON.CLOCK", "SET")
@@ -59,7 +59,7 @@ func setTime(r *run, rng *rand.Rand) bool {
 		case err != nil:
 			return err
 		case time.Since(corrected) < staleClockReports:
-			return fmt.Errorf("the clocks were corrected %v ago", time.Since(corrected))
+			return fmt.Errorf("the clocks were corrected only %v ago; nodes may still use old readings", time.Since(corrected))
 		}
 		return r.checkWallTime()
 	})

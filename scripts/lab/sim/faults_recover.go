@@ -62,7 +62,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	for r.nemesis.active() && !r.redundant() {
 		r.nemesis.pause(time.Second)
 	}
-	if lost != history.Never { // otherwise every group still had a quorum
+	if lost != history.Never { // lost is Never if every group still had a quorum, so that none was recovered
 		r.recoveries = append(r.recoveries, split)
 	}
 	return true
@@ -74,7 +74,7 @@ func (r *run) checkFencing(recovered, partitioned string) {
 	token := func(node string) int64 {
 		v, err := r.reply(node, "LOCK.ACQUIRE", "fence", node, "1")
 		if err != nil || len(v.Elems) == 0 {
-			return 0 // the node is down, or the group has no quorum on this side
+			return 0 // the node is down, or the group has no quorum on this side of the partition
 		}
 		return v.Elems[0].Int
 	}
@@ -171,7 +171,7 @@ func (r *run) status(node, name string) (none group.Status) {
 	return none
 }
 
-// takeAway partitions or crashes region, whose nodes are in. back undoes that.
+// takeAway partitions or crashes a region, given its nodes. The returned function brings it back.
 func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func()) {
 	if rng.IntN(2) == 0 {
 		for _, other := range r.plan.regions {
@@ -217,7 +217,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 		}
 		return errors.Join(append(errs, r.expect(through, writes, "OK"))...)
 	})
-	// Write new markers: the first ones may still be in flight to the lost region.
+	// Write a second set of marker values: the first may still be in flight to the lost region.
 	value := r.monitor.now()
 	writes, reads := markers(value)
 	r.until(func() error { return r.expect(through, writes, "OK") })
@@ -229,7 +229,7 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 			if r.expect(node, reads, value.String()) == nil {
 				return nil
 			}
-			// A first marker write with an unknown outcome may have executed after the second.
+			// Write the markers again: an earlier write with an unknown outcome may have overwritten them.
 			return errors.Join(r.expect(through, writes, "OK"), r.expect(node, reads, value.String()))
 		})
 		return r.monitor.now()

@@ -23,7 +23,7 @@ const (
 // the others stay available. In some runs the nodes also lose their disks. No other faults run meanwhile,
 // because the cluster could not foresee them.
 func rollingRestart(r *run, rng *rand.Rand) bool {
-	if len(r.nodes) < 3 { // no node can be spared
+	if len(r.nodes) < 3 { // with fewer than three nodes, stopping any one loses the quorum
 		return false
 	}
 	done, ok := r.nemesis.exclusive()
@@ -80,7 +80,7 @@ func (r *run) awaitMayRestart(name string, rng *rand.Rand) bool {
 	return false
 }
 
-// mayRestart asks the node ask whether the node name may be restarted.
+// mayRestart reports whether the node called name may be restarted, according to the node called ask.
 func (r *run) mayRestart(ask, name string) bool {
 	c, err := r.cluster.Operator(ask, 0)
 	if err != nil {

@@ -30,8 +30,8 @@ type restoreScenario struct {
 	rng     *rand.Rand
 	prefix  string
 	file    bytes.Buffer
-	saved   string // the content of the backup
-	damaged string // the content after the damage, or "" if unknown
+	saved   string // the keys and values at the time of the backup
+	damaged string // the keys and values after the damage, or "" if unknown
 	token   int64  // the highest fencing token issued so far
 	held    int64  // the token of a lock acquired after the backup, or 0 if uncertain
 }

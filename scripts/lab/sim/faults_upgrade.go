@@ -14,8 +14,8 @@ import (
 // the new release, but an operator holds the old feature level, and releases it at a random time during the
 // faults.
 type upgrade struct {
-	held atomic.Bool // the cluster has accepted the hold
-	done atomic.Bool // the cluster has reached the new feature level
+	held atomic.Bool // true once the cluster has accepted the upgrade hold
+	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
 // heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and b77a793.

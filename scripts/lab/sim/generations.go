@@ -19,9 +19,9 @@ type generation struct {
 // Nodes in a lost region still run the earlier generations. A replica that they open while they rejoin may
 // belong to either, so it is compared with no other until all nodes know the current generations.
 type generations struct {
-	replicas     map[[2]string]generation // by group and replica name
+	replicas     map[[2]string]generation // the recovery generation of each replica, by group and replica name
 	current      map[string]int           // the current generation of each group
-	before       map[string]int           // the generations when the region was lost
+	before       map[string]int           // the generation of each group when the region was lost
 	lost         []string
 	returning    bool
 	lastElection time.Duration // when a leader was last elected in the lost region

@@ -36,20 +36,20 @@ type groupState struct {
 	logs      map[position]uint64 // a hash of each entry that was ever stored
 	applied   uint64              // the highest index that any replica has applied
 	committed map[uint64]position // the committed entries up to applied, by index
-	ahead     *time.Duration      // how far its wall time was ahead when last seen, or nil
+	ahead     *time.Duration      // how far the group's wall time was ahead when last seen, or nil
 	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
 	// The remaining fields are keyed by replica name.
-	stored      map[string]map[uint64]position // the entries on its disk, by index
-	votes       map[string]ballot              // its last vote
+	stored      map[string]map[uint64]position // the entries on each replica's disk, by index
+	votes       map[string]ballot              // each replica's last vote
 	terms       map[string]uint64
-	snapshotted map[string]uint64 // the last index covered by a snapshot
+	snapshotted map[string]uint64 // the last index covered by each replica's snapshot
 }
 
 // position identifies a log entry. Entries with the same index and term must be equal (Raft's Log Matching
 // property).
 type position struct{ index, term uint64 }
 
-// ballot is a vote.
+// ballot is a replica's vote in a term.
 type ballot struct {
 	term      uint64
 	candidate string
@@ -103,7 +103,7 @@ func (w *monitor) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 // and so do the clocks that compare them.
 const maxWallSkew = 2 * time.Second
 
-// allowAhead tolerates a wall time that is ahead by the given offset, because most clocks are.
+// allowAhead tolerates a group wall time that is ahead by the given offset, as most node clocks then are.
 func (w *monitor) allowAhead(by time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

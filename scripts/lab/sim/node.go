@@ -21,7 +21,7 @@ type node struct {
 	activeFaults map[fatalReason]int
 	allowed      map[fatalReason]bool
 
-	dying    atomic.Bool   // the process has reported a fatal error
+	dying    atomic.Bool   // true once the process has reported a fatal error
 	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees
 }
 
@@ -55,7 +55,7 @@ const (
 	diskHangs fatalReason = "has hung"
 	diskFails fatalReason = "input/output error"
 	hasLeft   fatalReason = "was removed"
-	diskFull  fatalReason = "no space left" // even for the small writes that elections need
+	diskFull  fatalReason = "no space left" // the disk is too full even for the small writes that elections need
 )
 
 // trackFault records the start (by is 1) or end (by is -1) of a fault that may cause the fatal error why.

@@ -20,7 +20,7 @@ import (
 const (
 	minFaultPhase = 20 * time.Second // the duration of the fault phase
 	maxFaultPhase = 90 * time.Second
-	maxGap        = 6 * time.Second // between the starts of two faults
+	maxGap        = 6 * time.Second // the longest time between the starts of two faults
 )
 
 // plan holds the choices that the seed makes before the run starts.
@@ -34,7 +34,7 @@ type plan struct {
 	interRegionRTT    time.Duration // the round-trip time between regions
 	intraRegionRTT    time.Duration // the round-trip time within a region
 	clients           int
-	orderOnly         bool // only the list-append workload runs
+	orderOnly         bool // true if only the list-append workload runs
 	faultPhase        time.Duration
 	gap               time.Duration // the longest time between the starts of two faults
 	faults            []fault       // the fault kinds of this run
@@ -81,7 +81,7 @@ func makePlan(o Options) (plan, error) {
 	if o.Store != "" {
 		p.store = simdisk.Kind(o.Store)
 	}
-	// Separate random sources keep the seed's other choices unchanged.
+	// These choices use their own random sources, so that the seed's other choices stay unchanged.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
 	p.everywhere = append([]string{suite.FreshPrefix, appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
@@ -101,7 +101,7 @@ func randomLimits(rng *rand.Rand) group.Limits {
 	l.SnapshotInterval = between(rng, 100*time.Millisecond, 20*time.Second)
 	l.SnapshotEntries = 1 + rng.Int64N(200)
 	l.TrailingBytes, l.TrailingEntries = 1, 1+rng.Uint64N(60)
-	if l.SnapshotEntries%4 > 0 { // otherwise the log is retained for replicas that were briefly down
+	if l.SnapshotEntries%4 > 0 { // in three runs of four, retain no log for replicas that were briefly down
 		l.CatchUpBytes = 0
 	}
 	return l

@@ -32,7 +32,7 @@ const (
 	// disk is detected after 10 s, the supervisor waits before a restart, and raft retries an unreachable
 	// replica every 10 s.
 	availableWithin = 60 * time.Second
-	// coolDown is how long clients keep running after that, so that all locks expire.
+	// coolDown is how long clients keep running after the cluster has healed, so that all locks expire.
 	coolDown = 8 * time.Second
 	// stableAfter is how long into the cool-down a request may still be rejected: a leader learns of other
 	// nodes' disk space only once a second.
@@ -84,7 +84,7 @@ type run struct {
 	timing      sync.Mutex // held during the fault "clock-set"
 	wallOffsets wallOffsets
 	upgrade     upgrade
-	localReads  int // see countLocalReads
+	localReads  int // lower bound on the locally served reads of everywhere keys; see countLocalReads
 
 	ended      chan struct{} // closed when the clients must stop
 	ending     atomic.Bool   // set when nodes must not be restarted any more
@@ -371,7 +371,7 @@ func (r *run) wipe(name string) {
 func (r *run) onFatal(name string, err error) {
 	n := r.nodes[name]
 	if n.dying.Swap(true) {
-		return // later errors are caused by the first one
+		return // the node's later fatal errors are consequences of its first
 	}
 	n.disk.Crash()
 	r.cluster.Net.Crash(name)

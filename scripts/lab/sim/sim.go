@@ -26,21 +26,21 @@ import (
 type Options struct {
 	Seed     uint64
 	Faults   []string // the fault kinds; if empty, the seed picks them
-	Store    string   // "bolt" or "wal"
+	Store    string   // the Raft log store: "bolt" or "wal"
 	Shape    string   // the number of nodes per region, such as "2+2"
-	Workload string   // [OrderWorkload], or "" for all
-	Dir      string   // the directory for the disks, which is kept; by default a temporary one
+	Workload string   // [OrderWorkload] to run only list-append, or "" for all workloads
+	Dir      string   // the directory for the disks, kept after the run; by default a temporary one
 }
 
 // Result is the result of a run.
 type Result struct {
 	Seed       uint64
-	Plan       string // the cluster and the fault kinds
+	Plan       string // a description of the run's cluster and fault kinds
 	Virtual    time.Duration
 	Totals     suite.Totals
 	LocalReads int // a lower bound on the reads of everywhere keys served locally, in all workloads
 	Faults     map[string]int
-	Recovery   time.Duration // from the end of the last fault until every node served every group
+	Recovery   time.Duration // the time from the end of the last fault until every node served every group
 	Violations []string
 	Log        string // the logs of the nodes, if there are violations
 }

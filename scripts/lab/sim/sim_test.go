@@ -132,7 +132,7 @@ func runSeed(ctx context.Context, seed uint64) (Result, string) {
 	defer os.RemoveAll(disks)
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSeeds$", "-test.timeout=0", "-one", fmt.Sprint("-first=", seed),
 		"-faults="+*kinds, "-store="+*store, "-shape="+*shape, "-workload="+*workload, "-dir="+disks)
-	// Keep the data directories in memory too. A run is small, so garbage collection can be rare.
+	// TMPDIR keeps the data directories in memory. A run is small, so GOGC makes collections rare.
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "TMPDIR="+disks, "GOGC=400")
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
@@ -247,7 +247,7 @@ func tail(out []byte) []byte {
 	return out[max(0, len(out)-most):]
 }
 
-// tally adds up results.
+// tally accumulates the results of several seeds.
 type tally struct {
 	mu         sync.Mutex
 	runs       int

@@ -20,13 +20,13 @@ type Pipe struct {
 	mu   sync.Mutex
 	wake sync.Cond // signalled after every change that Read or Write may wait for
 
-	chunks []chunk   // in transit, in the order of their arrival
-	size   int       // bytes in chunks
+	chunks []chunk   // the data in transit, in order of arrival
+	size   int       // total bytes in chunks
 	latest time.Time // the arrival time of the last chunk; later chunks never arrive earlier
-	held   bool      // set by Hold: nothing arrives
+	held   bool      // true while Hold suspends delivery
 
-	end      error     // the reader's final error: io.EOF after all bytes, any other immediately
-	endAt    time.Time // when the reader gets end
+	end      error     // the reader's final error: io.EOF comes after all bytes, any other error immediately
+	endAt    time.Time // when the final error reaches the reader
 	readErr  error     // set when the reader's end was closed or aborted
 	writeErr error     // set when the writer's end was closed or aborted
 
@@ -37,7 +37,7 @@ type Pipe struct {
 
 // chunk holds all or part of the bytes of one Write.
 type chunk struct {
-	at    time.Time // when it arrives
+	at    time.Time // when the chunk reaches the reader
 	bytes []byte
 }
 

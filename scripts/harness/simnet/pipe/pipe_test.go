@@ -40,7 +40,7 @@ func TestBytesArriveInOrderAfterTheDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "slow", 50*ms)
-		write(t, p, "fast", 10*ms) // arrives after the bytes before it
+		write(t, p, "fast", 10*ms) // despite its shorter delay, this arrives after the earlier bytes
 		expect(t, p, "slowfast", 50*ms, nil)
 		write(t, p, "x", 0)
 		expect(t, p, "x", 0, nil)

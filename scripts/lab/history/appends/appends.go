@@ -36,9 +36,9 @@ import (
 
 // The prefixes of the hash tags of the workload's keys.
 const (
-	Prefix     = "appends:"      // all keys
-	Everywhere = Prefix + "all:" // everywhere keys
-	Ordinary   = Prefix + "one:" // all other keys
+	Prefix     = "appends:"      // prefix of all keys of the workload
+	Everywhere = Prefix + "all:" // prefix of the everywhere keys, which any region reads locally
+	Ordinary   = Prefix + "one:" // prefix of the keys that are not read everywhere
 )
 
 // Conn is an authenticated connection that never retries a command, such as a proctest.Conn. Pipe and Next must
@@ -47,7 +47,7 @@ type Conn interface {
 	// Pipe sends commands as one pipeline and returns their replies. On error it returns the replies received
 	// so far.
 	Pipe(commands [][]string) ([]resp.Value, error)
-	// Next waits for a message.
+	// Next waits for the next pushed message, such as a Pub/Sub message or an invalidation.
 	Next() (resp.Value, error)
 	Close() error
 }
@@ -72,25 +72,25 @@ type Workload struct {
 	pools     map[string]*pool
 	running   sync.WaitGroup
 	ctx       context.Context // the context of Run
-	notifying atomic.Bool     // notify-keyspace-events is set
+	notifying atomic.Bool     // true once the workload has set notify-keyspace-events
 	latency   atomic.Int64    // the moving average of the write latency, in ns
 
 	mu         sync.Mutex
 	rng        *rand.Rand
-	last       time.Duration // the last timestamp
-	values     int           // the last value generated
-	cells      []*cell       // all cells, including the active ones
+	last       time.Duration // the last value that the timestamp method returned
+	values     int           // the last unique value generated for an append
+	cells      []*cell       // all key sets (cells) created so far, including the active ones
 	active     [activeCells]*cell
 	txns       []*txn
-	writers    map[int]*txn // by value
-	unexpected []string     // replies that are never valid
+	writers    map[int]*txn // the transaction that appends each value
+	unexpected []string     // descriptions of replies that no correct cluster sends
 }
 
 // txn is a transaction of the history.
 type txn struct {
 	serial.Txn
 	written  []key
-	revealed bool // some client has observed its effect
+	revealed bool // true once any client has observed the transaction's effect
 	cause    *txn // for the expiry of a key, the transaction that stored the key
 }
 

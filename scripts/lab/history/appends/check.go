@@ -21,9 +21,9 @@ type CheckOptions struct {
 
 // Report is the result of a check.
 type Report struct {
-	Transactions    int            // answered transactions
-	Writes          int            // those that append
-	EverywhereReads int            // those that only read keys under [Everywhere], and were checked
+	Transactions    int            // number of transactions that got a reply
+	Writes          int            // number of answered transactions that append
+	EverywhereReads int            // number of checked transactions that only read keys under [Everywhere]
 	Notices         map[string]int // the number of notifications of writes, by channel
 	Violations      []string
 }
@@ -91,7 +91,7 @@ func (w *Workload) allowRecovery(r history.Recovery) {
 			t = t.cause
 		}
 		_, lost := r.Rejoined[t.Node]
-		// A request sent over the partitioned link may reach the old leader after the link heals.
+		// A request sent over the partitioned link may reach the old leader after the partition heals.
 		late := t.Outcome == history.Unknown && t.Call <= r.Healed && at >= r.Healed && at <= rejoined
 		return late || at >= r.LossFrom && (t.Call <= r.Partitioned || lost && t.Call <= rejoined)
 	}
@@ -111,7 +111,7 @@ func (w *Workload) allowRecovery(r history.Recovery) {
 		case len(kept) == 0:
 			t.Outcome, t.What = history.Rejected, t.What+" in the lost region"
 		case kept[0].MaybeLost:
-			if t.Outcome = history.Unknown; t.Return >= r.Partitioned { // a retry may have reached the recovered group later
+			if t.Outcome = history.Unknown; t.Return >= r.Partitioned { // a retry of the write may have reached the recovered group at any later time
 				t.Return = history.Never
 			}
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// activeCells is the number of cells written at a time.
+	// activeCells is the number of key sets (cells) that clients write to at a time.
 	activeCells = 3
 	// cellUses is the number of scenarios after which a cell is replaced, which keeps its lists short.
 	cellUses = 24
@@ -28,7 +28,7 @@ type cell struct {
 	split atomic.Bool
 }
 
-// cell returns one of the active cells.
+// cell returns one of the key sets (cells) that clients currently write to.
 func (w *Workload) cell() *cell {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -118,10 +118,10 @@ func (k key) parse(v resp.Value) (list []int) {
 // step is one command of a transaction, and the reads or the append that it stands for.
 type step struct {
 	args  []string
-	keys  []key // the keys it reads, or the key it appends to
-	value int   // the value it appends
-	array bool  // the reply has an element for each key
-	named bool  // each of these elements is followed by the name of its key
+	keys  []key // the keys that the command reads, or the key that it appends to
+	value int   // the value that the command appends
+	array bool  // true if the reply has an element for each key
+	named bool  // true if the array reply has each key's name after its value
 }
 
 func command(args ...string) step { return step{args: args} }

@@ -25,7 +25,7 @@ var listeners = []func(*client){(*client).listenToMessages, (*client).listenToKe
 const (
 	// maxListening is the longest that a listener stays on one node.
 	maxListening = 20 * time.Second
-	// redialPause is the pause before it connects to the next node.
+	// redialPause is a listener's pause before it connects to the next node.
 	redialPause = 300 * time.Millisecond
 )
 

@@ -11,7 +11,7 @@ type client struct {
 	node string
 	conn Conn
 	rng  *rand.Rand
-	err  error // the connection has failed, or is not to be used again
+	err  error // set if the connection has failed or must not be reused
 	// session holds the last answered transaction for each tag. It is nil unless the connection has sent
 	// READONLY.
 	session map[string]*txn
@@ -81,7 +81,7 @@ func (w *Workload) withClient(node string, rng *rand.Rand, run func(*client)) {
 	switch {
 	case c.err != nil:
 		c.conn.Close()
-		p.closeIdle() // the node has probably restarted
+		p.closeIdle() // a broken connection suggests that the node has restarted
 	case c.session != nil:
 		c.conn.Close()
 	default:

@@ -57,7 +57,7 @@ func (c *client) target(keys []key) key {
 // probe reads a key of write t through all nodes concurrently. Some client has observed t, so every node must
 // show it.
 func (w *Workload) probe(t *txn) {
-	if t.written[0].cell == nil { // a lock grant, which only its holder reads
+	if t.written[0].cell == nil { // t is a lock grant, whose key only the holder reads
 		return
 	}
 	for _, node := range w.o.Nodes {
@@ -66,7 +66,7 @@ func (w *Workload) probe(t *txn) {
 }
 
 const (
-	// pollers clients poll the keys of a write, each at most maxPolls times.
+	// pollers is how many clients poll the keys of a write; each polls at most maxPolls times.
 	pollers, maxPolls = 2, 6
 	// maxLatency caps the estimate of how long a write takes, so that an outage does not slow the polls after it.
 	maxLatency = 500 * time.Millisecond

@@ -17,8 +17,8 @@ type request struct {
 	what     string
 	commands [][]string
 	steps    []step
-	wrapped  bool // the reply has an element for each step
-	waits    bool // a null reply means that it had no effect
+	wrapped  bool // true if the reply is an array with an element for each step
+	waits    bool // true for a blocking command, whose null reply means that it had no effect
 
 	txn   *txn
 	reply resp.Value

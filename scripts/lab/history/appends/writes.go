@@ -54,7 +54,7 @@ func (c *client) writeAndNotify() {
 		c.write(c.atomically(append(steps, command("PUBLISH", c.w.markerPrefix(), marker))...))
 	case 1:
 		c.write(multi(append(steps, command("LOCK.ACQUIRE", marker, "owner", lockTTL))...))
-	default: // for keyspace events and invalidations
+	default: // write the marker key, which triggers keyspace events and invalidations
 		c.write(c.atomically(append(steps, command("SET", marker, ""))...))
 	}
 }
@@ -107,7 +107,7 @@ func (c *client) awaitLock(lock key, owner int, guarded []key) *request {
 	c.read(c.target(guarded))
 	get := single(command("GET", lock.String()))
 	c.send(get)
-	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released { // otherwise the lock may have expired before the read
+	if _, released := c.updateAndRelease(lock, acquire.reply.Elems[0].Int, guarded); released { // if the release failed, the lock may have expired before the read
 		op := serial.Op{Key: lock.String()}
 		if get.reply.Str == name {
 			op.List = []int{owner}
@@ -193,7 +193,7 @@ func (c *client) expire() {
 	if c.finish(set); !set.answered() {
 		return
 	}
-	span := set.txn.Return - set.txn.Call + minTTL // the deadline is ttl after some instant of the request
+	span := set.txn.Return - set.txn.Call + minTTL // the key expires ttl after some instant between the SET's call and return
 	if w.pause(set.txn.Call + ttl - minTTL/2 - w.now()) {
 		for range pollers {
 			w.spawn(pick(c.rng, w.o.Nodes), pollSlots, func(c *client) { c.poll(expiry, span) })

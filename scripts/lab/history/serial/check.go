@@ -13,10 +13,10 @@ import (
 // checker builds the dependency graph. A transaction's vertex is its index in txns.
 type checker struct {
 	txns      []*Txn
-	effective []bool // whether a transaction is known to have taken effect
+	effective []bool // for each transaction, whether it is known to have taken effect
 	writes    map[int]*write
 	keys      map[string]*key
-	keyList   []*key // in the order of their first use, so that reports are reproducible
+	keyList   []*key // all keys in order of first use, so that reports are reproducible
 	graph     *graph
 	anomalies []Anomaly
 	reported  map[Kind]int
@@ -27,15 +27,15 @@ type write struct {
 	txn        int
 	key        *key
 	prev, next int  // the adjacent values that the same transaction appends to the key, or 0
-	read       bool // the value appears in the key's version order
+	read       bool // true if the appended value appears in the key's version order
 }
 
 // key is what is known about a key.
 type key struct {
 	name    string
-	order   []int // the longest read
-	reader  int   // the transaction with that read
-	broken  bool  // the order is itself invalid, so no edges follow from it
+	order   []int // the version order: the longest list that any read returned
+	reader  int   // the transaction whose read returned the longest list
+	broken  bool  // true if the version order is itself invalid, so that no edges follow from it
 	values  []int // all values that transactions tried to append
 	current []int // the transactions that read the complete order before their own appends
 }
@@ -154,7 +154,7 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 		c.report(IncompatibleOrder, "two reads of %s\n  %v\n  %v", k.name, c.txns[txn], c.txns[k.reader])
 		return
 	}
-	n := len(list) - len(own) // the number of values from other transactions
+	n := len(list) - len(own) // the number of values in the list that other transactions appended
 	if n < 0 || !slices.Equal(list[n:], own) || slices.ContainsFunc(list[:n], func(v int) bool { return c.writes[v].txn == txn }) {
 		c.report(InternalRead, "the read of %s by %v", k.name, c.txns[txn])
 		return
@@ -181,7 +181,7 @@ func (c *checker) addUnreadAppends() {
 		if k.broken {
 			continue
 		}
-		var writers []int // ascending
+		var writers []int // the transactions whose appends were never read, in ascending order
 		for _, v := range k.values {
 			if w := c.writes[v]; !w.read && w.prev == 0 && c.effective[w.txn] {
 				writers = append(writers, w.txn)

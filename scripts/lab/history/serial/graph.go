@@ -5,11 +5,11 @@ import "slices"
 type edgeKind byte
 
 const (
-	writeWrite edgeKind = iota // the target appends after the source
-	writeRead                  // the target reads the source's append
-	readWrite                  // the source does not read the target's append
-	session                    // one connection sent the source first
-	realTime                   // the source finished before the target started
+	writeWrite edgeKind = iota // the edge's target transaction appends after its source
+	writeRead                  // the edge's target transaction reads what its source appended
+	readWrite                  // the edge's source transaction does not read what its target appended
+	session                    // one connection sent the edge's source transaction before its target
+	realTime                   // the edge's source transaction finished before its target started
 )
 
 // reason says why one transaction precedes another.

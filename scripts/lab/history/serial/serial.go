@@ -23,7 +23,7 @@ type Op struct {
 // Txn is a transaction: operations that take effect at one instant, in their order.
 type Txn struct {
 	Node string // the node that the client was connected to
-	What string // how it was sent, for reports
+	What string // how the transaction was sent, for reports
 	Ops  []Op
 	// Outcome determines what counts. Only answered transactions have reads. One with an unknown outcome took
 	// effect if a read shows one of its values, or if it has a notice.
@@ -41,7 +41,7 @@ type Txn struct {
 // event or a message. The transaction has taken effect by then, even if its own client is still waiting.
 type Notice struct {
 	At  time.Duration
-	How string // such as "a keyspace event at n1"
+	How string // how the client learned of the effect, such as "a keyspace event at n1"
 }
 
 // end returns the time by which the transaction has taken effect, and the notice that says so, if that came before the reply.
@@ -64,7 +64,7 @@ const (
 	AbortedRead       Kind = "aborted read"        // the effect of a rejected transaction is visible
 	IntermediateRead  Kind = "intermediate read"   // only some of a transaction's appends to a key are visible, or in another order
 	InternalRead      Kind = "internal read"       // a transaction does not see exactly its own earlier appends
-	GarbageRead       Kind = "garbage read"        // a value that nobody has appended to this key
+	GarbageRead       Kind = "garbage read"        // a read returns a value that nobody has appended to the key
 	Duplicate         Kind = "duplicate append"    // a value is in a list twice
 	IncompatibleOrder Kind = "incompatible orders" // of two reads of a key, neither is a prefix of the other
 )

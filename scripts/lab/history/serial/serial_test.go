@@ -52,7 +52,7 @@ func TestCheckClassifiesSerializabilityAnomalies(t *testing.T) {
 	type h = []*Txn
 	for name, c := range map[string]struct {
 		txns h
-		want Kind // "" if the history is valid
+		want Kind // the expected anomaly; "" if the history is valid
 	}{
 		"empty":                        {},
 		"sequential":                   {txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1), add("x", 2), read("x", 1, 2))}},

@@ -49,7 +49,7 @@ type RaftSafety struct {
 	terms, compared int
 }
 
-// groupAt is a term or a log index of a group.
+// groupAt identifies a term or a log index within one Raft group.
 type groupAt struct {
 	group string
 	n     uint64

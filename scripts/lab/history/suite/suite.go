@@ -65,7 +65,7 @@ type Actor struct {
 
 // Options configure a [Suite].
 type Options struct {
-	Name  string // letters and digits that set its keys apart from those of other suites; may be empty
+	Name  string // letters and digits that distinguish this suite's keys from other suites'; may be empty
 	Seed  uint64
 	Now   func() time.Duration // the monotonic time since the start of the history
 	Nodes []string
@@ -73,7 +73,7 @@ type Options struct {
 	Stop  <-chan struct{} // closed when blocked clients must disconnect
 
 	KV history.Options
-	// The numbers of clients. Producers is per queue.
+	// The number of clients of each kind. Producers is per queue.
 	KVClients, Producers, CacheReaders, StaleReaders int
 	// AppendInterval is the mean time between two scenarios of the list-append workload.
 	AppendInterval time.Duration
@@ -84,7 +84,7 @@ type Options struct {
 type Suite struct {
 	Recorder  *history.Recorder
 	KVClients []*history.KVClient
-	Actors    []Actor // their roles depend only on the numbers of clients in Options
+	Actors    []Actor // the clients other than KVClients; their roles depend only on the client counts in Options
 	Appends   *appends.Workload
 
 	o      Options

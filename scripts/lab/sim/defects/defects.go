@@ -19,12 +19,12 @@ import (
 type Defect struct {
 	Name string
 	What string
-	File string // relative to the repository root
+	File string // the file to mutate, relative to the repository root
 	// Edits are applied in order, and must stay inside function bodies.
 	Edits []Edit
 	// Decls holds package-level declarations that the edits need. They can use the packages sync and time.
 	Decls    string
-	MaxSeeds int // the maximum number of seeds needed to detect it
+	MaxSeeds int // the maximum number of simulation seeds needed to detect the defect
 	// Faults restricts the fault kinds; "" allows all. Some defects would otherwise take many more seeds.
 	Faults string
 	// Workload restricts the run to one workload; "" runs all.

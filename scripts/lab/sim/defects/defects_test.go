@@ -59,7 +59,7 @@ func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 // listedPackage is a package in the output of "go list".
 type listedPackage struct {
 	ImportPath, Dir string
-	Export          string // the file with its export data
+	Export          string // the path of the package's export data
 	GoFiles         []string
 }
 

@@ -2,16 +2,16 @@ package defects
 
 // Regular expressions for classes of violations.
 const (
-	// anomaly: clients got replies that no correct cluster gives.
+	// anomaly matches violations in which clients got replies that no correct cluster gives.
 	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
 	queueAnomaly = `queue anomalies`
-	// mergeAnomaly: an event of REF.MERGE is not in exactly one payload.
+	// mergeAnomaly matches violations in which an event of REF.MERGE is not in exactly one payload.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
-	// staleOrAnomaly also accepts a stale read of an everywhere key.
+	// staleOrAnomaly matches what anomaly does, and also a stale read of an everywhere key.
 	staleOrAnomaly = `stale read: |` + anomaly
-	// diverged: the simulation or the product has found replicas with different digests.
+	// diverged matches reports, by the simulation or the product, of replicas with different digests.
 	diverged = `diverged at index|this replica's state differs`
-	// lostEntries: a node has noticed that its log lacks entries that it had acknowledged.
+	// lostEntries matches the error of a node whose log lacks entries that it had acknowledged.
 	lostEntries = `this is an old copy of the node's data directory`
 )
 

@@ -46,7 +46,7 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 	fmt.Println("| defect | seeds | seconds | first violation |\n|---|---|---|---|")
 	for _, d := range selected {
 		t.Run(d.Name, func(t *testing.T) {
-			if d.Chaos == nil { // the chaos test runs in real time and needs the CPUs to itself
+			if d.Chaos == nil { // only simulations run in parallel: the chaos test runs in real time and needs all CPUs
 				t.Parallel()
 			}
 			search, number := find(d, sim)
