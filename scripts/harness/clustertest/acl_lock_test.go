@@ -89,9 +89,9 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 	}, Region{"us", 3})
 }
 
-// TestLockCommandsOnPlainStringsDuringUpgrade checks that below feature level 5, log entries keep their old
+// TestLockCommandsHideStringValuesDuringUpgrade checks that below feature level 5, log entries keep their old
 // meaning, yet no value is revealed and the console deletes no data.
-func TestLockCommandsOnPlainStringsDuringUpgrade(t *testing.T) {
+func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()

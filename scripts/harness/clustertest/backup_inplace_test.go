@@ -231,9 +231,9 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 	})
 }
 
-// TestRestoreInPlaceWithoutCapacity checks that the restore is rejected up front, even as a dry run. If
+// TestRestoreInPlaceIsRejectedWithoutCapacity checks that the restore is rejected up front, even as a dry run. If
 // capacity runs out later, it is rolled back or completed.
-func TestRestoreInPlaceWithoutCapacity(t *testing.T) {
+func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 	const limit = 100 << 20
 	for _, short := range []string{"memory", "disk space"} {
 		var used atomic.Int64

@@ -298,9 +298,9 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestFlushBehindOlderCompletionReturns checks that a flush returns if another process executes its record, and
+// TestCacheFlushDoesNotHangOnOlderCompletion checks that a flush returns if another process executes its record, and
 // also if the older executor never finishes.
-func TestFlushBehindOlderCompletionReturns(t *testing.T) {
+func TestCacheFlushDoesNotHangOnOlderCompletion(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})

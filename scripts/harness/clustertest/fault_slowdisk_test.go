@@ -47,7 +47,7 @@ type writers struct {
 	stop    chan struct{}
 	running sync.WaitGroup
 	mu      sync.Mutex
-	longest time.Duration // the highest write latency since the last call of worst
+	longest time.Duration // the highest write latency since the last call of maxLatency
 }
 
 func (c *Cluster) write(key string, via ...string) *writers {
@@ -75,8 +75,8 @@ func (c *Cluster) write(key string, via ...string) *writers {
 	return w
 }
 
-// worst returns the highest write latency since the last call.
-func (w *writers) worst() time.Duration {
+// maxLatency returns the highest write latency since the last call.
+func (w *writers) maxLatency() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer func() { w.longest = 0 }()
@@ -118,11 +118,11 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 			t.Errorf("leadership moved after %v, want at most 6s", took)
 		}
 		time.Sleep(3 * time.Second) // the slow node learns of the new leader late
-		if took := w.worst(); took > 4*time.Second {
+		if took := w.maxLatency(); took > 4*time.Second {
 			t.Errorf("a write took %v during the leadership transfer", took)
 		}
 		time.Sleep(10 * time.Second)
-		if took := w.worst(); took > 100*time.Millisecond {
+		if took := w.maxLatency(); took > 100*time.Millisecond {
 			t.Errorf("a write took %v with the new leader", took)
 		}
 		if !c.warns(old, "node "+old+": its disk is slow") {

@@ -62,8 +62,8 @@ var faultCases = []faultCase{
 // node or group.
 var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION"}
 
-// TestEveryDocumentedErrorHasFaultCase fails if the manual lists an error that [TestReportsAgreeWithWrites]
-// does not provoke.
+// TestEveryDocumentedErrorHasFaultCase fails if the manual lists an error that
+// [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.
 func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/troubleshoot.md")
 	if err != nil {
@@ -82,9 +82,9 @@ func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
 	}
 }
 
-// TestReportsAgreeWithWrites compares status, the console, the probes and the metrics with the reply to a real write, during
-// each fault and after it.
-func TestReportsAgreeWithWrites(t *testing.T) {
+// TestHealthReportsAgreeWithWriteOutcomes compares status, the console, the probes and the metrics with the reply to
+// a real write, during each fault and after it.
+func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 	for _, test := range faultCases {
 		t.Run(test.name, func(t *testing.T) {
 			withFaultCluster(t, func(r faultCluster) {
@@ -99,9 +99,9 @@ func TestReportsAgreeWithWrites(t *testing.T) {
 	}
 }
 
-// TestServezAfterRegionLoss checks that with the placement "primary" no surviving node serves, whether or not
+// TestServezProbeReflectsRegionLoss checks that with the placement "primary" no surviving node serves, whether or not
 // it has a replica of the lost group. With spread keys, all of them serve some.
-func TestServezAfterRegionLoss(t *testing.T) {
+func TestServezProbeReflectsRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {
 			withConsole(conf)

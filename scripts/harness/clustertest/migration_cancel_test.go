@@ -37,7 +37,7 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 			if v := r.admin.Do("PHONON.PLACE", "CANCEL"); v.IsError() { // a second CANCEL ends the pause, unless no keys have to return
 				r.must("PHONON.PLACE", "RESUME")
 			}
-			r.rolledBack()
+			r.awaitRollback()
 			checkCounters()
 			h.check(t)
 		}
@@ -98,7 +98,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 						for i := range migrationKeys {
 							r.must("DEL", fmt.Sprint("eu:", i, ":deleted"))
 						}
-						r.rolledBack()
+						r.awaitRollback()
 						undo()
 						time.Sleep(2 * time.Second) // wait until the leaders have measured disks and memory again
 						checkCounters()
@@ -111,9 +111,9 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 	}
 }
 
-// TestMigrationWithoutTargetCapacity checks that a migration is rejected if the target lacks capacity. If
+// TestMigrationIsRejectedWithoutTargetCapacity checks that a migration is rejected if the target lacks capacity. If
 // capacity runs out halfway, all keys are still served and status says what to do.
-func TestMigrationWithoutTargetCapacity(t *testing.T) {
+func TestMigrationIsRejectedWithoutTargetCapacity(t *testing.T) {
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		for _, resource := range []string{"memory", "disk"} { // memory first: low disk space moves the leadership of group west to region east
 			undo := r.limit(resource, "west-1", "west-2")
@@ -128,13 +128,13 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 			h := r.hold("east-2")
 			r.begin()
 			undo = r.limit(resource, "west-1", "west-2")
-			if w := r.warned("stalled"); !strings.Contains(w, "group west") || !strings.Contains(w, resource) || !strings.Contains(w, `"phononctl place --cancel"`) {
+			if w := r.awaitWarning("stalled"); !strings.Contains(w, "group west") || !strings.Contains(w, resource) || !strings.Contains(w, `"phononctl place --cancel"`) {
 				t.Errorf("without free %s: warning %s, want the group, the resource and how to cancel", resource, w)
 			}
 			r.must("SESSION.CLOSE", h.closing)
 			r.each(func(key string) []string { return []string{"DEL", key + ":deleted"} })
 			r.must("PHONON.PLACE", "CANCEL")
-			r.rolledBack()
+			r.awaitRollback()
 			undo()
 			h.check(t)
 		}
@@ -144,9 +144,9 @@ func TestMigrationWithoutTargetCapacity(t *testing.T) {
 	})
 }
 
-// TestMigrationWithUnreachableSource checks that every node serves the migrated keys, and that none claims to
-// know the migration's progress.
-func TestMigrationWithUnreachableSource(t *testing.T) {
+// TestMigratedKeysAreServedWhileSourceIsUnreachable checks that every node serves the migrated keys, and that none
+// claims to know the migration's progress.
+func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 	withMigrationCluster(t, "west-1", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
@@ -178,12 +178,12 @@ func TestMigrationWithUnreachableSource(t *testing.T) {
 		if v := r.list(); fmt.Sprint(v.Field("unreachable")) != fmt.Sprint(resp.Strs("east")) {
 			t.Errorf("PHONON.PLACE LIST = %+v, want east as unreachable", v)
 		}
-		if w := r.warned("the key migration is waiting"); !strings.Contains(w, "group east has no leader") || strings.Contains(w, `"phononctl`) {
+		if w := r.awaitWarning("the key migration is waiting"); !strings.Contains(w, "group east has no leader") || strings.Contains(w, `"phononctl`) {
 			t.Error(w)
 		}
 		r.Net.HealAll()
 		r.must("PHONON.PLACE", "CANCEL")
-		r.rolledBack()
+		r.awaitRollback()
 	})
 }
 
@@ -204,9 +204,9 @@ func TestCancelMigrationWithLostTarget(t *testing.T) {
 				t.Errorf("%s: %+v", args, v)
 			}
 		}
-		r.warned("the rollback of the cancelled key migration is waiting")
+		r.awaitWarning("the rollback of the cancelled key migration is waiting")
 		r.recover(r.admin, "west")
-		r.rolledBack()
+		r.awaitRollback()
 	})
 }
 
@@ -222,7 +222,7 @@ func TestCancelMigrationIsVersionGated(t *testing.T) {
 		if v := r.admin.Do("PHONON.PLACE", "CANCEL"); !strings.Contains(v.Str, "phononctl upgrade finish") {
 			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"phononctl upgrade finish\"", v)
 		}
-		if w := r.warned("is paused"); strings.Contains(w, "--cancel") {
+		if w := r.awaitWarning("is paused"); strings.Contains(w, "--cancel") {
 			t.Error(w)
 		}
 		r.must("PHONON.UPGRADE", "FINISH")
@@ -241,7 +241,7 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 		}
 		r.begin()
 		setFree(0)
-		r.warned("the disks of group west are full")
+		r.awaitWarning("the disks of group west are full")
 		if v := r.must("PHONON.PLACE", "CANCEL"); !strings.Contains(fmt.Sprint(v), "the disks of group west are full") {
 			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"the disks of group west are full\"", v)
 		}
@@ -249,10 +249,10 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 		r.free.Store("east-1", uint64(fullMark+300<<10))
 		r.free.Store("east-2", uint64(fullMark+300<<10))
 		setFree(50 << 30)
-		r.warned("would fill the disk of east-1, east-2")
+		r.awaitWarning("would fill the disk of east-1, east-2")
 		r.each(func(key string) []string { return []string{"STRLEN", key + ":payload"} })
 		r.free.Clear()
-		r.rolledBack()
+		r.awaitRollback()
 	})
 }
 

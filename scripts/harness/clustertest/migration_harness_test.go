@@ -114,8 +114,8 @@ func (r *migrationCluster) limit(resource string, nodes ...string) (undo func())
 	}
 }
 
-// warned waits for a PHONON.STATUS warning that contains text, and returns it.
-func (r *migrationCluster) warned(text string) string {
+// awaitWarning waits for a PHONON.STATUS warning that contains text, and returns it.
+func (r *migrationCluster) awaitWarning(text string) string {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
 		warnings := r.admin.Do("PHONON.STATUS").Field("warnings").Elems
@@ -130,8 +130,8 @@ func (r *migrationCluster) warned(text string) string {
 	}
 }
 
-// rolledBack waits for a rollback to finish, and checks that all keys are intact and only in the east.
-func (r *migrationCluster) rolledBack() {
+// awaitRollback waits for a rollback to finish, and checks that all keys are intact and only in the east.
+func (r *migrationCluster) awaitRollback() {
 	r.t.Helper()
 	r.waitMigrated(r.admin)
 	if rules := r.list().Field("rules").Elems; len(rules) != 1 || rules[0].Field("region").Str != "east" {

@@ -41,10 +41,10 @@ func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRepliesLargerThanFrame checks that a large reply arrives in chunks. The replies of a read-only
+// TestLargeRepliesArriveInChunks checks that a large reply arrives in chunks. The replies of a read-only
 // transaction must fit in one frame; if they do not, only that client gets an error, not others that share the
 // peer connection.
-func TestRepliesLargerThanFrame(t *testing.T) {
+func TestLargeRepliesArriveInChunks(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")

@@ -176,9 +176,9 @@ func TestFunctionReplaceIsAtomic(t *testing.T) {
 	}, Region{"eu", 3}, Region{"us", 1})
 }
 
-// TestConcurrentFunctionLoads checks that libraries loaded concurrently on all nodes all exist afterwards, and
-// that only one of those that register the same function is accepted.
-func TestConcurrentFunctionLoads(t *testing.T) {
+// TestConcurrentFunctionLoadsLoseNoLibrary checks that libraries loaded concurrently on all nodes all exist
+// afterwards, and that only one of those that register the same function is accepted.
+func TestConcurrentFunctionLoadsLoseNoLibrary(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		replies := make(chan resp.Value)
 		for _, node := range c.Names() {

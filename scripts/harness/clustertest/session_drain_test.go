@@ -86,9 +86,9 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 	return reply
 }
 
-// TestLargeSessionDrains checks that however a session ends, in its own group or as a sub-session, other
+// TestLargeSessionIsReleasedOverSeveralEntries checks that however a session ends, in its own group or as a sub-session, other
 // clients are served between the entries, the session stays closed, and a waiter gets its last lock.
-func TestLargeSessionDrains(t *testing.T) {
+func TestLargeSessionIsReleasedOverSeveralEntries(t *testing.T) {
 	for name, tt := range map[string]struct{ node, end string }{
 		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
 	} {

@@ -162,7 +162,7 @@ func TestDialBlocksDuringPartition(t *testing.T) {
 	})
 }
 
-func TestDialErrors(t *testing.T) {
+func TestDialReportsConnectionErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		for addr, want := range map[string]error{

@@ -231,8 +231,8 @@ func (c *redisCaller) Close() error { return errors.Join(c.conn.Close(), c.clien
 
 var _ caller = (*proctest.Conn)(nil)
 
-// reachable waits until the probes on the given nodes have written to every group after since.
-func (r *harness) reachable(ctx context.Context, through []*supervisor, since time.Time) error {
+// awaitWritable waits until the probes on the given nodes have written to every group after since.
+func (r *harness) awaitWritable(ctx context.Context, through []*supervisor, since time.Time) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {
 			for _, g := range r.groups {

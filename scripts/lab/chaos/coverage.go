@@ -67,8 +67,8 @@ func (m *stats) sampleLocalReads(counters map[string]int64) {
 	m.lastCounters = counters
 }
 
-// vacuous returns an error if the strict serializability check passed only for lack of input.
-func (m *stats) vacuous(regions []proctest.Region) (err error) {
+// checkNotVacuous returns an error if the strict serializability check passed only for lack of input.
+func (m *stats) checkNotVacuous(regions []proctest.Region) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t := m.totals; t.Writes == 0 || t.EverywhereReads == 0 {

@@ -45,7 +45,7 @@ func TestRunWithoutWritesOrLocalReadsFails(t *testing.T) {
 		s := newStats()
 		s.checked(c.report)
 		s.sampleLocalReads(c.local)
-		if err := s.vacuous(regions); (err != nil) != c.vacuous {
+		if err := s.checkNotVacuous(regions); (err != nil) != c.vacuous {
 			t.Errorf("%s: vacuous() = %v, want an error: %t", c.name, err, c.vacuous)
 		}
 	}

@@ -90,7 +90,7 @@ func (s *injection) trace(ctx context.Context, list []*supervisor, a impairment,
 			defer s.health.recover(k.node.ID, a)
 			for ctx.Err() == nil && errs[i] == nil {
 				if pid := k.pid(); pid != 0 && k.traced.TryLock() {
-					errs[i] = s.tamper(ctx, k, pid, inject)
+					errs[i] = s.traceProcess(ctx, k, pid, inject)
 					k.traced.Unlock()
 					traced.Store(true)
 				}
@@ -105,8 +105,8 @@ func (s *injection) trace(ctx context.Context, list []*supervisor, a impairment,
 	return errors.Join(errs...)
 }
 
-// tamper traces one process until it exits or ctx is done.
-func (s *injection) tamper(ctx context.Context, k *supervisor, pid int, inject string) error {
+// traceProcess traces one process until it exits or ctx is done.
+func (s *injection) traceProcess(ctx context.Context, k *supervisor, pid int, inject string) error {
 	cmd := exec.Command("strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid),
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+inject)
 	var said bytes.Buffer
@@ -118,7 +118,7 @@ func (s *injection) tamper(ctx context.Context, k *supervisor, pid int, inject s
 	}
 	select {
 	case <-p.Done():
-		if k.awaitOther(pid, goneTimeout) || s.health.silentSince(k.node.ID, start) {
+		if k.awaitPIDChange(pid, goneTimeout) || s.health.silentSince(k.node.ID, start) {
 			return nil // strace exited with the process, which may still be stuck on its disk
 		}
 		return fmt.Errorf("strace exited, but %s did not: %s", k.node.ID, strings.TrimSpace(said.String()))
@@ -174,7 +174,7 @@ func (s *injection) hangDisk(ctx context.Context) (err error) {
 		s.health.recover(k.node.ID, hung)
 	}()
 	if s.alone {
-		took, err := s.otherLeader(ctx, k, group, start)
+		took, err := s.awaitNewLeader(ctx, k, group, start)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -188,8 +188,8 @@ func (s *injection) hangDisk(ctx context.Context) (err error) {
 	return nil
 }
 
-// otherLeader waits until group has a new leader and a write through it has succeeded.
-func (s *injection) otherLeader(ctx context.Context, hung *supervisor, group string, start time.Time) (time.Duration, error) {
+// awaitNewLeader waits until group has a new leader and a write through it has succeeded.
+func (s *injection) awaitNewLeader(ctx context.Context, hung *supervisor, group string, start time.Time) (time.Duration, error) {
 	ctx, cancel := context.WithDeadline(ctx, start.Add(hangLimit))
 	defer cancel()
 	err := proctest.Until(ctx, func() error {

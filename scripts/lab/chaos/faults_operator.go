@@ -79,7 +79,7 @@ func (s *injection) restartAllowed(ctx context.Context, k *supervisor) error {
 	}
 	serving, stop := context.WithTimeout(ctx, electedWithin)
 	defer stop()
-	if err := s.reachable(serving, others, time.Now()); err != nil {
+	if err := s.awaitWritable(serving, others, time.Now()); err != nil {
 		return fmt.Errorf("may-restart approved node %s, but the cluster is unavailable without it: %w", k.node.ID, err)
 	}
 	return nil

@@ -36,7 +36,7 @@ var processFaults = []*nemesis{
 		return nil
 	}},
 	{"restart", "SIGTERM of each node in turn, as in an upgrade", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAll(ctx) }},
-	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error { return s.restartAtOnce(ctx) }},
+	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error { return s.restartSimultaneously(ctx) }},
 }
 
 // kill kills nodes simultaneously and restarts them after a while. In between it calls dead, if not nil.
@@ -116,8 +116,8 @@ func (s *injection) restartAll(ctx context.Context) error {
 	return nil
 }
 
-// restartAtOnce restarts all nodes simultaneously with SIGTERM.
-func (s *injection) restartAtOnce(ctx context.Context) error {
+// restartSimultaneously restarts all nodes simultaneously with SIGTERM.
+func (s *injection) restartSimultaneously(ctx context.Context) error {
 	s.logf("restart all nodes at once")
 	if err := s.terminate(ctx, s.supervisors); err != nil {
 		return err

@@ -20,7 +20,7 @@ import (
 // never combined with other faults, which could change the clocks that date the announced loss window.
 var recoveryFaults = []*nemesis{
 	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *injection) error {
-		return s.recoverElsewhere(ctx, func(in, _ []*supervisor) (back func() error, err error) {
+		return s.recoverInOtherRegions(ctx, func(in, _ []*supervisor) (back func() error, err error) {
 			for _, k := range in {
 				k.holdDown(syscall.SIGKILL)
 			}
@@ -44,7 +44,7 @@ var recoveryFaults = []*nemesis{
 		})
 	}},
 	{"region-apart", "a partitioned region keeps serving while its groups are recovered elsewhere", twoRegions, true, func(ctx context.Context, s *injection) error {
-		return s.recoverElsewhere(ctx, func(in, out []*supervisor) (back func() error, err error) {
+		return s.recoverInOtherRegions(ctx, func(in, out []*supervisor) (back func() error, err error) {
 			list := append(between(in, out), between(out, in)...)
 			s.health.drop(list, 1)
 			return func() error {
@@ -65,8 +65,8 @@ const (
 	returnTimeout = time.Minute
 )
 
-// recoverElsewhere takes a region away with lose, recovers its groups in the other regions, and brings it back.
-func (s *injection) recoverElsewhere(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
+// recoverInOtherRegions takes a region away with lose, recovers its groups in the other regions, and brings it back.
+func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
 	if !s.changing.CompareAndSwap(false, true) {
 		return errNoEffect
 	}
@@ -177,7 +177,7 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 			}
 		}
 		serving, stop := context.WithTimeout(ctx, time.Second)
-		err := s.reachable(serving, out, began)
+		err := s.awaitWritable(serving, out, began)
 		stop()
 		if err == nil {
 			return lost, recovered, nil

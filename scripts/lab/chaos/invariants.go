@@ -150,8 +150,8 @@ type footprint struct {
 	disk  int64 // the size of the node's data directory, in bytes
 }
 
-// grown returns an error if p exceeds first by more than files descriptors or spareDisk bytes.
-func (p footprint) grown(first footprint, files int) error {
+// checkGrowth returns an error if p exceeds first by more than files descriptors or spareDisk bytes.
+func (p footprint) checkGrowth(first footprint, files int) error {
 	if p.files > first.files+files {
 		return fmt.Errorf("descriptor leak: %d open, up from %d", p.files, first.files)
 	}
@@ -209,8 +209,8 @@ func diskUse(dir string) (sum int64, err error) {
 	return sum, err
 }
 
-// leftovers returns an error if the data directory of an idle node has temporary files or too many snapshots.
-func leftovers(dir string) error {
+// checkNoLeftoverFiles returns an error if the data directory of an idle node has temporary files or too many snapshots.
+func checkNoLeftoverFiles(dir string) error {
 	snapshots := map[string]int{}
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		switch {
@@ -231,8 +231,8 @@ func leftovers(dir string) error {
 	return err
 }
 
-// peaks records the peak resource usage of all running processes, and checks their memory.
-func (r *harness) peaks() {
+// recordPeakUsage records the peak resource usage of all running processes, and checks their memory.
+func (r *harness) recordPeakUsage() {
 	for _, k := range r.supervisors {
 		pid := k.pid()
 		if pid == 0 {
@@ -272,11 +272,11 @@ func (r *harness) checkIdle(ctx context.Context) {
 			// Every group, including the system group, may keep connections to and from all other nodes.
 			spare := spareFiles + 2*pooled*(len(r.groups)+1)*(len(r.supervisors)-1)
 			if first, ok := r.stats.first(k.node.ID); ok {
-				if err := now.grown(first, spare); err != nil {
+				if err := now.checkGrowth(first, spare); err != nil {
 					return err
 				}
 			}
-			return leftovers(k.node.DataDir)
+			return checkNoLeftoverFiles(k.node.DataDir)
 		})
 		if err != nil {
 			r.violations.Add("idle check of %s: %v", k.node.ID, err)

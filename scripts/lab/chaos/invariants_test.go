@@ -21,35 +21,35 @@ func TestLeakCheckFindsTemporaryFilesAndExtraSnapshots(t *testing.T) {
 	}
 	add("2-10-1")
 	add("2-20-2")
-	if err := leftovers(dir); err != nil {
+	if err := checkNoLeftoverFiles(dir); err != nil {
 		t.Errorf("two snapshots: %v", err)
 	}
 	add("2-30-3")
-	if err := leftovers(dir); err == nil {
+	if err := checkNoLeftoverFiles(dir); err == nil {
 		t.Error("leftovers accepted three snapshots")
 	}
 	if err := os.Rename(filepath.Join(snapshots, "2-30-3"), filepath.Join(dir, "2-30-3.tmp")); err != nil {
 		t.Fatal(err)
 	}
-	if err := leftovers(dir); err == nil {
+	if err := checkNoLeftoverFiles(dir); err == nil {
 		t.Error("leftovers accepted a temporary file")
 	}
 }
 
 func TestLeakCheckFindsDescriptorAndDiskGrowth(t *testing.T) {
 	first := footprint{files: 40, disk: 50 << 20}
-	if err := (footprint{files: 45, disk: 100 << 20}).grown(first, 5); err != nil {
+	if err := (footprint{files: 45, disk: 100 << 20}).checkGrowth(first, 5); err != nil {
 		t.Errorf("growth within the limits: %v", err)
 	}
-	if (footprint{files: 46, disk: 50 << 20}).grown(first, 5) == nil {
+	if (footprint{files: 46, disk: 50 << 20}).checkGrowth(first, 5) == nil {
 		t.Error("grown accepted a descriptor leak")
 	}
-	if (footprint{files: 40, disk: 50<<20 + spareDisk + 1}).grown(first, 5) == nil {
+	if (footprint{files: 40, disk: 50<<20 + spareDisk + 1}).checkGrowth(first, 5) == nil {
 		t.Error("grown accepted a disk leak")
 	}
 }
 
-func TestFootprintMeasuresOwnProcess(t *testing.T) {
+func TestResourceUsageOfOwnProcessIsMeasured(t *testing.T) {
 	p, err := footprintOf(os.Getpid(), t.TempDir())
 	if err != nil || p.rss < 1<<20 || p.files < 3 || p.disk != 0 {
 		t.Errorf("implausible footprint of this process: %+v, %v", p, err)

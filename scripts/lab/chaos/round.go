@@ -70,7 +70,7 @@ func (r *harness) runRounds(ctx context.Context, s *schedule) error {
 	if !complete {
 		return nil
 	}
-	return errors.Join(err, r.stats.vacuous(r.o.topology))
+	return errors.Join(err, r.stats.checkNotVacuous(r.o.topology))
 }
 
 // round opens a window, injects faults, waits until the cluster has recovered, and returns the
@@ -114,7 +114,7 @@ func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 	running.Wait()
 	healed := time.Now()
 	recovering, cancel := context.WithTimeout(ctx, recoverWithin)
-	err := errors.Join(r.awaitReady(recovering), proctest.Until(recovering, r.learnGroups), r.reachable(recovering, r.supervisors, healed))
+	err := errors.Join(r.awaitReady(recovering), proctest.Until(recovering, r.learnGroups), r.awaitWritable(recovering, r.supervisors, healed))
 	cancel()
 	switch {
 	case ctx.Err() != nil:
@@ -160,7 +160,7 @@ func (r *harness) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-look.C:
-			r.peaks()
+			r.recordPeakUsage()
 		case <-tell.C:
 			r.logf("%s", r.progress())
 		}

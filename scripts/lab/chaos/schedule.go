@@ -51,8 +51,8 @@ func nemeses() []*nemesis {
 // errNoEffect is returned by a fault that another fault kept from taking effect.
 var errNoEffect = errors.New("the fault had no effect")
 
-// lacks returns a requirement of the fault that is not met, or "".
-func (n *nemesis) lacks(o options) string {
+// unmetRequirement returns a requirement of the fault that is not met, or "".
+func (n *nemesis) unmetRequirement(o options) string {
 	nodes := 0
 	for _, r := range o.topology {
 		nodes += r.Nodes
@@ -81,7 +81,7 @@ func canTrace() bool {
 // choose returns the fault kinds that the options select and this machine supports.
 func choose(o options) (list []*nemesis, err error) {
 	for _, n := range nemeses() {
-		lacks := n.lacks(o)
+		lacks := n.unmetRequirement(o)
 		wanted := slices.Contains(o.nemeses, n.name)
 		if wanted && lacks != "" {
 			return nil, fmt.Errorf("-nemeses: %s requires %s", n.name, lacks)

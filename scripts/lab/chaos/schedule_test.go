@@ -92,7 +92,7 @@ func TestChooseSelectsFaultsThatTopologySupports(t *testing.T) {
 	}
 }
 
-func TestParseAcceptsValidFlagsAndRejectsInvalidOnes(t *testing.T) {
+func TestChaosFlagsAreValidated(t *testing.T) {
 	o, err := parse([]string{"-topology", "a=2,b=1", "-seed", "7", "-short", "-nemeses", "clock,halves"})
 	if err != nil || len(o.topology) != 2 || o.topology[0].Nodes != 2 || o.topology[1].Name != "b" || o.seed != 7 ||
 		o.duration != shortDuration || !slices.Equal(o.nemeses, []string{"clock", "halves"}) {

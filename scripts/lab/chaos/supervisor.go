@@ -244,8 +244,8 @@ func (k *supervisor) expectedExits() int {
 	return k.exits
 }
 
-// awaitOther waits until process pid has exited or been replaced. It returns false on timeout.
-func (k *supervisor) awaitOther(pid int, timeout time.Duration) bool {
+// awaitPIDChange waits until process pid has exited or been replaced. It returns false on timeout.
+func (k *supervisor) awaitPIDChange(pid int, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return proctest.Until(ctx, func() error {

@@ -21,11 +21,11 @@ import (
 //
 // Each element is checked on its own, without a search.
 type queueChecker struct {
-	c           *checker
-	elements    map[string]*element
-	takers      []*Op // operations with an unknown outcome that may have taken a missing element
-	emptyHanded []*Op // blocking operations that returned no element
-	lines       []string
+	c            *checker
+	elements     map[string]*element
+	takers       []*Op // operations with an unknown outcome that may have taken a missing element
+	emptyReplies []*Op // blocking operations that returned no element
+	lines        []string
 }
 
 // element is what the history shows about one element.
@@ -141,7 +141,7 @@ func (j *queueChecker) recordDeliveries(op *Op) {
 		return
 	}
 	if op.Outcome != Answered || op.Reply.IsError() || isNil(op.Reply) {
-		j.emptyHanded = append(j.emptyHanded, op)
+		j.emptyReplies = append(j.emptyReplies, op)
 	}
 	if op.Outcome == Unknown {
 		j.takers = append(j.takers, slices.Repeat([]*Op{op}, maxCount(op.Args))...)
@@ -338,7 +338,7 @@ const maxSuspects = 12
 // returned nothing.
 func (j *queueChecker) listSuspects(e *element) {
 	shown := 0
-	for _, op := range j.emptyHanded {
+	for _, op := range j.emptyReplies {
 		if shown < maxSuspects && op.Return >= e.push.Call && slices.Contains(sources(op.Args), e.key) && moves(op.Args) == e.moved {
 			j.lines[len(j.lines)-1] += "\n    suspect   " + op.String()
 			shown++

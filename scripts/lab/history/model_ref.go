@@ -194,8 +194,8 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		untold := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply that a [Recovery] has withdrawn
-		if !untold && v.executor.token != (serial{true, c.token}) {
+		tokenFromLostReply := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply that a [Recovery] has withdrawn
+		if !tokenFromLostReply && v.executor.token != (serial{true, c.token}) {
 			t.int(0)
 			return
 		}

@@ -17,7 +17,7 @@ type refView struct {
 	deferred   bool         // true if the newest due completion is deferred; see [refModel]
 	executor   executor     // the process that executes the oldest due completion
 	ended      []string     // the sessions that have ended
-	top        int64        // the largest generation number or fencing token seen in any reply
+	maxSerial  int64        // the largest generation number or fencing token seen in any reply
 }
 
 type process struct{ name, session string }
@@ -49,7 +49,7 @@ type serial struct {
 }
 
 func (v *refView) equal(o *refView) bool {
-	return v.at == o.at && v.generation == o.generation && v.executor == o.executor && v.top == o.top && v.deferred == o.deferred &&
+	return v.at == o.at && v.generation == o.generation && v.executor == o.executor && v.maxSerial == o.maxSerial && v.deferred == o.deferred &&
 		slices.Equal(v.processes, o.processes) && slices.Equal(v.left, o.left) && slices.Equal(v.ended, o.ended)
 }
 
@@ -91,7 +91,7 @@ func (v *refView) end(session string) {
 
 func (v *refView) acquire(c *refCall, i int) {
 	if len(v.processes) == 0 {
-		v.generation = generation{number: serial{n: v.top}}
+		v.generation = generation{number: serial{n: v.maxSerial}}
 	}
 	if last := len(v.left) - 1; v.deferred && c.session != "" {
 		v.generation.times += v.left[last].times
@@ -139,7 +139,7 @@ func (v *refView) release(c *refCall, i int, t *replyMatcher) {
 			t.released(v, 0, 1, &g, false)
 			return
 		case len(v.left) == 1:
-			v.executor = executor{process: p, token: serial{n: v.top}}
+			v.executor = executor{process: p, token: serial{n: v.maxSerial}}
 		}
 	}
 	if i = len(v.left) - 1; !held {
@@ -175,7 +175,7 @@ func (v *refView) elect(c *refCall, t *replyMatcher) {
 		t.none()
 		return
 	default:
-		v.executor = executor{who, serial{n: v.top}, !t.known}
+		v.executor = executor{who, serial{n: v.maxSerial}, !t.known}
 		v.deferred = v.deferred && len(v.left) > 1
 	}
 	t.is(0, v.left[0].times)
@@ -218,7 +218,7 @@ func (t *replyMatcher) number(i int, n *serial, v *refView) { t.learn(t.elem(i).
 
 func (t *replyMatcher) learn(got int64, n *serial, v *refView) {
 	if t.expect(n.known && got == n.n || !n.known && got > n.n); t.known {
-		*n, v.top = serial{true, got}, max(v.top, got)
+		*n, v.maxSerial = serial{true, got}, max(v.maxSerial, got)
 	}
 }
 

@@ -18,11 +18,11 @@ type CacheWorkload struct {
 	name string
 	now  func() time.Duration
 
-	mu         sync.Mutex
-	number     int                        // the index of the key currently being written
-	doubted    bool                       // true if the last write to the current key has an unknown outcome
-	written    map[string][]time.Duration // for each key, when the write of each value was acknowledged
-	violations []string                   // stale values that clients have cached for too long
+	mu               sync.Mutex
+	number           int                        // the index of the key currently being written
+	lastWriteUnknown bool                       // true if the last write to the current key has an unknown outcome
+	written          map[string][]time.Duration // for each key, when the write of each value was acknowledged
+	violations       []string                   // stale values that clients have cached for too long
 }
 
 const (
@@ -56,7 +56,7 @@ func (c *CacheWorkload) key() (key string, value int) {
 // its invalidation starts then. If not, it may still take effect, so the key is never written again.
 func (c *CacheWorkload) Write(do func(args ...string) (resp.Value, error)) error {
 	key, value := c.key()
-	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.doubted
+	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.lastWriteUnknown
 	if doubted {
 		args = cmd("GET", key)
 	}
@@ -66,12 +66,12 @@ func (c *CacheWorkload) Write(do func(args ...string) (resp.Value, error)) error
 	defer c.mu.Unlock()
 	switch {
 	case outcome == Unknown:
-		c.doubted = true
+		c.lastWriteUnknown = true
 	case outcome == Answered:
 		if !doubted || v.Str == strconv.Itoa(value) {
 			c.written[key] = append(c.written[key], c.now())
 		}
-		if c.doubted = false; doubted || value == cacheValues {
+		if c.lastWriteUnknown = false; doubted || value == cacheValues {
 			c.number++
 		}
 	}

@@ -50,16 +50,16 @@ func (w *LockWorkload) tag() string {
 
 // LockClient is one client of a [LockWorkload]. Only one goroutine may use it.
 type LockClient struct {
-	w       *LockWorkload
-	number  int
-	rng     *rand.Rand
-	named   int           // the number of unique names generated so far
-	session string        // the id of the client's session; "" if it has none
-	ttl     time.Duration // the session's TTL
-	heard   time.Time     // when the client last sent SESSION.KEEPALIVE or SESSION.OPEN
-	held    []heldGrant   // the grants that the client believes it holds; some may have expired
-	unsure  []string      // an acquire command with an unknown outcome, to be retried
-	refers  referrer
+	w             *LockWorkload
+	number        int
+	rng           *rand.Rand
+	named         int           // the number of unique names generated so far
+	session       string        // the id of the client's session; "" if it has none
+	ttl           time.Duration // the session's TTL
+	lastKeepAlive time.Time     // when the client last sent SESSION.KEEPALIVE or SESSION.OPEN
+	held          []heldGrant   // the grants that the client believes it holds; some may have expired
+	retryAcquire  []string      // an acquire command with an unknown outcome, to be retried
+	refers        referrer
 }
 
 // heldGrant is a grant that a client believes it holds.
@@ -109,16 +109,16 @@ func (c *LockClient) next() []string {
 		c.session, c.held, c.refers = "", nil, referrer{}
 	case c.session != "" && n == 1:
 		return cmd("SESSION.CLOSE", c.session)
-	case c.session != "" && time.Since(c.heard) > c.ttl/4:
-		c.heard = time.Now()
+	case c.session != "" && time.Since(c.lastKeepAlive) > c.ttl/4:
+		c.lastKeepAlive = time.Now()
 		return cmd("SESSION.KEEPALIVE", c.session)
 	}
 	if c.session == "" && n%2 == 0 {
-		c.ttl, c.heard = c.between(minSessionTTL, maxSessionTTL).Truncate(time.Millisecond), time.Now()
+		c.ttl, c.lastKeepAlive = c.between(minSessionTTL, maxSessionTTL).Truncate(time.Millisecond), time.Now()
 		return cmd("SESSION.OPEN", strconv.FormatInt(c.ttl.Milliseconds(), 10), "ID", c.w.name+"-"+c.name())
 	}
-	if again := c.unsure; again != nil {
-		if c.unsure = nil; n%4 != 0 {
+	if again := c.retryAcquire; again != nil {
+		if c.retryAcquire = nil; n%4 != 0 {
 			return again
 		}
 	}
@@ -230,7 +230,7 @@ func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 		case outcome == Answered && len(v.Elems) == 3:
 			c.held = append(c.held, heldGrant{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
 		case outcome == Unknown && !reentrant: // a retry of a reentrant acquire would leave the hold count unknown
-			c.unsure = args
+			c.retryAcquire = args
 		}
 	case "LOCK.MULTI": // track one grant per key, because the client releases them one by one
 		for _, claim := range splitMulti(args) {

@@ -53,7 +53,7 @@ func (c *LockClient) observeReference(args []string, v resp.Value, outcome Outco
 	r := &c.refers
 	switch {
 	case outcome == Unknown && args[0] == "REF.WAITLAST":
-		c.unsure = args
+		c.retryAcquire = args
 	case outcome != Answered || args[1] != r.resource:
 	case args[0] == "REF.DONE":
 		r.token = ""

@@ -27,7 +27,7 @@ var faults = []fault{
 	{"slow-replies", slowReplies},
 	{"late-word", staleLeader},
 	{"reset", resetStreams},
-	{"storm", storm},
+	{"storm", degradeNetwork},
 	{"disk-stall", stallDisk},
 	{"disk-slow", slowDisk},
 	{"disk-fail", failDisk},
@@ -254,8 +254,8 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// storm delays, loses and duplicates packets on every link.
-func storm(r *run, rng *rand.Rand) bool {
+// degradeNetwork delays, loses and duplicates packets on every link.
+func degradeNetwork(r *run, rng *rand.Rand) bool {
 	r.cluster.Net.SetNoise(simnet.Noise{
 		Rand: suite.Rand(rng.Uint64(), "storm"), Jitter: between(rng, 10*time.Millisecond, time.Second), Loss: 0.3 * rng.Float64(), Duplicate: 0.3 * rng.Float64(),
 	})

@@ -40,10 +40,10 @@ const staleClockReports = 30 * time.Second
 // setTime sets all clocks ahead for a while, as a faulty time server does. The cluster wall time follows and
 // stays wrong, so an operator must correct it, as with "phononctl clock set --yes".
 func setTime(r *run, rng *rand.Rand) bool {
-	if !r.timing.TryLock() {
+	if !r.settingClocks.TryLock() {
 		return false
 	}
-	defer r.timing.Unlock()
+	defer r.settingClocks.Unlock()
 	ahead := between(rng, time.Minute, 2*time.Hour)
 	r.monitor.allowAhead(ahead)
 	r.setWalls(ahead)

@@ -40,7 +40,7 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	in := r.inRegion(region)
 	out := r.others(in...)
 	r.monitor.regionLost(in)
-	back := r.takeAway(region, in, rng)
+	back := r.loseRegion(region, in, rng)
 	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
 	lost, marked := r.recoverGroups(out[0], split.Partitioned)
 	r.nemesis.pause(between(rng, 0, 20*time.Second))
@@ -171,8 +171,8 @@ func (r *run) status(node, name string) (none group.Status) {
 	return none
 }
 
-// takeAway partitions or crashes a region, given its nodes. The returned function brings it back.
-func (r *run) takeAway(region string, in []string, rng *rand.Rand) (back func()) {
+// loseRegion partitions or crashes a region, given its nodes. The returned function brings it back.
+func (r *run) loseRegion(region string, in []string, rng *rand.Rand) (back func()) {
 	if rng.IntN(2) == 0 {
 		for _, other := range r.plan.regions {
 			if other.Name != region {

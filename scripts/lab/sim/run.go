@@ -66,25 +66,25 @@ const maxSteps = 100_000
 
 // run is one simulation: a cluster, its clients and its faults.
 type run struct {
-	t           *testing.T
-	plan        plan
-	seed        uint64
-	cluster     *clustertest.Cluster
-	nodes       map[string]*node
-	nemesis     *nemesis
-	monitor     *monitor
-	suite       *suite.Suite
-	recoveries  []history.Recovery
-	healed      time.Duration // when every node served every group again
-	duration    time.Duration // when the run ended
-	stacks      string        // all goroutine stacks, if the cluster did not recover in time
-	recovery    time.Duration
-	wiping      sync.Mutex // held until a node that lost its disk has all its replicas again
-	restoring   sync.Mutex // held during a restoreScenario
-	timing      sync.Mutex // held during the fault "clock-set"
-	wallOffsets wallOffsets
-	upgrade     upgrade
-	localReads  int // lower bound on the locally served reads of everywhere keys; see countLocalReads
+	t             *testing.T
+	plan          plan
+	seed          uint64
+	cluster       *clustertest.Cluster
+	nodes         map[string]*node
+	nemesis       *nemesis
+	monitor       *monitor
+	suite         *suite.Suite
+	recoveries    []history.Recovery
+	healed        time.Duration // when every node served every group again
+	duration      time.Duration // when the run ended
+	stacks        string        // all goroutine stacks, if the cluster did not recover in time
+	recovery      time.Duration
+	wiping        sync.Mutex // held until a node that lost its disk has all its replicas again
+	restoring     sync.Mutex // held during a restoreScenario
+	settingClocks sync.Mutex // held during the fault "clock-set"
+	wallOffsets   wallOffsets
+	upgrade       upgrade
+	localReads    int // lower bound on the locally served reads of everywhere keys; see countLocalReads
 
 	ended      chan struct{} // closed when the clients must stop
 	ending     atomic.Bool   // set when nodes must not be restarted any more
