@@ -254,8 +254,7 @@ func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 	}, "v")
 }
 
-// With a key that expires in 300 years, the leader writes only the periodic empty entries that record the
-// clock.
+// With a key that expires in 300 years, the only entries are the periodic ones that record the clock.
 func TestDistantDeadlineCausesOnlyPeriodicTicks(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")

@@ -203,8 +203,7 @@ func TestFlushDBReachesOutOfMemoryTarget(t *testing.T) {
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
 
-// The writer must keep updating the cursor of a full target, or the nodes would keep taking over from each
-// other.
+// Unless the writer updates the cursor of a full target, the nodes keep taking over from each other.
 func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
