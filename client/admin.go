@@ -31,7 +31,7 @@ type Region struct {
 	Name   string `json:"name"`
 	Goal   string `json:"goal"`   // survival goal: node or region
 	Epoch  uint64 `json:"epoch"`  // incremented when the group is recovered
-	Slots  string `json:"slots"`  // such as "0-8191"
+	Slots  string `json:"slots"`  // the hash slots that the region owns, such as "0-8191"
 	Leader string `json:"leader"` // node id; empty if there is no leader
 	Nodes  int    `json:"nodes"`
 	// Home is the region whose nodes should lead the group. It differs from Name if the region was removed or
@@ -68,7 +68,7 @@ type Group struct {
 	Epoch        uint64    `json:"epoch"`
 	Leader       string    `json:"leader"` // node id; empty if there is no leader
 	LeaderRegion string    `json:"leader_region"`
-	HomeRegion   string    `json:"home_region"` // where the leader should be
+	HomeRegion   string    `json:"home_region"` // the region where the leader should run
 	Term         uint64    `json:"term"`
 	Replicas     []Replica `json:"replicas"`
 }
@@ -98,7 +98,7 @@ type Status struct {
 	// and always spreads keys.
 	DefaultPlacement string   `json:"default_placement,omitempty"`
 	PlacementRules   string   `json:"placement_rules,omitempty"`
-	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated; not counted in Regions
+	WitnessRegions   string   `json:"witness_regions,omitempty"` // comma-separated regions that only vote; not counted in Regions
 	UptimeSeconds    int64    `json:"uptime_seconds"`
 	Regions          int      `json:"regions"`
 	Nodes            int      `json:"nodes"`
@@ -136,7 +136,7 @@ type ReplicaHealth struct {
 	Node    string `json:"node"`
 	Voter   bool   `json:"voter"`
 	Lacks   int64  `json:"lacks"`             // entries behind the leader
-	Trouble string `json:"trouble,omitempty"` // why it cannot acknowledge writes
+	Trouble string `json:"trouble,omitempty"` // why the replica cannot acknowledge writes
 }
 
 // Needs returns the reasons why node should not be stopped now, one for each group that would become
@@ -161,13 +161,13 @@ type Upgrade struct {
 
 // Places holds the placement rules and the progress of key migration.
 type Places struct {
-	Rules []Place `json:"rules"` // the last one is the default, and has no prefix
+	Rules []Place `json:"rules"` // the placement rules; the last is the default and has no prefix
 	// MovedPercent is the progress of the current migration, or 100 if there is none. It is 0 (unknown) while
 	// any group is Unreachable.
 	MovedPercent int  `json:"moved_percent"`
 	Paused       bool `json:"paused"`
-	// Move numbers the latest migration, and Slots is its progress. While both are unchanged and Still is true,
-	// no key changes region.
+	// Move is the number of the latest migration, and Slots is its progress. While both are unchanged and Still
+	// is true, no key changes region.
 	Move  uint64 `json:"move"`
 	Slots int    `json:"slots"`
 	Still bool   `json:"still"`
@@ -201,7 +201,7 @@ type Remains struct {
 	// Wall is the time of the last surviving write in Unix milliseconds, or 0 if there is none. Writes
 	// acknowledged after it may be lost.
 	Wall     int64     `json:"wall"`
-	Replicas []Remnant `json:"replicas"` // most up-to-date first
+	Replicas []Remnant `json:"replicas"` // the surviving replicas, most up-to-date first
 	Silent   []string  `json:"silent"`   // unreachable nodes
 	// First names a group that must be recovered before this one, or is "".
 	First string `json:"first,omitempty"`
@@ -213,16 +213,16 @@ type Remains struct {
 type Remnant struct {
 	Node    string `json:"node"`
 	Replica string `json:"replica"`
-	Term    uint64 `json:"term"`  // of its last entry
-	Index   uint64 `json:"index"` // of its last entry
-	Wall    int64  `json:"wall"`  // creation of its last entry, in Unix milliseconds; accurate to half a second
+	Term    uint64 `json:"term"`  // Raft term of the replica's last log entry
+	Index   uint64 `json:"index"` // Raft index of the replica's last log entry
+	Wall    int64  `json:"wall"`  // time of the replica's last log entry in Unix ms, accurate to half a second
 }
 
 // Clocks compares each node's clock and each group's wall time with the median of the node clocks.
 type Clocks struct {
 	// Agreed is true if a majority of the clocks agree, in which case the groups follow them.
 	Agreed bool        `json:"agreed"`
-	Time   string      `json:"time"` // the median, in RFC 3339 format
+	Time   string      `json:"time"` // the median of the node clocks, in RFC 3339 format
 	Nodes  []NodeClock `json:"nodes"`
 	Groups []GroupTime `json:"groups"` // only groups with a leader
 }
@@ -231,7 +231,7 @@ type Clocks struct {
 type NodeClock struct {
 	Node    string `json:"node"`
 	Known   bool   `json:"known"`    // false if the node is unreachable or its release does not report its clock
-	AheadMs int64  `json:"ahead_ms"` // negative if behind
+	AheadMs int64  `json:"ahead_ms"` // offset from the median; negative if the clock is behind
 	ErrorMs int64  `json:"error_ms"` // uncertainty of AheadMs
 	Wrong   bool   `json:"wrong"`
 }
@@ -247,7 +247,7 @@ type GroupTime struct {
 // TimeChange is a correction of a group's wall time.
 type TimeChange struct {
 	Group    string `json:"group"`
-	MovedMs  int64  `json:"moved_ms"`      // negative if the time moves back
+	MovedMs  int64  `json:"moved_ms"`      // size of the correction; negative if the time moves back
 	Expiring int64  `json:"expiring_keys"` // number of keys with a TTL
 }
 

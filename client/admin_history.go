@@ -15,7 +15,7 @@ type NodeHistory struct {
 // Measure is a time series, oldest value first. -1 means no data.
 type Measure struct {
 	What   string  `json:"what"`  // the name of the series
-	Group  string  `json:"group"` // "" if it is about the whole node
+	Group  string  `json:"group"` // the Raft group; "" if the series covers the whole node
 	Values []int64 `json:"values"`
 }
 
@@ -23,7 +23,7 @@ type Measure struct {
 type Event struct {
 	At    int64  `json:"at"` // Unix time in ms
 	What  string `json:"what"`
-	Group string `json:"group"` // "" if it is about the whole node
+	Group string `json:"group"` // the Raft group; "" if the event concerns the whole node
 	Who   string `json:"who"`   // the user, for operator actions
 	Node  string `json:"node"`  // the affected node; "" for the reporting node
 

@@ -18,10 +18,10 @@ type LockInfo struct {
 	Mode    string   `json:"mode"` // exclusive, shared or semaphore
 	Native  bool     `json:"native"`
 	DelayMs int64    `json:"delay_ms"`
-	Limit   int64    `json:"limit"`      // permits of a semaphore
+	Limit   int64    `json:"limit"`      // a semaphore's total number of permits
 	FreeMs  int64    `json:"free_in_ms"` // time until the lock is free; -1 if it has no expiry time
 	Holders []Holder `json:"holders"`
-	Queue   []InLine `json:"queue"` // the oldest waiter first
+	Queue   []InLine `json:"queue"` // the waiting clients, oldest first
 }
 
 // Holder is an owner of a lock or of permits. For a lock taken with SET NX, only Owner (the key's value) is
@@ -31,10 +31,10 @@ type Holder struct {
 	Token     uint64 `json:"token"`
 	Holds     int64  `json:"holds"`
 	Session   string `json:"session"`
-	Client    string `json:"client"` // address and name
+	Client    string `json:"client"` // the holding client's address and name
 	Meta      string `json:"meta"`
-	HeldMs    int64  `json:"held_ms"`       // -1 if unknown
-	ExpiresMs int64  `json:"expires_in_ms"` // -1 if it does not expire
+	HeldMs    int64  `json:"held_ms"`       // how long the lock has been held; -1 if unknown
+	ExpiresMs int64  `json:"expires_in_ms"` // time until the hold expires; -1 if it never does
 	Renewals  int64  `json:"renewals"`
 }
 
@@ -55,7 +55,7 @@ type SessionInfo struct {
 	TTLMs  int64    `json:"ttl_ms"`
 	OpenMs int64    `json:"open_ms"`
 	Client string   `json:"client"`
-	Conn   bool     `json:"conn"`   // a node renews the session while a connection is open
+	Conn   bool     `json:"conn"`   // the session is bound to a connection, and a node renews it while that is open
 	Losses int64    `json:"losses"` // number of grants that the session has lost
 	Groups []string `json:"groups"` // groups that have a sub-session
 }
@@ -81,26 +81,26 @@ type ReferenceHolder struct {
 type CompletionInfo struct {
 	Generation uint64 `json:"generation"`
 	Last       string `json:"last"`     // the process that released the last reference
-	Executor   string `json:"executor"` // empty if no process executes the completion
+	Executor   string `json:"executor"` // the process that is executing the completion; empty if none
 	Token      uint64 `json:"token"`
 }
 
 // Audit records a forced release of a lock (LOCK.FORCE).
 type Audit struct {
-	TimeMs int64  `json:"time_ms"` // unix time
+	TimeMs int64  `json:"time_ms"` // when the lock was released, in Unix ms
 	Key    string `json:"key"`
 	DB     int    `json:"db"`
 	Owner  string `json:"owner"`
 	Token  uint64 `json:"token"`
-	Holder string `json:"holder"` // the client of the owner
+	Holder string `json:"holder"` // the client that held the lock
 	Reason string `json:"reason"`
 	Client string `json:"client"` // the client that forced the release
 }
 
 // LockFilter selects locks.
 type LockFilter struct {
-	Match string        // a pattern as in KEYS; empty: locks of the LOCK and SEM commands, and *.lock
-	Older time.Duration // held for at least this time
+	Match string        // key pattern as in KEYS; empty matches LOCK and SEM locks and keys named *.lock
+	Older time.Duration // only locks held for at least this long
 	NoTTL bool          // only locks that do not expire
 	// Client is a substring of an owner, client address and name, or session. If set, only locks that matching
 	// clients hold or wait for are listed, showing only those clients.
@@ -108,7 +108,7 @@ type LockFilter struct {
 	Most   int // stop scanning after this many locks; 0 for no limit
 }
 
-// only applies f.Client to locks.
+// only returns the locks, holders and waiters that match f.Client.
 func (f LockFilter) only(locks []LockInfo) []LockInfo {
 	if f.Client == "" {
 		return locks

@@ -7,13 +7,13 @@ type MirrorStatus struct {
 	Region string `json:"region"`
 	Node   string `json:"node"`
 	Group  string `json:"group"`
-	Target string `json:"target"` // host:port
-	Role   string `json:"role"`   // writer or standby
+	Target string `json:"target"` // host:port of the target Redis
+	Role   string `json:"role"`   // this node's role in the mirror: writer or standby
 	// State is ok, resync, stale, unreachable, incomplete, full, refused or error; off if the node has no
 	// mirror configured; or unknown if the node is unreachable, in which case only Region, Node and Error are
 	// set.
 	State      string `json:"state"`
-	Writer     string `json:"writer"` // the node that copies, according to the target
+	Writer     string `json:"writer"` // the node that writes to the target, as recorded in the target
 	LagEntries uint64 `json:"lag_entries"`
 	LagMs      int64  `json:"lag_ms"`
 	Waiting    int    `json:"waiting"` // number of changed keys that are not copied yet
@@ -40,10 +40,10 @@ type MirrorComparison struct {
 	Examples  []string `json:"examples"`
 	Error     string   `json:"error"` // why the comparison ended early
 	TookMs    int64    `json:"took_ms"`
-	// Uncovered counts the payloads of referenced resources that the mirror's settings omit, other than by
-	// exclude. Release b77a793 and earlier report 0.
+	// Uncovered counts the payloads of referenced resources that the mirror's settings fail to copy, not
+	// counting those excluded on purpose. Release b77a793 and earlier report 0.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // examples, with advice
+	UncoveredExamples []string `json:"uncovered_examples"` // examples of uncovered keys, with advice
 }
 
 // Mirror returns the status of the mirrors by region, node and group. An empty region stands for all regions.
@@ -54,7 +54,7 @@ func (a Admin) Mirror(ctx context.Context, region string) ([]MirrorStatus, error
 // ResyncMirror starts a resync of a region's Redis: it compares all keys and sends them again. An empty region stands
 // for all regions.
 func (a Admin) ResyncMirror(ctx context.Context, region string) error {
-	_, err := a.c.read(ctx, mirrorArgs("RESYNC", region)...) // may be repeated safely
+	_, err := a.c.read(ctx, mirrorArgs("RESYNC", region)...) // RESYNC is idempotent, so it is retried like a read
 	return err
 }
 

@@ -89,23 +89,23 @@ type Cache[T any] struct {
 
 	recordType string
 	check      func(T) error // rejects a record that Encode would not preserve
-	executions atomic.Int64  // finished calls of Update.Execute
+	executions atomic.Int64  // number of finished calls of Update.Execute
 
 	mu      sync.Mutex
 	entries map[string]*cached[T]
-	unknown []*cached[T] // removed from entries because their receipts may have expired
+	unknown []*cached[T] // updates of unknown outcome, removed from entries because their receipts may have expired
 	// pending maps a resource to the latest generation that this cache completed and that is not known to be
 	// stored.
 	pending map[string]uint64
 	closed  bool
 	adding  int                // number of entries that are being added
-	order   *list.List         // of *cached, the most recently used first
+	order   *list.List         // LRU list of *cached, most recently used first
 	stop    context.CancelFunc // stops background expiry
 	work    context.Context    // context of background expiries in progress
 	abort   context.CancelFunc
 }
 
-// cached is an update in this process.
+// cached is a cache entry: an update that this process has not merged into the cluster's record yet.
 type cached[T any] struct {
 	name    string
 	ref     *Reference
@@ -120,7 +120,7 @@ type cached[T any] struct {
 	withheld bool
 }
 
-// frozen reports whether the update must not change, because a merge is in progress or in doubt.
+// frozen reports whether the update must not change, because a merge is in progress or has an unknown outcome.
 func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists() }
 
 // NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
@@ -134,7 +134,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	check := func(T) error { return nil }
 	if u.Encode == nil {
 		check = checkJSON[T]
-		u.Encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // for marshalers with pointer receivers
+		u.Encode = func(v T) ([]byte, error) { return json.Marshal(&v) } // pass a pointer, so that marshalers with pointer receivers are used
 		u.Decode = func(b []byte) (v T, err error) { err = json.Unmarshal(b, &v); return v, err }
 	}
 	if o.Prefix == "" {
@@ -191,7 +191,7 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 			}
 		default:
 			if failed := c.flush(ctx, []*cached[T]{obstacle}); len(failed) > 0 {
-				return withOutcome(ErrNotApplied, fmt.Errorf("expire %s first: %w", obstacle.name, failed[0].err))
+				return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", obstacle.name, failed[0].err))
 			}
 		}
 	}
@@ -304,7 +304,7 @@ func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
 	}
 }
 
-// yieldEntries yields a snapshot of the entries for which f is true, and of more, which may be nil.
+// yieldEntries yields a snapshot of the entries that satisfy f, plus those in *more unless more is nil.
 func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) bool, more *[]*cached[T]) {
 	var all []cached[T]
 	c.mu.Lock()

@@ -95,7 +95,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 			merges[i].options = append(merges[i].options, "COMPLETE")
 		}
 	}
-	panicked := true // in an Update callback; the caller may recover
+	panicked := true // stays true if an Update callback panics; the caller may recover
 	defer func() {
 		for _, m := range merges {
 			if m.merged || m.expired {
@@ -103,7 +103,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 			}
 		}
 		if panicked {
-			c.p.scheduleOrphanScan() // yields the completions that were not executed
+			c.p.scheduleOrphanScan() // the scan hands the unexecuted completions back to the cluster
 		}
 	}()
 	func() {
@@ -242,7 +242,7 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		switch {
 		case m.expired:
 			c.unknown = append(c.unknown, e)
-		case m.last != nil: // under the same lock, so that a concurrent flush finds the update in entries or pending
+		case m.last != nil: // move it under one lock, so that a concurrent flush finds it in entries or in pending
 			c.pending[m.last.Resource] = max(c.pending[m.last.Resource], m.last.Generation)
 		}
 	}
@@ -271,7 +271,7 @@ func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	return c.u.Execute(ctx, c.name(done.Resource), done, record)
 }
 
-// expireInTime expires updates by Soft and Hard, and retries those in doubt, until ctx is done.
+// expireInTime expires updates after Soft or Hard, and retries merges of unknown outcome, until ctx is done.
 func (c *Cache[T]) expireInTime(ctx context.Context) {
 	for pruned := time.Now(); pause(ctx, max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond)); {
 		c.report(c.expireDue())

@@ -100,7 +100,7 @@ type Client struct {
 	asleep   func() time.Duration // cumulative time the machine has been suspended
 
 	hasMerge atomic.Bool  // the cluster is known to support REF.MERGE
-	maxBulk  atomic.Int64 // the nodes' argument size limit; 0 if unknown
+	maxBulk  atomic.Int64 // the nodes' maximum argument size (resp.max_bulk); 0 if unknown
 	window   window
 }
 
@@ -136,7 +136,7 @@ func New(cfg Config) (*Client, error) {
 
 		// go-redis would retry any command after a lost connection, so an INCRBY could count twice.
 		MaxRetries: -1,
-		// The dialer has already tried every node.
+		// One attempt is enough, because the dialer itself tries every node.
 		DialerRetries: 1,
 		DialTimeout:   min(cfg.DialTimeout*time.Duration(len(d.addrs)), max(cfg.DialTimeout, cfg.Timeout)),
 

@@ -127,7 +127,7 @@ func TestDialSkipsUnhealthyNodes(t *testing.T) {
 		c := open(t, Config{Regions: map[string][]string{"a": {bad}, "b": {namedNode(t, "b")}}, Region: "a", DialTimeout: 200 * time.Millisecond})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		// On a busy machine, the good node may need longer than DialTimeout, too.
+		// Retry: on a busy machine, even the healthy node may take longer than DialTimeout.
 		if got, err := retry(ctx, func() (any, error) { return c.Do(ctx, "WHO") }); err != nil || got != "b" {
 			t.Errorf("with an unusable local node (%s): got %v, %v; want failover to b", name, got, err)
 		}
@@ -179,7 +179,7 @@ func TestRecentlyFailedNodeIsDialedLast(t *testing.T) {
 
 func TestDialOrderIsShuffledPerClient(t *testing.T) {
 	first := map[string]bool{}
-	for range 200 { // the probability that all clients begin with the same node is 1 in 2^199
+	for range 200 { // all 200 clients start with the same node only with probability 2^-199
 		d, err := newDialer(Config{Regions: map[string][]string{"a": {"a:1", "a:2"}}, Region: "a"})
 		if err != nil {
 			t.Fatal(err)
@@ -259,10 +259,10 @@ func TestDoClassifiesErrorsByOutcome(t *testing.T) {
 }
 
 func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
-	stalled := staticServer(t, "+PONG\r\n") // answers only the first PING of a connection
+	stalled := staticServer(t, "+PONG\r\n") // the server answers only the initial PING
 	c := open(t, Config{Addrs: []string{stalled}})
 	err := ErrNotApplied
-	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // until there is time to connect
+	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // double the limit until the client has time to connect
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		_, err = c.Do(ctx, "INCR", "k")
 		cancel()
@@ -274,7 +274,7 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 
 // A call returns as soon as its context is cancelled, even without a deadline.
 func TestCallsEndWithTheirContext(t *testing.T) {
-	c := open(t, Config{Addrs: []string{staticServer(t, "+PONG\r\n")}, Timeout: 2 * testTimeout}) // answers only the first PING of a connection
+	c := open(t, Config{Addrs: []string{staticServer(t, "+PONG\r\n")}, Timeout: 2 * testTimeout}) // the server answers only the initial PING
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
 	defer timeLimit(t, 2*time.Second)()

@@ -9,7 +9,7 @@ import (
 // machine is suspended. Compare the result only with other results of now.
 func (c *Client) now() time.Time { return time.Now().Add(c.asleep()) }
 
-// until is [time.Until] on the clock of now.
+// until is like [time.Until], but uses the clock of [Client.now].
 func (c *Client) until(t time.Time) time.Duration { return t.Sub(c.now()) }
 
 // clockPollInterval bounds how late [Client.at] fires after a suspension, during which timers stop.

@@ -18,7 +18,7 @@ func asleep() time.Duration {
 	for {
 		before, boot, after := clock(unix.CLOCK_MONOTONIC), clock(unix.CLOCK_BOOTTIME), clock(unix.CLOCK_MONOTONIC)
 		if after-before > minSuspension/2 {
-			continue // preempted between the readings
+			continue // the goroutine was preempted between the clock readings
 		}
 		if last := slept.Load(); int64(boot-before) < last+int64(minSuspension) || slept.CompareAndSwap(last, int64(boot-before)) {
 			return time.Duration(slept.Load())
@@ -29,7 +29,7 @@ func asleep() time.Duration {
 func clock(id int32) time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(id, &t); err != nil {
-		panic(err) // every Linux that Go runs on has both
+		panic(err) // every Linux that Go supports has both clocks
 	}
 	return time.Duration(t.Nano())
 }

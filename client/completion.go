@@ -47,7 +47,7 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 	defer cancel()
 	for i, r := range p.c.pipelineRetrying(later, reports) {
 		if isUnavailable(r.err) {
-			p.scheduleOrphanScan() // so that it is executed again
+			p.scheduleOrphanScan() // the scan hands the completion back, so that it is executed again
 		}
 		if errs[i] == nil && r.err != nil {
 			errs[i] = fmt.Errorf("executed, but it may be executed again: %w", r.err)
@@ -57,8 +57,8 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 }
 
 // awaitTurn waits for completions that are queued behind older ones, executing any that have no executor, and
-// returns an error for each. It returns once all are done, by any process, or when waiting is cancelled.
-// Executions get ctx.
+// returns an error for each. It returns once all are done, by any process, or when waitCtx is
+// cancelled. Executions run under ctx.
 func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h completionHandler) []error {
 	waiting, cancel := p.withProcess(waiting)
 	defer cancel()

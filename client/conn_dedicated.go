@@ -18,11 +18,11 @@ type dedicatedConn struct {
 	redis *redis.Client
 	mu    sync.Mutex
 	conn  net.Conn
-	over  bool // cancelled: close a connection that is still being dialed
+	over  bool // the command was cancelled, so a dial in progress must close its connection
 }
 
-// newDedicatedConn returns a connection that dials with the per-node timeout each. Its first dial tries the
-// first skip nodes last.
+// newDedicatedConn returns a connection that allows perNode for each node when dialing. Its first dial moves the
+// first skip nodes to the end of the order.
 func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
 	l := &dedicatedConn{}
 	o := *c.redis.Options()
@@ -40,7 +40,7 @@ func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
 		return conn, err
 	}
 	o.PoolSize, o.MinIdleConns, o.ReadTimeout = 1, 0, -1
-	o.MaxRetries = -1 // redis.NewClient has changed it to 0, which stands for the default here
+	o.MaxRetries = -1 // redis.NewClient has rewritten -1 to 0, which would now mean the default
 	o.OnConnect = nil
 	l.redis = redis.NewClient(&o)
 	return l

@@ -59,7 +59,7 @@ func (e *DialError) Unwrap() []error {
 
 // dialer opens connections to the first node that answers.
 type dialer struct {
-	addrs   []string // in order of preference
+	addrs   []string // node addresses in order of preference
 	timeout time.Duration
 	tls     *tls.Config
 	connect func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -67,7 +67,7 @@ type dialer struct {
 	reached atomic.Bool // some node has answered
 
 	mu     sync.Mutex
-	failed map[string]time.Time // when a node last failed
+	failed map[string]time.Time // time of the last failed dial, by node address
 	nodes  map[string]*node     // the nodes with open connections
 }
 
@@ -175,8 +175,8 @@ func (e *DialError) nothingListens() bool {
 	})
 }
 
-// dialWithin connects to the first node that responds within the per-node timeout each. It tries the first skip
-// nodes last.
+// dialWithin connects to the first node that responds, allowing perNode for each node. It moves the first skip
+// nodes to the end of the order.
 func (d *dialer) dialWithin(ctx context.Context, network string, each time.Duration, skip int) (net.Conn, error) {
 	var failed DialError
 	order := d.order(time.Now())
@@ -213,7 +213,7 @@ func (d *dialer) open(ctx context.Context, network, addr string, limit time.Dura
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	conn, err := d.greet(ctx, raw, addr)
 	if !stop() {
-		err = context.Cause(ctx) // the deadline of the connection has been set already
+		err = context.Cause(ctx) // the cancellation has already expired the connection's deadline
 	}
 	if err != nil {
 		raw.Close()

@@ -24,7 +24,7 @@ const (
 	checkEvery = time.Second
 )
 
-// minPingTimeout allows for a busy node.
+// minPingTimeout is the shortest timeout for a liveness ping. It leaves a busy node time to answer.
 const minPingTimeout = time.Second
 
 // errHangs is the read error for a hung node.
@@ -36,12 +36,12 @@ type conn struct {
 	d     *dialer
 	node  *node
 	addr  string
-	reads atomic.Uint64 // odd during a read
+	reads atomic.Uint64 // incremented before and after each read, so it is odd during one
 	seen  uint64        // value of reads at the previous scan
 	hangs atomic.Bool
 }
 
-// socket is a conn that lets go-redis check its socket before it reuses the connection.
+// socket is a conn that exposes its file descriptor, so that go-redis can check it before reuse.
 type socket struct {
 	*conn
 	syscall.Conn
@@ -72,7 +72,7 @@ func (c *conn) Close() error {
 // node is a node with open connections.
 type node struct {
 	conns map[*conn]struct{}
-	end   context.CancelFunc // stops its watch goroutine
+	end   context.CancelFunc // stops the goroutine that watches the node
 }
 
 // guard wraps raw so that it is closed if the node hangs.
@@ -97,7 +97,7 @@ func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
 
 // watch pings the node whenever a read stalls, until ctx is done.
 func (d *dialer) watch(ctx context.Context, n *node, addr string) {
-	var probe net.Conn // kept from one check to the next
+	var probe net.Conn // the connection for pings, reused between checks
 	defer func() {
 		if probe != nil {
 			probe.Close()
@@ -156,7 +156,7 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 // connections.
 func answered(err error) bool {
 	return errors.As(err, new(pingError)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
-		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // local file descriptor limits
+		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // out of file descriptors here, not the node's fault
 }
 
 // abandon closes all connections to a node that hangs.

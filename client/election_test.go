@@ -91,7 +91,7 @@ func ExampleClient_OpenProcess_goOn() {
 		case errors.Is(err, client.ErrSessionLost), errors.Is(err, client.ErrLost):
 			fmt.Println("lock lost, retrying")
 		case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
-			<-time.After(time.Second) // no node has answered: try again
+			<-time.After(time.Second) // no node has answered: wait and retry
 		default:
 			fmt.Println("done:", err)
 			return

@@ -20,7 +20,7 @@ type grant struct {
 	token      uint64
 	ctx        context.Context
 	end        context.CancelCauseFunc
-	unregister func() // see [Process.registerOwner]
+	unregister func() // releases the owner name; see [Process.registerOwner]
 
 	renewing  sync.Mutex
 	stopTimer func() // cancels the timer of the grant's own TTL; nil without a TTL
@@ -43,7 +43,7 @@ type claim struct {
 	command string // LOCK.ACQUIRE, LOCK.MULTI or SEM.ACQUIRE
 	kind    string
 	keys    []string
-	ttl     time.Duration // 0: until the session ends
+	ttl     time.Duration // the grant's own TTL; 0 means until the session ends
 	options []any
 }
 
@@ -220,10 +220,10 @@ func (g *grant) release(ctx context.Context) error {
 	switch {
 	case errors.Is(err, redis.Nil) && sent.Load() == 1:
 		return fmt.Errorf("%w: %s", ErrLost, g.keys[0])
-	case errors.Is(err, redis.Nil): // an earlier attempt has released it
+	case errors.Is(err, redis.Nil): // an earlier attempt has already released the grant
 		return nil
 	case isUnavailable(err):
-		g.p.scheduleOrphanScan() // reconcile releases the grant once the cluster responds
+		g.p.scheduleOrphanScan() // the scan releases the grant once the cluster responds
 	}
 	return err
 }

@@ -91,7 +91,7 @@ func (p *Process) WithLock(ctx context.Context, key string, f func(ctx context.C
 	}
 	defer func() {
 		if context.Cause(l.Context()) == context.Canceled {
-			return // f has released it
+			return // f has released the lock itself
 		}
 		switch released := l.Unlock(ctx); {
 		case err == nil:

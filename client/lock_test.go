@@ -31,7 +31,7 @@ func TestWithLockTakesOptions(t *testing.T) {
 	}
 }
 
-// Client.wait leaves retrying to its caller.
+// Client.wait must not resend a blocking command after a disconnect; retrying is up to its caller.
 func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}})
@@ -58,7 +58,7 @@ func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 				t.Fatal(err)
 			}
 			slept.Store(int64(time.Hour))
-			defer timeLimit(t, 3*time.Second)() // shorter than the heartbeat interval, even on a busy machine
+			defer timeLimit(t, 3*time.Second)() // the limit stays below the heartbeat interval, even on a busy machine
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testTimeout):

@@ -16,12 +16,12 @@ import (
 
 // This file is the client's side of REF.MERGE: docs/commands.md describes the command.
 
-// doubt records, across flushes, that a merge may have been applied. The zero value means that it certainly was
-// not.
+// doubt records, across flushes, that a merge may have been applied. The zero value means it certainly was not.
 type doubt struct {
 	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
 	since time.Time
-	// emulated is set if that attempt used [Client.emulateMerge], whose receipts REF.MERGE does not see.
+	// emulated is set if the attempt in doubt used [Client.emulateMerge], whose receipts REF.MERGE does not
+	// see.
 	emulated bool
 }
 
@@ -30,24 +30,24 @@ func (d doubt) exists() bool { return !d.since.IsZero() }
 // merge is an update being merged into a resource's record.
 type merge struct {
 	ref     *Reference
-	options []any // of REF.MERGE
+	options []any // optional arguments of REF.MERGE
 	// encode returns the record with the update merged into it. stored is nil if there is no record.
 	encode func(stored []byte, storedType string) ([]byte, error)
 	doubt  doubt
 
-	stored     []byte // the record as the cluster has reported it last
+	stored     []byte // the record as last reported by the cluster
 	storedType string
 	noRef      bool // the reference has to be acquired again
-	noSession  bool // the cluster has said that the session has ended
+	noSession  bool // the cluster has reported that the session has ended
 
-	// The outcome. If neither merged nor expired is set, the update still belongs to the cache.
+	// The merge's outcome. If neither merged nor expired is set, the update still belongs to the cache.
 	finished bool
 	merged   bool
 	expired  bool // the receipt may have expired, so the outcome will never be known
 	err      error
-	last     *Completion // set if the merge completed the generation
+	last     *Completion // the completion, if the merge released the last reference
 
-	hasReceiptKey bool // it was merged by [Client.emulateMerge]
+	hasReceiptKey bool // [Client.emulateMerge] has created a receipt key for this merge
 }
 
 // fail records an attempt's error, and finishes the merge unless the error is retryable.
@@ -125,7 +125,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
 			m.noRef = false
 		case errors.Is(p.orLost(session, err), ErrSessionLost):
-			m.noRef, m.noSession = false, true // the next attempt resolves the earlier ones
+			m.noRef, m.noSession = false, true // the next REF.MERGE reveals whether an earlier attempt was applied
 		default:
 			m.fail(err)
 		}
@@ -183,7 +183,7 @@ type attempt struct {
 	risky    bool // the payload may exceed the node's limit and close the connection, so it gets its own pipeline
 }
 
-// sendAttempts sends attempts that are all emulated, or all not, and records their outcomes.
+// sendAttempts sends a batch of attempts, either all emulated or all real, and records their outcomes.
 func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 	sent := p.c.now()
 	results := make([]result, len(batch))
@@ -206,7 +206,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 		case err == nil:
 			a.err = nil
 			continue
-		case !a.emulated && needsUpgrade(err): // this node has not learned yet that the upgrade is finished
+		case !a.emulated && needsUpgrade(err): // the node that replied does not know yet that the upgrade has finished
 			err = fmt.Errorf("%w: %w", ErrNotApplied, err)
 		case !a.doubt.exists() && (errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)):
 			a.doubt = doubt{sent, a.emulated}
@@ -244,7 +244,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	default:
 		return errBadReply
 	}
-	// No attempt was applied before this one was sent. An earlier one may still arrive, so the doubt remains.
+	// No attempt had been applied when this one was sent, but a delayed one still may be: the doubt remains.
 	if m.doubt.exists() {
 		m.doubt.since = sent
 	}
@@ -260,7 +260,7 @@ func digest(payload []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// The smallest and the default value of the nodes' setting resp.max_bulk.
+// The minimum and default values of the nodes' setting resp.max_bulk.
 const (
 	minMaxBulk     = 64 << 10
 	defaultMaxBulk = 16 << 20
@@ -273,7 +273,7 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 		return false, nil
 	}
 	limit := c.maxBulk.Load()
-	if int64(size) > limit { // not known yet, or perhaps raised since
+	if int64(size) > limit { // the cached limit is unset, or the nodes may have raised it since
 		var settings struct {
 			MaxBulk string `json:"proto_max_bulk_len"`
 		}

@@ -18,12 +18,12 @@ func needsUpgrade(err error) bool {
 }
 
 // supportsMerge reports whether REF.MERGE is available. It probes until the answer is yes, which is final, so
-// no update has both emulated and real attempts in doubt.
+// no update has both an emulated and a real attempt of unknown outcome.
 func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, error) {
 	if c.hasMerge.Load() {
 		return true, nil
 	}
-	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "") // no effect: the owner has no reference
+	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "") // a harmless probe: a random owner has no reference
 	switch {
 	case needsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
 		return false, nil
@@ -67,7 +67,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	}
 	merged := func(release any) any {
 		list, ok := release.([]any)
-		if !ok { // only the last owner gets its reply again
+		if !ok { // REF.RELEASE repeats its reply only for the owner of the last reference
 			list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
 		}
 		return append([]any{"merged"}, list...)
@@ -107,7 +107,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 			pipe = tx.TxPipeline()
 			pipe.Set(ctx, resource, a.payload, 0)
 			if window > 0 {
-				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // with NX and PX it is not mirrored
+				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // the mirror skips keys set with NX and PX
 			}
 			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
 			answer := pipe.Do(ctx, release...)

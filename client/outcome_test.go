@@ -52,12 +52,12 @@ func TestRetryKeepsAnUnknownOutcome(t *testing.T) {
 }
 
 // dialLog counts go-redis's log lines about dials of the refusing client.
-type dialLog struct{ connPool atomic.Int32 }
+type dialLog struct{ lines atomic.Int32 }
 
 func (l *dialLog) Printf(_ context.Context, _ string, args ...any) {
 	for _, arg := range args {
 		if failed, ok := arg.(*DialError); ok && failed.Attempts[0].Addr == "node:6379" {
-			l.connPool.Add(1)
+			l.lines.Add(1)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestOpenProcessFailsFastWithoutANode(t *testing.T) {
 		if took := time.Since(began); !errors.Is(err, ErrNotApplied) || !errors.As(err, &dial) || took > DefaultDialTimeout+retryMax {
 			t.Errorf("OpenProcess returned after %v with %v, want a DialError soon after the dial timeout", took, err)
 		}
-		if n := logged.connPool.Load(); n > 0 {
+		if n := logged.lines.Load(); n > 0 {
 			t.Errorf("go-redis has logged %d lines", n)
 		}
 	})

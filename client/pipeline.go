@@ -28,7 +28,7 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 		for i, args := range commands {
 			replies[i] = pipe.Do(ctx, args...)
 		}
-		pipe.Exec(ctx) // each command has its own error
+		pipe.Exec(ctx) // the error is ignored, because each command carries its own
 		results := make([]result, len(commands))
 		for i, reply := range replies {
 			v, err := reply.Result()
@@ -42,7 +42,7 @@ func (c *Client) pipeline(ctx context.Context, commands [][]any) []result {
 	return results
 }
 
-// pipelineRetrying is [Client.doRetrying] for a pipeline: it resends the commands that were not answered.
+// pipelineRetrying is like [Client.doRetrying] for a pipeline: it resends the unanswered commands.
 func (c *Client) pipelineRetrying(ctx context.Context, commands [][]any) []result {
 	if len(commands) == 1 {
 		v, err := c.doRetrying(ctx, commands[0]...)

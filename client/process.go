@@ -68,18 +68,18 @@ type Process struct {
 	// renewNow requests an immediate heartbeat; confirmed signals a successful one.
 	renewNow, confirmed chan struct{}
 	listening           sync.Once
-	warned              sync.Once // see [Process.warnRefused]
+	warned              sync.Once // limits [Process.warnRefused] to one warning
 
 	mu         sync.Mutex
 	session    session
 	valid      bool      // the session is known to last until validUntil
-	validUntil time.Time // in the time of [Client.now]
+	validUntil time.Time // when the session may expire, on the clock of [Client.now]
 	stopTimer  func()    // cancels the timer for validUntil
 	losses     int64     // the cluster's loss counter at the last reconcile
 	held       map[*grant]struct{}
 	// busy has the registered owners: true if the owner holds a grant, false while its request is in flight.
 	busy          map[string]bool
-	orphansUntil  time.Time // scan for orphans until then; see session_reconcile.go
+	orphansUntil  time.Time // end of the scans for grants that the process does not know; see session_reconcile.go
 	scanScheduled bool      // an orphan scan is scheduled
 	handlers      []completionHandler
 }
@@ -147,7 +147,7 @@ func (p *Process) Close(ctx context.Context) error {
 	p.end(ErrClosed)
 	p.mu.Lock()
 	p.stopTimer()
-	p.mu.Unlock() // start runs nothing from here on
+	p.mu.Unlock() // after this, Process.start launches no more goroutines
 	over := make(chan struct{})
 	go func() {
 		p.done.Wait()
@@ -157,7 +157,7 @@ func (p *Process) Close(ctx context.Context) error {
 	case <-over:
 	case <-ctx.Done():
 	}
-	// Waiting longer is pointless: the session expires by then.
+	// Do not wait beyond the session's remaining TTL: by then the cluster has expired the session anyway.
 	ctx, cancel = context.WithTimeout(ctx, max(p.left(), time.Second))
 	defer cancel()
 	_, err := p.c.doRetrying(ctx, "SESSION.CLOSE", p.ID())
@@ -176,14 +176,14 @@ func (p *Process) start(f func()) {
 // drift sets the safety margin for clock rate differences: TTL/drift, or 1 %.
 const drift = 100
 
-// validFor returns the time for which a grant with this TTL is certainly held.
+// validFor returns how long a grant with this TTL is certainly held, allowing for clock drift.
 func validFor(ttl time.Duration) time.Duration { return ttl - ttl/drift }
 
 // runCallbacks calls OnJeopardy and OnLost. It runs in its own goroutine, so they may block or close the
 // process.
 func (p *Process) runCallbacks() {
 	for jeopardy := false; ; {
-		until := p.left() - p.o.TTL/2 // jeopardy begins
+		until := p.left() - p.o.TTL/2 // time until the session is in jeopardy (half its TTL unconfirmed)
 		if now := until <= 0; now != jeopardy && p.ctx.Err() == nil {
 			if jeopardy = now; p.o.OnJeopardy != nil {
 				p.o.OnJeopardy(jeopardy)
@@ -211,7 +211,7 @@ func (p *Process) runCallbacks() {
 const (
 	heartbeatsPerTTL        = 3
 	heartbeatTimeoutDivisor = 6
-	minHeartbeatTimeout     = 250 * time.Millisecond // longer than a slow round trip
+	minHeartbeatTimeout     = 250 * time.Millisecond // exceeds a slow cross-region round trip
 	heartbeatBackoff        = 50 * time.Millisecond  // initial delay after a failed heartbeat; doubles each time
 )
 
@@ -219,7 +219,7 @@ const (
 // exhausted.
 func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
-	each := max(limit/2, minHeartbeatTimeout) // time for each node when connecting
+	each := max(limit/2, minHeartbeatTimeout) // dial timeout per node
 	l, failed := p.c.newDedicatedConn(each, 0), 0
 	defer func() { l.close() }()
 	again := heartbeatBackoff
@@ -244,7 +244,7 @@ func (p *Process) keepAlive() {
 		if isUnavailable(err) {
 			l.close()
 			failed++
-			skip := 0 // the first node may be partitioned, so every second attempt starts with another
+			skip := 0 // the first node may be partitioned, so later dials start with other nodes
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
@@ -254,8 +254,8 @@ func (p *Process) keepAlive() {
 	}
 }
 
-// heartbeat renews the session once. If the cluster reports losses, it reconciles first: only then does the
-// reply confirm the remaining grants.
+// heartbeat renews the session once. If the cluster reports lost grants, heartbeat first finds out which; only
+// then does the reply confirm the remaining grants.
 func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
@@ -317,6 +317,6 @@ func signal(c chan struct{}) {
 
 func randomID() string {
 	var b [8]byte
-	rand.Read(b[:]) // never fails
+	rand.Read(b[:]) // crypto/rand.Read never fails
 	return hex.EncodeToString(b[:])
 }

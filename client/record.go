@@ -12,11 +12,11 @@ const (
 	goTypePrefix = "go:"
 	// pythonPrefix is the resource prefix of updates from phonon and the Python client.
 	pythonPrefix = "phonon_Update."
-	// maxRecordType is the length of the longest TYPE that REF.MERGE takes.
+	// maxRecordType is the maximum length of the TYPE option of REF.MERGE.
 	maxRecordType = 256
 )
 
-// recordTypeOf returns the type that the records of a cache carry.
+// recordTypeOf returns the type name that a cache stores with its records; see [CacheOptions.Type].
 func recordTypeOf[T any](o CacheOptions) string {
 	t := reflect.TypeFor[T]()
 	for t.Kind() == reflect.Pointer && t.Name() == "" {
@@ -38,13 +38,13 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 	return !strings.HasPrefix(resource, pythonPrefix) || strings.HasPrefix(c.o.Prefix, pythonPrefix)
 }
 
-// shares reports whether the cache may merge into a record of one of its own names: see [CacheOptions.Type].
+// shares reports whether the cache may merge into an existing record of this type: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
 	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
 }
 
-// accepts reports whether the cache may execute a resource's oldest completion: either it owns it, or it blocks
-// one that the cache owns.
+// accepts reports whether the cache may execute a resource's oldest completion: the cache must own that
+// completion, or a later one that is queued behind it.
 func (c *Cache[T]) accepts(resource string, pending []pendingCompletion) bool {
 	own := func(p pendingCompletion) bool { return c.owns(resource, p.Type) }
 	typed := func(p pendingCompletion) bool { return p.Type == c.recordType }
@@ -67,7 +67,7 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encod
 	if err = c.check(record); err == nil {
 		encoded, err = c.u.Encode(record)
 	}
-	if err == nil { // an undecodable record would block its resource
+	if err == nil { // check that it decodes: an undecodable record would block its resource
 		_, err = c.u.Decode(slices.Clone(encoded))
 	}
 	if err != nil {

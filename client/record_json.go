@@ -17,7 +17,7 @@ import (
 // checkJSON returns an error if encoding/json would reject a record or silently lose part of it.
 func checkJSON[T any](record T) error { return checkValue(reflect.ValueOf(&record).Elem(), false, 0) }
 
-// maxDepth stops the check of a cyclic value.
+// maxDepth bounds the recursion of checkValue, so that a cyclic value is rejected.
 const maxDepth = 10_000
 
 var marshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()}
@@ -32,7 +32,7 @@ func checkValue(v reflect.Value, untyped bool, depth int) error {
 		return nil
 	}
 	t := v.Type()
-	if v.CanAddr() { // only then does encoding/json call a method with a pointer receiver
+	if v.CanAddr() { // encoding/json calls pointer-receiver methods only on addressable values
 		t = reflect.PointerTo(t)
 	}
 	if v.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, t.Implements) {
@@ -89,10 +89,10 @@ type jsonField struct {
 	name    string
 	index   []int
 	tagged  bool
-	dropped string // why encoding/json leaves it out, "" if it does not
+	dropped string // why encoding/json omits the field; "" if it is encoded
 }
 
-var jsonFields sync.Map // []jsonField by reflect.Type
+var jsonFields sync.Map // cache from reflect.Type to []jsonField
 
 func jsonFieldsOf(t reflect.Type) []jsonField {
 	if known, ok := jsonFields.Load(t); ok {
@@ -115,7 +115,7 @@ func jsonFieldsOf(t reflect.Type) []jsonField {
 // appendFields appends the fields of the last struct in path. The earlier ones are the structs that embed it.
 func appendFields(fields []jsonField, index []int, path ...reflect.Type) []jsonField {
 	t := path[len(path)-1]
-	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect") // its unexported fields are caches
+	_, protobuf := reflect.PointerTo(t).MethodByName("ProtoReflect") // unexported fields of protobuf messages are only caches
 	for f := range t.Fields() {
 		tag, inner := f.Tag.Get("json"), f.Type
 		name, _, _ := strings.Cut(tag, ",")

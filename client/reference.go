@@ -19,7 +19,7 @@ type Reference struct {
 	resource   string
 	owner      string
 	generation uint64
-	unregister func() // see [Process.registerOwner]
+	unregister func() // releases the owner name; see [Process.registerOwner]
 	released   atomic.Bool
 }
 
@@ -156,7 +156,7 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 	return released(resource, reply)
 }
 
-// released converts the reply of REF.RELEASE.
+// released parses the reply to REF.RELEASE. last reports whether the last reference was released.
 func released(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {
@@ -170,7 +170,7 @@ func released(resource string, reply any) (c Completion, last bool, err error) {
 	return Completion{Resource: resource, TimesModified: ns[2], Generation: uint64(ns[3]), Token: uint64(token), Payload: payloadOf(list[5])}, ns[1] == 1, nil
 }
 
-// payloadOf converts a payload in a reply. The result is nil only if there is none.
+// payloadOf converts the payload field of a reply to bytes. It returns nil only if there is no payload.
 func payloadOf(reply any) []byte {
 	if payload, ok := reply.(string); ok {
 		return append([]byte{}, payload...)

@@ -139,7 +139,7 @@ func (c *Client) doRetrying(ctx context.Context, args ...any) (any, error) {
 	return c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) { return c.doHedged(ctx, &sent, args...) })
 }
 
-// retryWithTimeout is retry, limited to [Config.Timeout].
+// retryWithTimeout is like retry, but gives up after [Config.Timeout].
 func (c *Client) retryWithTimeout(ctx context.Context, f func(ctx context.Context) (any, error)) (any, error) {
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -159,7 +159,7 @@ func withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) 
 	return later, func() { stop(); cancel(nil) }
 }
 
-// endedBy adds the error of ctx to err, if the cluster has not answered before ctx ended.
+// endedBy adds ctx's error to err if ctx ended before the cluster replied.
 func endedBy(ctx context.Context, err error) error {
 	if ctx.Err() == nil || !isUnavailable(err) || errors.Is(err, ctx.Err()) {
 		return err

@@ -28,7 +28,7 @@ func (p *Process) current() session {
 	return p.session
 }
 
-// openSession opens a session. The session lasts at least for its TTL from sent.
+// openSession opens a session, which lasts at least one TTL from the returned send time.
 func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sent time.Time, err error) {
 	// The client chooses the id, so that a retry does not open a second session. The TTL starts no earlier than
 	// the first request.
@@ -71,7 +71,7 @@ func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
 	}
 	old := p.ID()
 	p.begin(id, sent)
-	// The old session may still exist and hold orphans.
+	// Close the old session: it may still exist and hold grants that this process no longer tracks.
 	p.start(func() { p.c.doRetrying(p.ctx, "SESSION.CLOSE", old) })
 	return nil
 }
@@ -94,15 +94,15 @@ func (p *Process) confirm(sent time.Time) {
 	signal(p.confirmed)
 }
 
-// left returns the time for which the session is known to last.
+// left returns how much longer the session is certain to last.
 func (p *Process) left() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.c.until(p.validUntil)
 }
 
-// expire runs when the session's validity, until, is reached. Unless it has been extended since, expire ends
-// the process if that holds anything.
+// expire runs when the session's validity ends at time until. Unless the validity has been extended since,
+// expire ends a process that holds any lock, permit or reference.
 func (p *Process) expire(until time.Time) {
 	p.mu.Lock()
 	over := p.validUntil.Equal(until)
@@ -119,10 +119,10 @@ func (p *Process) expire(until time.Time) {
 
 // isConfirmed reports whether the session is known to exist. p.mu must be held.
 func (p *Process) isConfirmed() bool {
-	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0 // after a suspension of the machine, expire is called late
+	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0 // check the clock, since expire runs late after a suspension
 }
 
-// holds reports whether the process holds anything. p.mu must be held.
+// holds reports whether the process holds any lock, permit or reference. p.mu must be held.
 func (p *Process) holds() bool {
 	for _, holds := range p.busy {
 		if holds {

@@ -13,10 +13,10 @@ import (
 // completionHandler executes completions that have no executor.
 type completionHandler struct {
 	wants func(resource string) bool
-	// accepts reports whether it may execute the first of a resource's completions. Nil accepts all.
+	// accepts reports whether the handler may execute a resource's oldest completion. Nil accepts all.
 	accepts func(resource string, pending []pendingCompletion) bool
 	f       Complete
-	batch   int // how many completions it takes at a time
+	batch   int // maximum number of completions to take over at a time
 }
 
 // pendingCompletion is a completion as REF.INFO describes it.
@@ -86,8 +86,8 @@ func (p *Process) warnRefused(err error) {
 
 // takeover is the result of an attempt to execute the oldest completion of a resource.
 type takeover struct {
-	pending  []pendingCompletion // before the attempt
-	accepted bool                // by the handler
+	pending  []pendingCompletion // the resource's completions before the attempt
+	accepted bool                // the handler has accepted the oldest completion
 	executed uint64              // the generation for which the handler was called, 0 for none
 	err      error
 }
@@ -97,7 +97,7 @@ func (t *takeover) done(generation uint64) bool {
 	return t.err == nil && (t.executed >= generation || len(t.pending) == 0 || t.pending[0].Generation > generation)
 }
 
-// errGenerationChanged makes a process yield a completion other than the one it inspected.
+// errGenerationChanged makes a process hand back a completion that is not the one it inspected.
 var errGenerationChanged = errors.New("client: the oldest completion has changed")
 
 // takeOver executes the oldest completion of each resource, if it has no executor and the handler accepts it.
@@ -134,7 +134,7 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 				won, byResource[c.Resource] = append(won, c), asked[i]
 			}
 		}
-		if !errors.Is(err, redis.Nil) { // else another process was faster
+		if !errors.Is(err, redis.Nil) { // Nil means that another process took the completion first
 			asked[i].err = p.orLost(s.id, err)
 		}
 	}
@@ -166,7 +166,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 			Completions []pendingCompletion `json:"completions"`
 		}
 		switch {
-		case redis.HasErrorPrefix(r.err, "NOPERM"): // a user set up for an earlier release: assume an untyped completion
+		case redis.HasErrorPrefix(r.err, "NOPERM"): // an ACL user from an earlier release lacks REF.INFO: assume an untyped completion
 			all[i].pending = make([]pendingCompletion, 1)
 		case r.err != nil:
 			all[i].err = r.err
@@ -178,7 +178,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 	return all
 }
 
-// elected converts the reply of REF.WAITLAST.
+// elected parses the reply to REF.WAITLAST into the completion that this process must execute.
 func elected(resource string, reply any) (c Completion, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 4 {

@@ -33,7 +33,7 @@ func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
 // reasons are the reason strings of ACL LOG.
 var reasons = map[acl.Reason]string{acl.DeniedCommand: "command", acl.DeniedKey: "key", acl.DeniedChannel: "channel"}
 
-// objectOf returns what was denied: a key or channel, or else the command.
+// objectOf returns the object of a denial for ACL LOG: the key or channel, or else the command name.
 func objectOf(e *entry, what string) string {
 	if what == "" {
 		return e.spec.Name
@@ -153,7 +153,7 @@ func (s *Server) MayRun(user, name string) bool {
 	return why == acl.Allowed
 }
 
-// checkInScript is check for a command called by a script, whose reply is not filtered.
+// checkInScript is like [Server.check] for a command called by a script, whose reply is not filtered.
 func (s *Server) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
 	if showsNames(e.spec) && !u.MayUse(acl.Key{Access: acl.Read, Prefix: true}) {
 		return acl.DeniedKey, "*"
@@ -161,7 +161,7 @@ func (s *Server) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Re
 	return s.check(u, e, args)
 }
 
-// MayCall reports whether a script may execute a command. The user "" may execute all of them.
+// MayCall reports whether a script running as user may execute a command. The user "" is unrestricted.
 func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 	e, known := s.table.find(args)
 	if user == "" || !known {
@@ -232,7 +232,7 @@ func (c *Client) mayGet(key string) bool {
 	return why == acl.Allowed
 }
 
-// MayUseAll reports whether the client's user may do everything.
+// MayUseAll reports whether the client's user is unrestricted.
 func (c *Client) MayUseAll() bool {
 	u := c.account.perms.Load()
 	return u != nil && u.Unlimited()

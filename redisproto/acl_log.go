@@ -14,7 +14,7 @@ import (
 const (
 	// maxDenials is the default of acllog-max-len.
 	maxDenials = 128
-	// maxDenied truncates the object and the user name in an ACL LOG entry, in bytes.
+	// maxDenied is the length in bytes at which an ACL LOG entry truncates its object and user name.
 	maxDenied = 256
 	// sameDenial is the window within which identical denials share an entry.
 	sameDenial = time.Minute
@@ -24,13 +24,13 @@ const (
 type denials struct {
 	max    atomic.Int64
 	mu     sync.Mutex
-	latest []*denial // newest first
+	latest []*denial // the ACL LOG entries, newest first
 }
 
 // denial is an entry of ACL LOG.
 type denial struct {
 	reason, context, object, user string
-	client                        string // as in CLIENT LIST; "" for a script, whose client may be on another node
+	client                        string // the client's CLIENT LIST line; "" for a script, whose client may be on another node
 	count                         int
 	last                          time.Time
 }

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// defaultUser is the user of clients that have not named one.
+// defaultUser is the ACL user of clients that authenticate without a user name, or not at all.
 const defaultUser = "default"
 
 // inProcessConn is a connection from within the process.
@@ -28,8 +28,8 @@ func InProcess(conn net.Conn, user, addr string) net.Conn { return &inProcessCon
 // users is an immutable snapshot of all ACL users.
 type users struct {
 	byName    map[string]*acl.User
-	rules     map[string]string // by name, as they were given to [Server.SetUsers]
-	passwords []string          // of the user "default", besides those in its rules
+	rules     map[string]string // ACL rules by user name, as passed to [Server.SetUsers]
+	passwords []string          // passwords of the default user in addition to those in its rules
 }
 
 // newCatalog returns the commands and categories that ACL rules may name.
@@ -160,7 +160,7 @@ func (s *Server) Authenticate(user, password string) bool {
 // ACL LOG.
 func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
 	s := c.srv
-	s.mu.Lock() // otherwise a concurrent SetUsers could leave the client with stale permissions
+	s.mu.Lock() // without the lock, a concurrent SetUsers could leave the client with stale permissions
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
 		defer s.mu.Unlock()
 		c.setUser(u)
@@ -169,7 +169,7 @@ func (c *Client) login(command string, user, password []byte) (errReply resp.Val
 	}
 	s.mu.Unlock()
 	if errReply, loading := s.backend.Loading(); loading {
-		return errReply // the user may exist but not be loaded yet
+		return errReply // the node is starting, so the user may exist but not be loaded yet
 	}
 	s.stats.AuthFailures.Add(1)
 	s.denials.note(c, denial{reason: "auth", object: command, user: string(user)})

@@ -13,10 +13,10 @@ import (
 type AuditEntry struct {
 	User    string // "" if the client is unauthenticated or the user is unknown
 	Client  string // remote address
-	Name    string // the name in the command's spec
-	Command string // see [command.Spec.AuditText]
+	Name    string // the command name, as in command.Spec
+	Command string // the call with secrets hidden; see [command.Spec.AuditText]
 	DB      int
-	Within  string // "multi", "script" or ""
+	Within  string // where the command ran: "multi", "script", or "" for neither
 	// Outcome is [AuditOK], [AuditDenied], "reply 0", or "error" followed by the error prefix. The rest of the
 	// error is omitted because it may echo an argument.
 	Outcome string
@@ -31,7 +31,7 @@ const (
 // Unaudited excludes a read-only administrative command from the audit log.
 func (c Command) Unaudited() Command { c.Audit.Policy = command.AuditNever; return c }
 
-// AuditIfDenied marks a step that an operation repeats many times, so that it is audited only if denied.
+// AuditIfDenied audits a command only when it is denied. It is for steps that an operation repeats many times.
 func (c Command) AuditIfDenied() Command { c.Audit.Policy = command.AuditDenied; return c }
 
 // ShowArgs includes the arguments in the audit log. None may contain a secret or a value.
@@ -125,7 +125,7 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	}
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
-	if entry.User == "" && s.supports(command.LevelMerge) { // at this level, calls name every user except the default one
+	if entry.User == "" && s.supports(command.LevelMerge) { // from LevelMerge on, a call omits only the default user's name
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied
@@ -147,7 +147,7 @@ func outcomeOf(reply resp.Value) string {
 	case reply.IsError():
 		code, _, _ := strings.Cut(reply.Str, " ")
 		return fmt.Sprintf("error %.20s", code)
-	case reply.Kind == resp.Integer && reply.Int == 0: // for example LOCK.FORCE with a stale token
+	case reply.Kind == resp.Integer && reply.Int == 0: // the command had no effect, such as LOCK.FORCE with a stale token
 		return "reply 0"
 	}
 	return AuditOK

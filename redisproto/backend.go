@@ -43,8 +43,7 @@ type Backend interface {
 	// FIFO order. ok is false if ctx was cancelled first, in which case the call has consumed nothing and never
 	// will.
 	Wait(ctx context.Context, call command.Call) (reply resp.Value, ok bool)
-	// Undo restores what Wait removed from a key. It is called if the client disconnects before receiving the
-	// reply.
+	// Undo puts back the element or grant that Wait took, if the client disconnects before receiving the reply.
 	Undo(call command.Call, reply resp.Value)
 	// ChangeUsers applies change to the ACL rules, keyed by user name; every node then calls [Server.SetUsers].
 	// change may be called more than once. If it fails, nothing is changed and its error is returned.

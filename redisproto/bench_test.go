@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// fixed is a backend that only replies OK.
+// fixed is a fake backend that replies OK to every call.
 type fixed struct {
 	*memBackend
 	replies []resp.Value

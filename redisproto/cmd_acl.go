@@ -86,7 +86,7 @@ func (c *Client) changeUsers(change func(users map[string]string) error) resp.Va
 	})
 	var rule *acl.Error
 	switch {
-	case errors.As(err, &rule) && strings.IndexAny(rule.Rule, "#!") == 0: // as in Redis, the client gets its own hash back
+	case errors.As(err, &rule) && strings.IndexAny(rule.Rule, "#!") == 0: // as in Redis, the error echoes the password hash
 		return resp.Err("ERR Error in ACL SETUSER modifier " + quoted([]byte(rule.Rule)) + ": " + rule.Err.Error())
 	case rule != nil:
 		return resp.Err("ERR Error in ACL SETUSER modifier " + resp.OneLine(rule.Error()))
@@ -157,7 +157,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 	})
 	if reply.IsError() {
 		c.account.deletingSelf.Store(false)
-		c.quit = c.srv.users.Load().byName[c.User()] == nil // the deletion may have been applied despite the error
+		c.quit = c.srv.users.Load().byName[c.User()] == nil // the client's own user may have been deleted despite the error
 		return reply
 	}
 	c.quit = c.quit || own
@@ -282,6 +282,6 @@ func aclGenPass(_ *Client, args [][]byte) resp.Value {
 		}
 	}
 	text := make([]byte, (bits+7)/8)
-	rand.Read(text) // never fails
+	rand.Read(text) // crypto/rand.Read never fails
 	return resp.Str(hex.EncodeToString(text)[:(bits+3)/4])
 }

@@ -76,7 +76,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 		return errHelloNoAuth
 	}
 	if c.receivesMessages() {
-		c.holdMessages() // no message in the new protocol may precede the reply
+		c.holdMessages() // no message in the new protocol version may precede the reply to HELLO
 	}
 	c.update(func() { c.proto = proto })
 	return resp.Pairs(

@@ -19,7 +19,7 @@ func clientInfo(c *Client, _ [][]byte) resp.Value { return verbatim(c.infoLine(t
 
 func verbatim(text string) resp.Value { return resp.Value{Kind: resp.Verbatim, Str: text} }
 
-// all returns the connections, the oldest first.
+// all returns this node's clients, oldest first.
 func (s *Server) all() []*Client {
 	s.mu.Lock()
 	list := make([]*Client, 0, len(s.clients))
@@ -48,10 +48,10 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	return verbatim(text)
 }
 
-// listed selects the connections that CLIENT LIST shows.
+// listed is the filter of a CLIENT LIST command.
 type listed struct {
-	ids  map[int64]bool // nil for any
-	kind string         // "" for any
+	ids  map[int64]bool // client ids to match; nil matches any
+	kind string         // client type to match; "" matches any
 }
 
 func parseListed(args [][]byte) (chosen listed, errReply resp.Value) {
@@ -77,7 +77,7 @@ func parseListed(args [][]byte) (chosen listed, errReply resp.Value) {
 	return chosen, errReply
 }
 
-// list returns a line for each chosen client of this node.
+// list returns the CLIENT LIST lines of this node's clients that match chosen.
 func (s *Server) list(chosen listed) string {
 	var b strings.Builder
 	now := time.Now()
@@ -90,7 +90,7 @@ func (s *Server) list(chosen listed) string {
 	return b.String()
 }
 
-// clientType parses the type of a connection.
+// clientType parses the TYPE argument of CLIENT LIST and CLIENT KILL.
 func clientType(name []byte) (kind string, known bool) {
 	switch kind = strings.ToLower(string(name)); kind {
 	case "normal", "pubsub", "master", "replica":
@@ -114,13 +114,13 @@ func errClientType(name []byte) resp.Value {
 	return resp.Err("ERR Unknown client type " + quoted(name))
 }
 
-// killFilter selects the connections that CLIENT KILL ends.
+// killFilter selects the connections that CLIENT KILL closes.
 type killFilter struct {
-	id          int64  // 0 for any
-	addr, laddr string // "" for any
-	kind, user  string // "" for any
-	never       bool   // selects no connection
-	skipMe      bool   // spares the connection that sent the command
+	id          int64  // client id to match; 0 matches any
+	addr, laddr string // remote and local address to match; "" matches any
+	kind, user  string // client type and ACL user to match; "" matches any
+	never       bool   // the filter matches no connection
+	skipMe      bool   // do not close the connection that sent CLIENT KILL
 }
 
 func (f *killFilter) fits(c *Client) bool {
@@ -169,7 +169,7 @@ func (s *Server) kill(f *killFilter, by *Client) (killed int) {
 		case !f.fits(c) || c == by && f.skipMe:
 			continue
 		case c == by:
-			c.quit = true // close after the reply
+			c.quit = true // close the caller's own connection only after the reply
 		default:
 			c.Kill()
 		}

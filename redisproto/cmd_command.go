@@ -57,7 +57,7 @@ var groupCategory = map[string]string{
 // categories returns the ACL categories of e, in Redis's order.
 func (e *entry) categories() []string {
 	if e.subs != nil && !e.spec.ArityOK(1) {
-		return []string{"slow"} // a container does nothing itself
+		return []string{"slow"} // a container command, such as CLIENT, only groups subcommands
 	}
 	s := e.spec
 	has := map[string]bool{
@@ -81,7 +81,7 @@ func (e *entry) categories() []string {
 // flags returns the names of e's flags, in Redis's order.
 func (e *entry) flags() (names []string) {
 	s := *e.spec
-	if e.subs != nil && !s.ArityOK(1) { // a container does nothing itself
+	if e.subs != nil && !s.ArityOK(1) { // a container command, such as CLIENT, only groups subcommands
 		s.Flags = 0
 	}
 	for _, f := range flagNames {

@@ -25,7 +25,7 @@ func access(s *command.Spec) (first, others string) {
 	return first, cmp.Or(s.OtherAccess, first)
 }
 
-// accessOf is access for a specific call.
+// accessOf is like [access], but takes the options of a specific call into account.
 func accessOf(s *command.Spec, args [][]byte) (first, others string) {
 	first, others = access(s)
 	if s.FirstKey == 0 {
@@ -45,8 +45,8 @@ func flagSet(flags string) resp.Value {
 	return set
 }
 
-// keySpecs returns the key specifications for COMMAND INFO. The first key gets its own if its flags differ from
-// the others'.
+// keySpecs returns the key specifications for COMMAND INFO. The first key gets a separate specification if its
+// flags differ from those of the other keys.
 func keySpecs(s *command.Spec) []resp.Value {
 	if s.LastChannel != 0 {
 		return []resp.Value{keyRange("not_key", 1, min(s.LastChannel, 0), 1)}

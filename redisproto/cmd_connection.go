@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Common flag sets. An anyTime command works in every node state. An own command also cannot be called by
-// scripts. A preAuth command also works before AUTH.
+// Common flag sets. anyTime commands work in every node state. own commands are anyTime commands that scripts
+// cannot call. preAuth commands are own commands that work before AUTH.
 const (
 	anyTime = command.Local | command.Loading | command.Stale
 	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth

@@ -18,7 +18,7 @@ const maxSpikes = 160
 
 // latencies records the commands that took at least threshold, for the command LATENCY.
 type latencies struct {
-	threshold atomic.Int64 // milliseconds; 0: nothing is recorded
+	threshold atomic.Int64 // minimum latency to record, in ms; 0 disables recording
 
 	mu     sync.Mutex
 	events map[string]*event
@@ -27,11 +27,11 @@ type latencies struct {
 // event holds the samples of one kind of command: "fast-command" for those with the flag Fast,
 // which should never be slow, and "command" for all others.
 type event struct {
-	spikes []spike // oldest first; only the longest of each second
-	max    int64   // the longest since LATENCY RESET, in milliseconds
+	spikes []spike // samples, oldest first; only the slowest call of each second is kept
+	max    int64   // highest latency since LATENCY RESET, in ms
 }
 
-// spike is a sample: its unix time in seconds, and how long the command took.
+// spike is a latency sample: its Unix time in seconds, and the command's duration in ms.
 type spike struct{ at, ms int64 }
 
 func (l *latencies) init() { l.events = map[string]*event{} }
@@ -210,7 +210,7 @@ func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	return resp.Pairs(list...)
 }
 
-// names reports whether asked names a command or its container.
+// names reports whether asked is the command name, or the name of its container, such as "client".
 func names(asked, name string) bool {
 	asked = strings.ToLower(asked)
 	return asked == name || strings.HasPrefix(name, asked+"|")

@@ -21,7 +21,7 @@ func monitor(c *Client, _ [][]byte) resp.Value {
 	if c.monitoring {
 		return resp.Value{}
 	}
-	c.holdMessages() // until the reply is sent
+	c.holdMessages() // no monitor output may precede the reply to MONITOR
 	c.setMonitoring(true)
 	return resp.OK
 }
@@ -66,7 +66,7 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	defer h.mu.RUnlock()
 	for m := range h.monitors {
 		if m == c && spec.Name == "quit" {
-			continue // m gets nothing after the reply to QUIT
+			continue // a monitor does not see its own QUIT
 		}
 		m.sendMessage(frame{line, line})
 	}

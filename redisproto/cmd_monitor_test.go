@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// monitored returns what a monitor sees of a script, without times and addresses.
+// monitored runs script and returns its MONITOR output, without timestamps and addresses.
 func monitored(t *testing.T, addr, script string) string {
 	t.Helper()
 	m := dial(t, addr)

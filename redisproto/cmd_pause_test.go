@@ -24,12 +24,12 @@ func TestClientPauseDelaysCommands(t *testing.T) {
 	admin.exchange(cmd("CLIENT", "PAUSE", "1000000", "WRITE"), "+OK\r\n")
 	writer.send(cmd("GET", "k") + cmd("SET", "k", "1") + cmd("GET", "k"))
 	gone.send(cmd("SET", "k", "2"))
-	writer.want("$-1\r\n") // the command before the SET is answered
+	writer.want("$-1\r\n") // the command pipelined before the paused SET is still answered
 	eventually(t, "two clients to wait", func() bool { return srv.blocked.Load() == 2 })
 	reader.exchange(cmd("GET", "k"), "$-1\r\n")
 	gone.Conn.Close()
 	eventually(t, "one to be gone", func() bool { return srv.ClientCount() == 3 })
-	admin.exchange(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the pause keeps its later deadline and becomes stricter
+	admin.exchange(cmd("CLIENT", "PAUSE", "1"), "+OK\r\n") // the active pause keeps its later deadline, and now covers reads too
 	reader.send(cmd("GET", "k"))
 	eventually(t, "readers to wait, too", func() bool { return srv.blocked.Load() == 2 })
 	srv.setPause(nil) // like CLIENT UNPAUSE, which would itself be paused

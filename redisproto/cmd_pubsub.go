@@ -100,7 +100,7 @@ func subscribe(kind topic, verb string) runFunc {
 		}
 		for _, arg := range args[1:] {
 			name := string(arg)
-			c.holdMessages() // until the confirmation is written
+			c.holdMessages() // no message may precede the subscription's confirmation
 			if _, ok := c.subs.names[kind][name]; !ok {
 				if c.subs.names[kind] == nil {
 					c.subs.names[kind] = map[string]struct{}{}
@@ -110,7 +110,7 @@ func subscribe(kind topic, verb string) runFunc {
 				c.listen()
 				c.srv.hub.join(kind, name, c)
 				if !c.account.perms.Load().MaySubscribe(name, kind == patterns) {
-					c.quit = true // its permissions changed after the command was checked
+					c.quit = true // the user's permissions changed after the ACL check of this command
 				}
 			}
 			c.push(resp.Str(verb), resp.Str(name), resp.Int(c.subscribed(kind)))
@@ -238,7 +238,7 @@ func pubsubNumPat(c *Client, _ [][]byte) resp.Value {
 	return resp.Int(len(union(c.queryNodes([]byte("PATTERNS")))))
 }
 
-// pingReply returns the reply of PING to a subscriber that uses RESP2.
+// pingReply returns the reply to a PING from a RESP2 subscriber.
 func pingReply(args [][]byte) resp.Value {
 	if len(args) == 1 {
 		return resp.Strs("pong", "")

@@ -120,7 +120,7 @@ func debugCmd(c *Client, args [][]byte) resp.Value {
 	switch sub := args[1]; {
 	case bytes.EqualFold(sub, []byte("SLEEP")) && len(args) == 3:
 		seconds, err := strconv.ParseFloat(string(args[2]), 64)
-		if err != nil || !(seconds > 0) { // also for NaN
+		if err != nil || !(seconds > 0) { // the negated comparison also rejects NaN
 			return resp.OK
 		}
 		select {
@@ -147,10 +147,10 @@ func (c *Client) local() bool {
 
 // Memory is the memory that the process uses, in bytes.
 type Memory struct {
-	Heap     int64 // objects, including uncollected garbage
+	Heap     int64 // heap objects, including uncollected garbage
 	Live     int64 // objects that survived the last garbage collection
-	Idle     int64 // free parts of the heap
-	Overhead int64 // stacks, and the data of the Go runtime
+	Idle     int64 // free heap memory
+	Overhead int64 // goroutine stacks and Go runtime metadata
 	Mapped   int64 // all memory obtained from the operating system
 }
 

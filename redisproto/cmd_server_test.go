@@ -96,7 +96,7 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 	}
 }
 
-// OBJECT has one subcommand in the backend and one in the node.
+// The backend executes one subcommand of OBJECT, and the server answers another itself.
 func TestContainerMergesBackendAndLocalSubcommands(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{

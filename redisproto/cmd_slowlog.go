@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The slow log keeps this many arguments of a command, and bytes of each, as in Redis.
+// The slow log keeps at most this many arguments per command and bytes per argument, as in Redis.
 const (
 	slowlogArgs  = 32
 	slowlogBytes = 128
@@ -20,12 +20,12 @@ const (
 
 // slowlog keeps the latest slow commands of this node's clients.
 type slowlog struct {
-	threshold atomic.Int64 // microseconds; negative: no command counts as slow
+	threshold atomic.Int64 // minimum duration to log, in µs; negative disables the slow log
 	length    atomic.Int64
 
 	mu      sync.Mutex
 	nextID  int64
-	entries []slowEntry // oldest first
+	entries []slowEntry // the slow log entries, oldest first
 }
 
 type slowEntry struct {
@@ -77,7 +77,7 @@ func redacted(spec *command.Spec, args [][]byte) [][]byte {
 	switch spec.Name {
 	case "auth":
 		return hide(1, len(args))
-	case "acl|setuser", "acl|dryrun": // the command of a dry run may be AUTH
+	case "acl|setuser", "acl|dryrun": // the command passed to ACL DRYRUN may be AUTH with a password
 		return hide(3, len(args))
 	case "hello":
 		for i, a := range args {

@@ -27,32 +27,32 @@ type Command struct {
 	Subs []Command
 }
 
-// entry is a command of the table, or a subcommand.
+// entry is a command or subcommand in the command table.
 type entry struct {
-	id    int // in the catalog of package acl
+	id    int // the command's id in the acl.Catalog
 	spec  *command.Spec
 	run   func(c *Client, args [][]byte) resp.Value // nil for a data command, which the backend executes
 	early bool
-	// unqueued: see Command.Unqueued.
+	// unqueued is set if the command runs immediately inside MULTI.
 	unqueued bool
-	// dataless is set if run touches data only through [Client.exec]. After any other command, a READONLY
-	// connection must read a state at least as recent as that command.
+	// dataless is set if run accesses keys only through [Client.exec]. After any command without this flag, a
+	// READONLY connection must read a state at least as recent as that command.
 	dataless bool
 	// simple is set if the command never blocks and changes neither the connection's mode nor its permissions,
 	// so that the event loop can run it.
 	simple bool
 	// blocks is set if a call may block in the backend. Many do not, such as XREADGROUP without BLOCK.
 	blocks bool
-	subs   map[string]*entry // by name in lower case
+	subs   map[string]*entry // subcommands by lower-case name
 }
 
 // table finds commands by name. It is immutable once it is created.
 type table struct {
-	entries []*entry // sorted by name, without internal ones
+	entries []*entry // all commands except internal ones, sorted by name
 	byName  map[string]*entry
 }
 
-// maxName is longer than the name of any command.
+// maxName is an upper bound on the length of a command name.
 const maxName = 64
 
 // newTable builds the table from the backend's specs and the node's own commands. It panics on a duplicate
@@ -180,8 +180,7 @@ func (e *entry) sorted() []*entry {
 	return slices.SortedFunc(maps.Values(e.subs), func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
 }
 
-// lower returns name in lower case. It uses the memory of buf. For a name longer than any
-// command's it returns nil.
+// lower returns name in lower case, stored in buf. It returns nil if name is too long to be a command.
 func lower(buf *[maxName]byte, name []byte) []byte {
 	if len(name) > len(buf) {
 		return nil
@@ -195,7 +194,7 @@ func lower(buf *[maxName]byte, name []byte) []byte {
 	return buf[:len(name)]
 }
 
-// helpCommand generates a container's HELP subcommand from the specs of the others.
+// helpCommand generates a container's HELP subcommand from the specs of its other subcommands.
 func helpCommand(e *entry) Command {
 	container := e.spec
 	return Command{

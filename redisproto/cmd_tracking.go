@@ -156,14 +156,14 @@ func (c *Client) endTracking() {
 	c.listen()
 }
 
-// acceptRedirects makes c a REDIRECT target. It moves c to its own goroutine for good, because the event loop
-// assumes that nobody else writes to its clients.
+// acceptRedirects makes c a REDIRECT target. It permanently moves c to its own goroutine, because the event
+// loop assumes that nobody else writes to its clients.
 func (c *Client) acceptRedirects(from *Client) {
 	c.redirects.Store(true)
 	c.wire.out.setQueued(true)
 	for c.wire.out.looped() && c.ctx.Err() == nil && from.ctx.Err() == nil {
 		c.loop.wake(c)
-		time.Sleep(time.Millisecond) // until the event loop has answered c's current command
+		time.Sleep(time.Millisecond) // wait until the event loop has answered c's current command
 	}
 }
 

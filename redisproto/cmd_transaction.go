@@ -25,7 +25,7 @@ type transaction struct {
 	queue   []queuedCommand
 	bytes   int
 	aborted bool      // a command was rejected, so EXEC will fail
-	perms   *acl.User // the client's user at MULTI
+	perms   *acl.User // the client's permissions at the time of MULTI
 }
 
 type queuedCommand struct {
@@ -141,7 +141,7 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 		size += len(a) + argOverhead
 	}
 	if m.bytes+size > c.srv.cfg.MaxMulti || len(m.queue) >= c.srv.cfg.MaxMultiCommands {
-		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // reject all later commands, too
+		m.queue, m.bytes = nil, c.srv.cfg.MaxMulti // mark the transaction as full, so that later commands are rejected too
 		c.reject(e, resp.Err("ERR the transaction is too big"))
 		return
 	}
@@ -180,10 +180,11 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	}
 	calls := c.plan(queue)
 	var replies []resp.Value
-	var took time.Duration // per data command
+	var took time.Duration // the backend's time per data command
 	if len(calls) > 0 || len(c.watched.versions) > 0 {
 		if c.tracked != nil {
-			// CLIENT CACHING runs after all reads, so it also covers those queued before it.
+			// A queued CLIENT CACHING runs after the transaction's reads, so apply it to all of them
+			// here.
 			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Name == "client|caching" })
 			for _, call := range calls {
 				c.tracked.note(call.Spec, call.Args, caching)
@@ -199,7 +200,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		case outcome.IsError() || outcome.Kind == resp.NilArray:
 			return outcome
 		case outcome.Kind != resp.Array || len(outcome.Elems) != len(calls):
-			return resp.ErrInternal // the backend broke its contract
+			return resp.ErrInternal // the backend's reply violates the contract of Backend.Exec
 		}
 		replies = outcome.Elems
 	}
@@ -218,7 +219,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		c.executePending()
 		c.feedMonitors(cmd.spec, c.db, cmd.args)
 		if replies[0].Kind == resp.None {
-			replies[0] = resp.ErrInternal // the backend broke its contract
+			replies[0] = resp.ErrInternal // the backend's reply violates the contract of Backend.Exec
 		}
 		c.record(cmd.spec, cmd.args, replies[0], took)
 		c.reply(c.filterReply(cmd.spec, cmd.args, replies[0]))
@@ -229,8 +230,8 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	return resp.Value{}
 }
 
-// plan returns the calls of the transaction's data commands, each with the database that the
-// last SELECT before it chooses.
+// plan returns the transaction's data commands as calls, each with the database that is selected at its
+// position in the queue.
 func (c *Client) plan(queue []queuedCommand) []command.Call {
 	var calls []command.Call
 	db := c.db

@@ -41,7 +41,7 @@ func TestTransactionRepliesMatchRedis(t *testing.T) {
 	})
 }
 
-// A command that EXEC would reject for lack of memory is already rejected when queued.
+// If EXEC would reject a command for lack of memory, the command is rejected as soon as it is queued.
 func TestMultiRejectsWritesWhenMemoryIsFull(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MemoryFull = func(command.Call) bool { return true }
@@ -74,7 +74,7 @@ func TestTransactionIsOneBackendCallWithinLimits(t *testing.T) {
 		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 5)+"*5\r\n+OK\r\n+PONG\r\n$1\r\n1\r\n+OK\r\n$-1\r\n")
 	p.exchange(lines("SELECT 0", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
 	p.exchange(lines("WATCH a", "MULTI", "PING", "EXEC"), "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n")
-	// WATCH sees the version after the SET before it in the pipeline.
+	// WATCH records the key's version after the preceding pipelined SET.
 	p.exchange(lines("SET a 2", "WATCH a", "MULTI", "GET a", "EXEC"), "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n2\r\n")
 	if got := fmt.Sprint(m.execs); got != "[3 0 1]" {
 		t.Errorf("Exec batch sizes = %v, want [3 0 1]", got)
@@ -141,7 +141,7 @@ func clientLine(t *testing.T, p peer, id int) string {
 	return v.Str
 }
 
-// Later replies stay aligned if the backend returns too few replies for a transaction.
+// If the backend returns too few replies for a transaction, later commands still get their own replies.
 func TestExecWithMissingBackendRepliesFailsCleanly(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), fewer{newMemBackend()})
 	p := dial(t, addr)

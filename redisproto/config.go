@@ -53,7 +53,7 @@ type Config struct {
 	MaxKey int
 	// MaxArgs limits the arguments of a command, including its name. Default 1048576.
 	MaxArgs int
-	// MaxQuery limits a whole command, in bytes. Default 64 MiB; nodes set less.
+	// MaxQuery limits a whole command, in bytes. Default 64 MiB; package cluster sets a lower limit.
 	MaxQuery int
 	// MaxInline limits an inline command, in bytes. Default 64 KiB.
 	MaxInline int
@@ -136,7 +136,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// maxInt is the upper limit of most fields.
+// maxInt is the upper bound of most integer fields of [Config].
 const maxInt = 1 << 30
 
 // Validate returns nil, or [ErrBadConfig] with the name of the field that is invalid.

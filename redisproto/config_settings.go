@@ -15,7 +15,7 @@ import (
 
 // Setting is one setting that CONFIG shows, under the name that Redis gives it.
 type Setting struct {
-	Name string // in lower case
+	Name string // the setting's name, in lower case
 	// Get returns the value as CONFIG GET shows it.
 	Get func() string
 	// Set checks a new value and returns a function that applies it. CONFIG SET first checks
@@ -49,7 +49,7 @@ func SingleValue(name, value string) Setting {
 
 func nothing(context.Context) error { return nil }
 
-// Number returns a setting that is a whole number from low to high.
+// Number returns an integer setting that is stored in at and ranges from low to high.
 func Number(name string, at *atomic.Int64, low, high int64) Setting {
 	return variable(name, at, func(s string) (int64, error) {
 		n, ok := codec.Integer([]byte(s))
@@ -117,7 +117,7 @@ func parseBytes(s string) (int64, bool) {
 	unit, known := units[strings.ToLower(s[digits:])]
 	n, err := strconv.ParseUint(s[:digits], 10, 64)
 	if errors.Is(err, strconv.ErrRange) {
-		n, err = 1<<63-1, nil // above the upper limit of every setting
+		n, err = 1<<63-1, nil // an overflowing value exceeds the upper limit of every setting
 	}
 	if !known || err != nil {
 		return 0, false
@@ -133,8 +133,8 @@ func parseBytes(s string) (int64, bool) {
 type tunables struct {
 	maxClients, bulk, query, output    atomic.Int64
 	pubsub, pubsubSoft                 atomic.Int64
-	idle, keepAlive, pubsubSoftTimeout atomic.Int64 // nanoseconds
-	busy                               atomic.Int64 // milliseconds; has no effect: a slow script does not stop other commands
+	idle, keepAlive, pubsubSoftTimeout atomic.Int64 // durations in nanoseconds
+	busy                               atomic.Int64 // busy-reply-threshold in ms; unused, since a slow script blocks no other command
 }
 
 func (t *tunables) init(c *Config) {
@@ -150,7 +150,7 @@ func (t *tunables) init(c *Config) {
 	t.pubsubSoftTimeout.Store(int64(c.SoftPubSubTimeout))
 }
 
-// The lowest values that Redis accepts for these limits, in bytes.
+// The lowest values that Redis accepts for its protocol size limits, in bytes.
 const (
 	minBulk  = 1 << 20
 	minQuery = 1 << 20
@@ -192,7 +192,7 @@ func (s *Server) newSettings() map[string]Setting {
 	return rows
 }
 
-// maxClients returns the setting for the number of clients that may connect.
+// maxClients returns the maxclients setting.
 func (s *Server) maxClients() Setting {
 	row, limit := Number("maxclients", &s.tune.maxClients, 1, 1<<32-1), s.cfg.ClientsLimit
 	set := row.Set

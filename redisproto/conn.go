@@ -30,8 +30,8 @@ type Client struct {
 	created time.Time
 	ctx     context.Context
 	cancel  context.CancelFunc
-	evicted atomic.Bool // being disconnected to free buffer memory
-	quit    bool        // close the connection after the replies
+	evicted atomic.Bool // the client is being disconnected to free buffer memory
+	quit    bool        // close the connection once the pending replies are sent
 
 	account    account
 	batch      batch
@@ -50,10 +50,10 @@ type Client struct {
 	subs      subscriptions
 	box       mailbox
 	tracked   *tracker    // non-nil while CLIENT TRACKING is on; also guarded by mu
-	redirects atomic.Bool // is or was the REDIRECT target of another client
+	redirects atomic.Bool // the client is or was another client's tracking REDIRECT target
 
 	lastCmd    atomic.Pointer[command.Spec]
-	lastActive atomic.Int64 // unix milliseconds
+	lastActive atomic.Int64 // time of the client's last activity, in Unix ms
 
 	// mu guards the fields below. The connection's goroutine may read them without it, except unblock and
 	// peerTimeout, which other goroutines also write.
@@ -67,7 +67,7 @@ type Client struct {
 	monitoring  bool
 	noEvict     bool
 	noTouch     bool
-	peerTimeout time.Duration // see SetPeerTimeout; 0 if unset
+	peerTimeout time.Duration // the timeout from SetPeerTimeout; 0 if unset
 }
 
 // account is a client's identity and permissions.
@@ -81,23 +81,23 @@ type account struct {
 // batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
 type batch struct {
 	calls    []command.Call
-	messages []Message // from PUBLISH
-	bytes    int       // size of the arguments
+	messages []Message // the messages of pipelined PUBLISH commands
+	bytes    int       // total size of the batched arguments
 	locals   []localReply
 }
 
 // localReply is the reply to a locally executed command, held until the batched commands before it have
 // replied.
 type localReply struct {
-	after int // number of batched calls or messages before it
+	after int // number of batched calls or messages that precede this reply
 	value resp.Value
 }
 
 // output holds unsent replies.
 type output struct {
-	buf      []byte  // nil if empty
+	buf      []byte  // the encoded replies; nil if there are none
 	pooled   *[]byte // backing array of buf, from the outputs pool
-	commands int64   // run since the last flush; not yet added to [Stats]
+	commands int64   // commands run since the last flush, not yet added to [Stats]
 	unsent   int64   // approximate size of the replies not yet encoded into buf
 	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit
@@ -105,24 +105,24 @@ type output struct {
 
 // dropped records which replies CLIENT REPLY suppresses.
 type dropped struct {
-	all  bool // CLIENT REPLY OFF
-	this bool // the current command's
-	next bool // the next command's
+	all  bool // drop all replies (CLIENT REPLY OFF)
+	this bool // drop the current command's reply
+	next bool // drop the next command's reply (CLIENT REPLY SKIP)
 }
 
 // loopMember is the client's state with respect to the event loop.
 type loopMember struct {
-	loopState                    // platform-specific
+	loopState                    // the platform-specific part of the state
 	executes        bool         // the event loop is running the client's commands, which must not block
 	needsGoroutine  bool         // since its last flush, the client did something that the event loop cannot serve
 	simplePipelines int          // consecutive pipelines that the event loop could have served
-	longReplies     []resp.Value // handed off for the client's goroutine to write
+	longReplies     []resp.Value // replies that the event loop has left for the client's goroutine to write
 }
 
 // subscriptions holds the client's channels, patterns and shard channels.
 type subscriptions struct {
 	names  [topics]map[string]struct{}
-	counts [topics]atomic.Int32 // the lengths of names; any goroutine may read them
+	counts [topics]atomic.Int32 // number of subscriptions of each kind; any goroutine may read them
 }
 
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
@@ -184,7 +184,7 @@ func (c *Client) Library() string { return c.libName }
 
 // Kill closes the connection immediately, dropping unsent replies. Any goroutine may call it.
 func (c *Client) Kill() {
-	c.wire.out.abort() // first, so that cancelled commands cannot send replies
+	c.wire.out.abort() // close the socket before cancelling, so that cancelled commands cannot send replies
 	c.cancel()
 	c.loop.wake(c)
 }
@@ -242,7 +242,7 @@ func (c *Client) infoLine(now time.Time) string {
 	if spec := c.lastCmd.Load(); spec != nil {
 		cmd = spec.Name
 	}
-	user := cmp.Or(c.User(), defaultUser) // Redis shows this name before AUTH, too
+	user := cmp.Or(c.User(), defaultUser) // like Redis, show the default user before AUTH
 	flags := ""
 	if c.monitoring {
 		flags += "O"

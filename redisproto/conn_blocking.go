@@ -19,8 +19,7 @@ var (
 	errDisconnected = errors.New("redisproto: client disconnected")
 )
 
-// halfCloseWindow: an EOF seen this soon after a command blocks is taken to have been sent along with the
-// command.
+// An EOF within halfCloseWindow after a command blocks counts as a half-close that was sent with the command.
 const halfCloseWindow = time.Second
 
 var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
@@ -104,7 +103,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	case cause == errUnblocked:
 		reply = replyUnblocked
 	case cause == nil:
-		reply = resp.ErrInternal // the backend broke its contract
+		reply = resp.ErrInternal // Backend.Wait gave up although its context was not cancelled
 	default:
 		c.quit = true
 		return true

@@ -51,7 +51,7 @@ func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 		q.exchange(cmd("RPUSH", "q", "x"), ":1\r\n")
 		p.want(popped + "$1\r\n1\r\n+PONG\r\n$4\r\nlate\r\n")
 	}
-	// The idle timeout is suspended only while the client is blocked.
+	// The idle timeout is suspended while the client is blocked, and applies again afterwards.
 	p.send(cmd("BLPOP", "nosuch", "0.5") + cmd("PING"))
 	p.want("*-1\r\n+PONG\r\n")
 	p.wantEnd()
@@ -172,7 +172,7 @@ func TestShutdownClosesBlockedClients(t *testing.T) {
 	}
 }
 
-// A blocked client may send more than the server reads ahead. All of it is eventually executed.
+// A blocked client may send more input than the server reads ahead. All its commands must still run.
 func TestLongPipelineRunsAfterBlockingCommand(t *testing.T) {
 	m := newMemBackend()
 	_, addr := start(t, DefaultConfig(), m)

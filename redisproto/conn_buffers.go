@@ -15,17 +15,17 @@ const bufferShare = 128 << 10
 // buffers limits the total memory for incomplete commands and unsent replies. Per-client limits are not enough,
 // because memory would run out if all clients reached them.
 type buffers struct {
-	limit atomic.Int64 // bytes; 0 for no limit
-	held  atomic.Int64 // bytes in use
-	// evictLargest frees memory for a client that needs more bytes and would then hold own. Unless pending
-	// disconnects free enough, it disconnects the client with the largest buffers, provided that they exceed
-	// own. It returns how many bytes will be freed soon, and whether that may suffice.
+	limit atomic.Int64 // maximum total in bytes; 0 for no limit
+	held  atomic.Int64 // bytes in use by all clients
+	// evictLargest frees memory for a client that needs extra bytes and would then hold ownBytes. Unless pending
+	// disconnects free enough, it disconnects the client with the largest buffers, if they exceed ownBytes. It
+	// returns how many bytes will be freed soon, and whether that may suffice.
 	evictLargest func(own, more int64) (soon int64, enough bool)
 }
 
-// take reserves more bytes, or releases them if more is negative. own is the client's resulting input or output
-// total. take fails if own exceeds bufferShare and the global total would exceed the limit by more than beyond,
-// which is capped at the limit.
+// take reserves extra bytes, or releases them if it is negative. ownBytes is the client's resulting input or
+// output total. take fails if ownBytes exceeds bufferShare and the global total would exceed the limit by more
+// than overdraft, which is capped at the limit.
 func (b *buffers) take(own, more, beyond int64) bool {
 	for {
 		limit, held := b.limit.Load(), b.held.Load()
@@ -41,8 +41,8 @@ func (b *buffers) take(own, more, beyond int64) bool {
 // maxEvictions limits how many clients are evicted to queue one client's reply.
 const maxEvictions = 16
 
-// takeOrEvict is take for a client that cannot wait. It evicts clients with larger buffers and treats their
-// memory as already free. It returns false if the calling client must be disconnected instead.
+// takeOrEvict is like take, for a client that cannot wait. It evicts clients with larger buffers and treats
+// their memory as already free. It returns false if the calling client must be disconnected instead.
 func (b *buffers) takeOrEvict(own, more int64) bool {
 	soon, enough := int64(0), true
 	for range maxEvictions {
@@ -56,7 +56,7 @@ func (b *buffers) takeOrEvict(own, more int64) bool {
 	return false
 }
 
-// evictLargest implements the field of the same name in [buffers].
+// evictLargest disconnects the client with the largest buffers if needed; see [buffers.evictLargest].
 func (s *Server) evictLargest(own, more int64) (soon int64, enough bool) {
 	var most *Client
 	s.mu.Lock()
@@ -77,6 +77,6 @@ func (s *Server) evictLargest(own, more int64) (soon int64, enough bool) {
 	}
 	most.evicted.Store(true)
 	s.stats.Evicted.Add(1)
-	go most.Kill() // the caller may hold the lock of another client's reply queue
+	go most.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
 	return soon + own, true
 }

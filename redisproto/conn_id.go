@@ -19,7 +19,7 @@ const (
 	clientsPerSecond = 32
 )
 
-// idEpoch is the start time at which the counter would start from 0.
+// idEpoch is the origin of the client id counter: a node started at idEpoch counts from 0.
 var idEpoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // ids allocates client ids that are unique across the cluster.
@@ -49,7 +49,7 @@ func (s *Server) SetNode(number int64, started time.Time) {
 // sumOverNodes runs a CLIENT command on all nodes and returns the sum of their replies.
 func (c *Client) sumOverNodes(args [][]byte) (sum int) {
 	for _, answer := range c.queryNodes(args...) {
-		sum += int(answer.Int) // 0 from release 0.2.0, which replies with an error
+		sum += int(answer.Int) // a node of release 0.2.0 replies with an error, which counts as 0
 	}
 	return sum
 }

@@ -27,7 +27,7 @@ func TestClientCommandsReachClientsOnOtherNodes(t *testing.T) {
 	p.exchange(cmd("CLIENT", "KILL", "ID", id, "TYPE", "pubsub"), ":0\r\n")
 	p.exchange(cmd("CLIENT", "KILL", "ID", id), ":1\r\n")
 	q.wantEnd()
-	p.exchange(cmd("CLIENT", "KILL", "ID", own), ":0\r\n") // the client itself is spared
+	p.exchange(cmd("CLIENT", "KILL", "ID", own), ":0\r\n") // CLIENT KILL skips the calling client by default
 	p.exchange(cmd("CLIENT", "KILL", "ID", id), ":0\r\n")
 
 	q = dial(t, there)
@@ -41,14 +41,14 @@ func TestClientCommandsReachClientsOnOtherNodes(t *testing.T) {
 	q.exchange(cmd("PING"), "+PONG\r\n")
 	p.exchange(cmd("CLIENT", "KILL", q.LocalAddr().String()), "+OK\r\n")
 	q.wantEnd()
-	p.exchange(cmd("CLIENT", "KILL", "ADDR", p.LocalAddr().String()), ":0\r\n") // the client itself is spared
+	p.exchange(cmd("CLIENT", "KILL", "ADDR", p.LocalAddr().String()), ":0\r\n") // CLIENT KILL skips the calling client by default
 }
 
 func TestClientIDsIncreaseAndFitIn53Bits(t *testing.T) {
 	started := idEpoch.Add(10 * 365 * 24 * time.Hour)
 	first, second := new(Server), new(Server)
 	first.SetNode(NodeNumbers-1, started)
-	second.SetNode(NodeNumbers-1, started.Add(time.Second)) // after a restart
+	second.SetNode(NodeNumbers-1, started.Add(time.Second)) // simulate a restart of the node one second later
 	last := int64(0)
 	for _, s := range []*Server{first, second} {
 		for range clientsPerSecond {

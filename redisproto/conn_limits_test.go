@@ -51,7 +51,7 @@ func TestOversizedCommandsAreProtocolErrors(t *testing.T) {
 	}
 }
 
-// Like most clients, this one writes the whole oversized value before it reads.
+// Like most clients, the test's client writes the whole oversized value before it reads the reply.
 func TestClientReadsErrorAfterSendingOversizedValue(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
@@ -238,7 +238,7 @@ func TestSlowReaderReceivesWholeLongReply(t *testing.T) {
 	cfg.MaxOutput = 1 << 20
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
 	srv := startOn(t, cfg, newMemBackend(), ln)
-	here, there := net.Pipe() // unbuffered
+	here, there := net.Pipe() // a pipe has no buffer, unlike a socket
 	defer here.Close()
 	ln.conn <- there
 	const size = 3<<20 + 1000
@@ -321,8 +321,8 @@ func TestClientWithLargestBuffersIsEvictedFirst(t *testing.T) {
 	}
 }
 
-// A client that sent QUIT frees its buffers only as it reads its last replies. Others must not wait for that
-// while a larger client could be evicted.
+// A client that sent QUIT frees its buffers only as it reads its last replies. A client that needs memory must
+// not wait for those reads while a larger client could be evicted.
 func TestEvictionDoesNotWaitForQuittingClient(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
@@ -352,7 +352,7 @@ func TestBuffersOfAllClientsAreBounded(t *testing.T) {
 	well := dial(t, addr)
 	for range 10 {
 		p := dial(t, addr)
-		go io.WriteString(p.Conn, strings.Repeat(cmd("FILL", "1000000"), 20)) // never reads
+		go io.WriteString(p.Conn, strings.Repeat(cmd("FILL", "1000000"), 20)) // this client never reads its replies
 		q := dial(t, addr)
 		go io.WriteString(q.Conn, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16000000\r\n"+strings.Repeat("x", 15_000_000))
 	}

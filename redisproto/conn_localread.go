@@ -26,8 +26,8 @@ type readOnlyListener struct{ net.Listener }
 
 // localReads is a client's READONLY state.
 type localReads struct {
-	reader     LocalReader // nil before READONLY
-	allowStale bool        // false after READWRITE
+	reader     LocalReader // nil until the client sends READONLY
+	allowStale bool        // reads may be stale: set by READONLY, cleared by READWRITE
 	always     bool        // the client was accepted by a [ReadOnlyListener]
 }
 
@@ -74,7 +74,7 @@ func (c *Client) do(calls []command.Call) []resp.Value {
 	return replies
 }
 
-// exec is like do for a transaction.
+// exec is like [Client.do], but executes calls as one transaction.
 func (c *Client) exec(calls []command.Call) resp.Value {
 	if len(c.watched.versions) == 0 {
 		if replies, ok := c.tryLocalRead(calls, true); ok {
@@ -92,9 +92,9 @@ func (c *Client) sawLatest() {
 	}
 }
 
-// tryLocalRead serves calls from a local replica if it can. Tracking clients always read from the leader: one
-// might already have received the invalidation for a change that the replica lags behind, and would cache the
-// old value.
+// tryLocalRead serves calls from a local replica if it can. Tracking clients always read from the leader: they
+// may already have received the invalidation for a change that the replica has not applied yet, and would then
+// cache the old value.
 func (c *Client) tryLocalRead(calls []command.Call, together bool) (replies []resp.Value, ok bool) {
 	switch {
 	case c.tracked != nil:

@@ -52,7 +52,7 @@ func (c *Client) run(args [][]byte) {
 	c.deferMessages()
 	c.dispatch(args)
 	if c.drop.this {
-		c.executePending() // drops the reply
+		c.executePending() // execute now, while CLIENT REPLY still suppresses this command's reply
 		c.drop.this = false
 	}
 	c.drop.this, c.drop.next = c.drop.next, false
@@ -77,7 +77,7 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(nil, unknown(e, args))
 	case !e.spec.ArityOK(len(args)):
 		if e.spec.Name == "exec" {
-			c.feedMonitors(e.spec, c.db, args) // monitors see it, because even an invalid EXEC discards the transaction
+			c.feedMonitors(e.spec, c.db, args) // monitors see an invalid EXEC, because it still discards the transaction
 		}
 		c.reject(e, resp.ErrArity(e.spec.Name))
 	case c.multi != nil && e.spec.Has(command.NoMulti):
@@ -266,7 +266,7 @@ func (c *Client) callBackend() []resp.Value {
 		replies := make([]resp.Value, len(c.batch.messages))
 		counts := c.srv.backend.Publish(c.ctx, c.batch.messages)
 		for i := range replies {
-			replies[i] = resp.ErrInternal // the backend broke its contract
+			replies[i] = resp.ErrInternal // the backend did not return one count per message
 			if i < len(counts) {
 				replies[i] = resp.Int(counts[i])
 			}
@@ -288,13 +288,13 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 			replies = append(replies, resp.Value{})
 		}
 		if replies[i].Kind == resp.None {
-			replies[i] = resp.ErrInternal // the backend broke its contract
+			replies[i] = resp.ErrInternal // the backend did not return one reply per call
 		}
 	}
 	return replies[:len(calls)]
 }
 
-// recordCalls counts the pending calls, which were executed together.
+// recordCalls adds the pending calls, which were executed as one batch, to the command statistics.
 func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 	for i := range c.batch.calls {
 		call := &c.batch.calls[i]

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// writeGrace is how long a write may block, up to twice this, before its remaining bytes are queued. The
-	// connection executes no commands meanwhile.
+	// writeGrace is how long a write may block (in the worst case, twice as long) before its remaining bytes
+	// are queued. The connection executes no commands meanwhile.
 	writeGrace = 20 * time.Millisecond
 	// After Close, the client has closeGrace to accept each chunk, and closeTime to accept all queued replies.
 	// During shutdown, closeGrace covers all of them.
@@ -34,25 +34,25 @@ var errOutputFull = errors.New("redisproto: client output buffer limit reached")
 // a goroutine that exits when the queue is empty.
 type replyQueue struct {
 	net.Conn
-	timeout     time.Duration   // for the client to accept writeChunk bytes
-	wg          *sync.WaitGroup // the server's; tracks the sending goroutine
-	ctx         context.Context // the server's; cancellation closes the connection
+	timeout     time.Duration   // time that the client has to accept writeChunk bytes
+	wg          *sync.WaitGroup // the server's wait group, which tracks the sending goroutine
+	ctx         context.Context // the server's context; its cancellation closes the connection
 	open        context.Context // cancelled when shutdown starts
 	stats       *Stats
-	buffers     *buffers     // shared by all clients
-	limit       atomic.Int64 // bytes that may be queued
-	waiting     atomic.Int64 // bytes that are queued
-	rest        atomic.Int64 // unencoded reply bytes, while waitForSpace blocks
+	buffers     *buffers     // the buffer memory budget shared by all clients
+	limit       atomic.Int64 // maximum number of queued bytes
+	waiting     atomic.Int64 // current number of queued bytes
+	rest        atomic.Int64 // size of the replies not yet encoded, while waitForSpace blocks
 	soft        atomic.Int64 // soft limit, which may be exceeded for softTimeout; 0 for none
-	softTimeout atomic.Int64 // nanoseconds
+	softTimeout atomic.Int64 // how long the soft limit may be exceeded, in nanoseconds
 
 	mu            sync.Mutex
 	queue         backlog
-	sending       bool       // the goroutine runs; nothing else may write to Conn
+	sending       bool       // the sending goroutine is running; nothing else may write to Conn
 	space         *sync.Cond // signalled after each send; created by the first waiter
 	queued        bool       // Write queues everything and never blocks
 	overSoftSince time.Time  // when the queue exceeded the soft limit
-	closeBy       time.Time  // set by Close if replies are queued
+	closeBy       time.Time  // deadline for sending the queued replies; set by Close
 	draining      bool       // closeBy has been shortened for shutdown
 	halfClose     bool       // CloseWrite was called: shut down the sending side when the queue is empty
 	until         time.Time  // the write deadline that Write has set
@@ -104,8 +104,8 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// waitForSpace blocks until more bytes fit into the queue or the connection fails. Meanwhile rest, the unqueued
-// remainder of the replies, is charged to the client.
+// waitForSpace blocks until the queue can take extra bytes or the connection fails. Meanwhile rest, the
+// unqueued remainder of the replies, is charged to the client.
 func (o *replyQueue) waitForSpace(more, rest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -194,7 +194,7 @@ func (o *replyQueue) reattach() {
 	o.attach()
 }
 
-// attach returns the connection to Go's poller. The lock is held.
+// attach returns the connection to Go's poller. o.mu must be held.
 func (o *replyQueue) attach() {
 	if o.loopSocket != nil {
 		o.loopSocket.attach()
@@ -202,7 +202,7 @@ func (o *replyQueue) attach() {
 	}
 }
 
-// full reports whether the queue cannot accept more bytes. The lock is held.
+// full reports whether queueing extra bytes would exceed a limit. o.mu must be held.
 func (o *replyQueue) full(more int64) bool {
 	n := o.waiting.Load() + more
 	soft := o.soft.Load()
@@ -219,7 +219,7 @@ func (o *replyQueue) full(more int64) bool {
 	return false
 }
 
-// fail closes the connection because the client does not read its replies. The lock is held.
+// fail closes the connection because the client does not read its replies. o.mu must be held.
 func (o *replyQueue) fail() {
 	if o.err == nil {
 		o.err = errOutputFull
@@ -270,7 +270,7 @@ func (o *replyQueue) send() {
 		o.mu.Unlock()
 		for i, part := range batch {
 			n, err := o.writeSome(part.b[:part.n])
-			batch[i : i+1].free() // free each chunk now: the next may take long
+			batch[i : i+1].free() // free each chunk right away, since sending the next may take long
 			o.waiting.Add(-int64(n))
 			o.buffers.held.Add(-int64(n))
 			o.stats.OutputBytes.Add(int64(n))

@@ -29,8 +29,8 @@ func TestSetPeerTimeoutSetsSocketOptions(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		d    time.Duration
-		idle int // seconds
-		give int // milliseconds
+		idle int // expected TCP_KEEPIDLE, in seconds
+		give int // expected TCP_USER_TIMEOUT, in milliseconds
 	}{{30 * time.Second, 15, 30_000}, {time.Minute, 15, 30_000}, {12 * time.Second, 6, 12_000}, {0, 1, 2000}} {
 		client.SetPeerTimeout(tt.d)
 		if idle, give := option(unix.TCP_KEEPIDLE), option(unix.TCP_USER_TIMEOUT); idle != tt.idle || give != tt.give {

@@ -14,5 +14,5 @@ func setPeerTimeout(conn net.Conn, _, idle, interval time.Duration, count int) {
 	}
 }
 
-// cork does nothing, because only Linux has the option.
+// cork does nothing, because only Linux has TCP_CORK.
 func cork(net.Conn) {}

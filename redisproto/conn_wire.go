@@ -39,9 +39,9 @@ type wire struct {
 
 	held          atomic.Int64 // size of the read buffer, as counted in Server.buffers
 	handshakeDone bool
-	timed         bool         // the idle timeout has set the read deadline
+	timed         bool         // the current read deadline comes from the idle timeout
 	ahead         []byte       // bytes received while a command was blocked; see readAhead
-	drainBy       atomic.Int64 // unix nanoseconds of the deadline that drain has set, or 0
+	drainBy       atomic.Int64 // the read deadline set by drain, in Unix nanoseconds; 0 if unset
 }
 
 // fill waits for bytes from the client and reads them.
@@ -57,14 +57,14 @@ func (w *wire) fill() error {
 	}
 	w.limitIdle()
 	if len(w.ahead) > 0 {
-		n := copy(w.in.ReadBuffer(), w.ahead) // the read buffer is never empty
+		n := copy(w.in.ReadBuffer(), w.ahead) // ReadBuffer never returns an empty slice, so this makes progress
 		w.in.Advance(n)
 		if w.ahead = w.ahead[n:]; len(w.ahead) == 0 {
 			w.ahead = nil
 		}
 		return nil
 	}
-	if w.client.proto > 2 { // a RESP2 subscriber can send hardly any command, so skip the cost
+	if w.client.proto > 2 { // a RESP2 subscriber may send few commands, so it is spared this extra wait
 		w.client.awaitBytes()
 	}
 	w.in.Bulk, w.in.Query = int(w.tune.bulk.Load()), int(w.tune.query.Load())
@@ -74,7 +74,7 @@ func (w *wire) fill() error {
 		return err
 	}
 	n, err := w.Conn.Read(room)
-	for n == 0 && w.expired(err) && w.out.held() > 0 { // the client is reading a long reply
+	for n == 0 && w.expired(err) && w.out.held() > 0 { // the client is not idle while it reads a long reply
 		w.limitIdle()
 		n, err = w.Conn.Read(room)
 	}
@@ -118,7 +118,7 @@ func (w *wire) expired(err error) bool {
 const (
 	evictWait  = time.Millisecond
 	evictTries = 1000
-	// evictEvery is the number of tries after which one more client is evicted.
+	// evictEvery is how many failed tries to reserve buffer memory cause one more client to be evicted.
 	evictEvery = 100
 )
 
@@ -128,7 +128,7 @@ func (w *wire) reserveBuffer(size int64) error {
 	if more == 0 {
 		return nil
 	}
-	late := int64(0) // expected to be freed but still held: a client that sent QUIT may read its last replies slowly
+	late := int64(0) // bytes that should be free by now but are not: a client that sent QUIT may read slowly
 	for tries := 0; !all.take(size, more, 0); tries++ {
 		soon, enough := all.evictLargest(size, more+late)
 		if late = 0; tries%evictEvery == evictEvery-1 {
@@ -141,7 +141,7 @@ func (w *wire) reserveBuffer(size int64) error {
 			w.stats.Evicted.Add(1)
 			return errBuffersFull
 		}
-		time.Sleep(evictWait) // until the other client's memory is free
+		time.Sleep(evictWait) // wait for an evicted client's memory to be freed
 	}
 	w.held.Store(size)
 	return nil
@@ -155,15 +155,14 @@ func (w *wire) readBy(t time.Time) {
 	}
 }
 
-// drain ends reading at t. Commands that arrive before are still answered. Any goroutine may
-// call it.
+// drain stops reading at time t. Commands that arrive earlier are still answered. Any goroutine may call it.
 func (w *wire) drain(t time.Time) {
 	w.drainBy.Store(t.UnixNano())
 	w.Conn.SetReadDeadline(t)
 }
 
-// leaving reports whether shutdown should close the connection after the pending replies. A client waiting for
-// them has no command in flight that could be lost. A partially received command is completed first.
+// leaving reports whether shutdown should close the connection after the pending replies. That is safe because
+// a client that awaits replies has no command in flight. A partially received command is completed first.
 func (w *wire) leaving() bool {
 	by := w.drainBy.Load()
 	return by != 0 && time.Until(time.Unix(0, by)) < lastReplies && w.in.Empty() && len(w.ahead) == 0

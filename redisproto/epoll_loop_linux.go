@@ -16,7 +16,7 @@ import (
 
 // eventLoop serves request-response clients that send only simple commands. In each iteration, one goroutine
 // reads from all ready clients, passes their commands to the backend in batches, and writes the replies. That
-// needs fromLeader fewer wake-ups than a goroutine per client, and yields larger log entries.
+// needs far fewer wake-ups than a goroutine per client, and yields larger log entries.
 //
 // A client gets its own goroutine if it uses TLS, subscribes, blocks, is in a transaction, sends long pipelines
 // or does not read its replies. The event loop never blocks on a client.
@@ -24,18 +24,18 @@ import (
 // The event loop owns a client while loopState.idle is true. Whoever swaps idle to false takes ownership.
 type eventLoop struct {
 	srv    *Server
-	begin  sync.Once // start lazily: a simulated server must not block on the real network
+	begin  sync.Once // starts the loop on first use: a simulated server must not block on the real network
 	ends   sync.WaitGroup
-	epoll  int             // has the clients' sockets
+	epoll  int             // the epoll instance that watches the clients' sockets
 	wakeFD *os.File        // watches epoll while the event loop sleeps; nil if it is not running
-	wait   syscall.RawConn // of wakeFD
+	wait   syscall.RawConn // raw access to wakeFD, for blocking in Go's poller
 
 	// Only the runner, the goroutine currently running the event loop, uses these fields.
 	events        []unix.EpollEvent
 	input         []byte                     // unused part of the read buffer; bytes are never overwritten
 	iteration     int64                      // number of the latest iteration
 	served        int                        // clients served in the latest iteration
-	again         int                        // how many of those the previous iteration also served
+	again         int                        // clients served in both of the last two iterations
 	activeClients int                        // distinct clients served in the last two iterations
 	batchTimes    map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
 
@@ -73,7 +73,7 @@ type loopState struct {
 	idle        atomic.Bool
 	readPending atomic.Bool // bytes arrived while the client was not idle
 	socket      *socket
-	timer       *time.Timer // idle timeout
+	timer       *time.Timer // fires when the client's idle timeout expires
 	iteration   int64       // the last iteration that served the client
 }
 
@@ -144,7 +144,7 @@ func (l *eventLoop) adopt(c *Client) bool {
 	if m.socket == nil {
 		m.socket = socket
 	}
-	m.readPending.Store(false) // set again if bytes arrive before the client is idle
+	m.readPending.Store(false) // the event loop sets it again if input arrives before the client is idle
 	if !w.out.detach(socket, func() bool { return socket.detach(l.epoll, eventFor(c.id)) }) {
 		return false
 	}
@@ -279,7 +279,7 @@ func (l *eventLoop) watchdog() {
 		} else if quiet++; quiet > 50 {
 			tick.Stop()
 			l.watchdogParked.Store(true)
-			if l.busyIteration.Load() == 0 || !l.watchdogParked.CompareAndSwap(true, false) { // otherwise a batch started without seeing the flag
+			if l.busyIteration.Load() == 0 || !l.watchdogParked.CompareAndSwap(true, false) { // a failed swap means that a batch has started and is waking the watchdog
 				select {
 				case <-l.watchdogWake:
 				case <-l.closed:
@@ -347,7 +347,7 @@ type loopBatch struct {
 	clients  []*Client
 	calls    []command.Call
 	bytes    int
-	took     *atomic.Int64 // see loop.batchTimes
+	took     *atomic.Int64 // the entry of eventLoop.batchTimes for this batch's key
 }
 
 // take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
@@ -369,7 +369,7 @@ func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopB
 				continue
 			}
 		}
-		if ready[i].Events&^unix.EPOLLIN != 0 { // hangup or error
+		if ready[i].Events&^unix.EPOLLIN != 0 { // epoll reports a hangup or an error
 			l.handOff(c)
 			continue
 		}

@@ -114,7 +114,7 @@ func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
 	p.exchange(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
-	eventually(t, "the client to be idle in the event loop", inLoop(p)) // too few commands to be re-adopted, so it was never handed off
+	eventually(t, "the client to be idle in the event loop", inLoop(p)) // too few commands for re-adoption, so this proves no hand-off
 	p.exchange(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	eventually(t, "the client to be idle in the event loop", inLoop(p))
 
@@ -173,8 +173,8 @@ func TestEventLoopHandsOffAndReadoptsClients(t *testing.T) {
 	}
 }
 
-// With a goroutine and with the event loop, a client requests a reply above its output limit and starts reading
-// only once the server is waiting.
+// A client requests a reply above its output limit and starts reading only once the server is waiting. The test
+// runs with the client on its own goroutine and in the event loop.
 func TestReplyLargerThanOutputLimitIsDelivered(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20

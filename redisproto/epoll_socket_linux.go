@@ -16,11 +16,11 @@ import (
 // socket is a connection that can move between Go's network poller and the event loop's epoll instance. Left in
 // Go's poller, it would wake a thread on every arrival even though no goroutine is waiting.
 type socket struct {
-	net.Conn // as accepted; only its addresses are used after the first detach
+	net.Conn // the accepted connection; only its addresses are used after the first detach
 
 	mu     sync.Mutex
-	stream stream // registered with Go's poller; nil while detached
-	fd     int    // while the socket is detached, else -1
+	stream stream // the connection in Go's poller; nil while detached
+	fd     int    // the file descriptor while detached; otherwise -1
 	epoll  int    // the epoll instance that watches the detached socket
 	event  unix.EpollEvent
 }
@@ -165,7 +165,7 @@ func (s *socket) detach(epoll int, event unix.EpollEvent) bool {
 	return true
 }
 
-// attach returns the socket to Go's poller. It does nothing if the socket is there, or closed.
+// attach returns the socket to Go's poller. It does nothing if the socket is already attached, or closed.
 func (s *socket) attach() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

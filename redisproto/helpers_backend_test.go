@@ -64,7 +64,7 @@ func (m *memBackend) Exec(_ context.Context, watched []command.KeyVersion, calls
 	return resp.List(replies...)
 }
 
-// Timeout returns -1 for a BLPOP with the word "now" as its timeout.
+// Timeout returns -1 (do not block) for a BLPOP whose timeout is the word "now".
 func (m *memBackend) Timeout(call command.Call) (time.Duration, resp.Value) {
 	if string(call.Args[len(call.Args)-1]) == "now" {
 		return -1, resp.Value{}

@@ -25,17 +25,17 @@ type memBackend struct {
 	calls  []int         // the number of calls in each Do
 	execs  []int         // the number of calls in each Exec
 	block  chan struct{} // if not nil, Do waits until it is closed or ctx ends
-	inside chan struct{} // Do signals on it before waiting for block
+	inside chan struct{} // Do sends on this channel before it waits for block to be closed
 
 	versions  map[string]uint64
 	lists     map[string][]string
-	pushed    chan struct{}     // closed by the next push
+	pushed    chan struct{}     // closed when an element is next pushed to a list
 	waiting   int               // the number of clients in Wait
 	undone    int               // the number of calls of Undo
-	replicas  int               // what Replicas returns
-	trackErr  resp.Value        // what Track returns
-	servers   []*Server         // one per simulated node
-	users     map[string]string // rules, by name
+	replicas  int               // the result of Replicas
+	trackErr  resp.Value        // the error reply that Track returns
+	servers   []*Server         // the servers that share this backend, one per simulated node
+	users     map[string]string // ACL rules by user name
 	publishes []int             // the number of messages in each Publish
 }
 

@@ -19,7 +19,7 @@ const (
 	channels topic = iota
 	patterns
 	shards
-	topics // the number of kinds
+	topics // the number of kinds of subscription
 )
 
 // hub indexes this node's subscribers and monitors.
@@ -27,7 +27,7 @@ type hub struct {
 	mu       sync.RWMutex
 	members  [topics]map[string]map[*Client]struct{} // the subscribers by channel, pattern or shard channel
 	monitors map[*Client]struct{}
-	watched  atomic.Bool // there are monitors; can be read without mu
+	watched  atomic.Bool // some client is in MONITOR mode; readable without mu
 }
 
 func (h *hub) join(kind topic, name string, c *Client) {

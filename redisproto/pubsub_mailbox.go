@@ -27,10 +27,10 @@ func (f frame) in(proto int) []byte {
 // a command is blocked.
 type mailbox struct {
 	mu      sync.Mutex
-	held    bool    // written only by the connection's goroutine, which reads it without mu
+	held    bool    // messages are being held back; only the client's goroutine writes this, and reads it without mu
 	blocked bool    // a command of the client is blocked
 	queue   []frame // the messages held back
-	bytes   int64   // size of queue in RESP2
+	bytes   int64   // size of the queued messages, as encoded in RESP2
 }
 
 // sendMessage sends or queues a message without blocking, and closes the connection if the output limit is
@@ -61,7 +61,7 @@ func (c *Client) deliverPublished(f frame, from *Client) {
 	c.sendMessage(f)
 }
 
-// protocol returns the version of the protocol. Any goroutine may call it.
+// protocol returns the client's RESP version, 2 or 3. Any goroutine may call it.
 func (c *Client) protocol() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +127,7 @@ func (c *Client) receivesMessages() bool {
 // non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
 	c.wire.out.setQueued(c.listening() || c.tracked != nil)
-	if c.redirects.Load() { // checked last: another client may have set it meanwhile
+	if c.redirects.Load() { // checked last, since another client may make c its REDIRECT target concurrently
 		c.wire.out.setQueued(true)
 	}
 	c.limitOutput()

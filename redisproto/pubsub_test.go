@@ -16,8 +16,8 @@ import (
 
 func TestPubSubRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
-	// Every script ends with RESET: a subscriber may not send the ECHO by which converse finds
-	// the end.
+	// Every script ends with RESET, since a subscriber may not send the ECHO that converse uses as an end
+	// marker.
 	end := func(commands ...string) string { return lines(append(commands, "RESET")...) }
 	compare(t, mine, realRedis(t), []string{
 		end("SUBSCRIBE", "SUBSCRIBE a", "GET a", "CLIENT ID", "MULTI", "EXEC", "nosuch", "get", "PING", "PING hi", "PING a b", "SUBSCRIBE a b b", "UNSUBSCRIBE b",
@@ -113,7 +113,7 @@ func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 						default:
 						}
 						if tt.srv.Deliver([]Message{{Channel: "c", Payload: fmt.Sprint(publisher, " ", i)}})[0] == 0 {
-							i-- // not subscribed yet
+							i-- // the client has not subscribed yet: publish this message again
 							continue
 						}
 						select {
@@ -213,7 +213,7 @@ func TestMessagesReachBlockedClients(t *testing.T) {
 	p.send(cmd("BLPOP", "q", "0"))
 	eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
 	for range 100 {
-		p.send(cmd("PING")) // is answered after BLPOP
+		p.send(cmd("PING")) // PING is answered only after BLPOP is served
 		srv.Deliver([]Message{{Channel: "a", Payload: "x"}})
 		p.want(pushed("a", "x"))
 	}
@@ -232,7 +232,7 @@ func TestShutdownClosesSubscribers(t *testing.T) {
 	}
 }
 
-// A message is published while the backend is executing a command of the subscriber.
+// A message published while the backend executes a subscriber's command must follow that command's reply.
 func TestMessagesFollowTheRepliesToEarlierCommands(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
@@ -273,7 +273,7 @@ func TestOnlyOwnMessagePrecedesPublishReply(t *testing.T) {
 	subscriber(t, addr).exchange(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
 
-// A message is published before the server may have read the subscriber's command.
+// A message published after a subscriber has sent a command follows the reply, even if the command was unread.
 func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)

@@ -93,7 +93,7 @@ func TestAllConnectionTypesUseRedcon(t *testing.T) {
 func run(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	command := exec.Command(name, args...)
-	command.Env = append(os.Environ(), brokenRedcon+"=1", "DIR="+dir, "GOWORK=off") // a workspace rejects -modfile
+	command.Env = append(os.Environ(), brokenRedcon+"=1", "DIR="+dir, "GOWORK=off") // go rejects -modfile in workspace mode
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}

@@ -112,7 +112,7 @@ var counts = []string{
 	"2147483648", "9223372036854775807", "9223372036854775808", "-9223372036854775808", "99999999999999999999999", "0x1",
 }
 
-// pieces are texts to insert anywhere into a stream, valid and invalid ones.
+// pieces are valid and invalid RESP fragments that the fuzzer inserts into a stream.
 var pieces = []string{
 	"\r\n", "\n", "\r", "*", "$", " ", "\t", "\v", `"`, "'", `\`, "\\x4", "*1\r\n", "$4\r\n", "PING", "*-1\r\n", "*0\r\n", ":1\r\n", "+OK\r\n", "\x00",
 	"*2\r\n*1\r\n$4\r\nPING\r\n$1\r\na\r\n", "POST", "host:", "\r\n\r\n", "\"\\xff\"", "''", `"" `, "\x7f",
@@ -134,9 +134,9 @@ func conversation(choose *tape) []byte {
 		case 22, 23, 24, 25, 26, 27: // an inline command
 			b = append(b, strings.Join(args, choose.pick([]string{" ", "  ", "\t"}))...)
 			b = append(b, choose.pick([]string{"\r\n", "\n", " \r\n"})...)
-		case 28: // with both numbers replaced, perhaps by invalid ones
+		case 28: // a command with its array and bulk lengths replaced, possibly by invalid ones
 			b = append(b, "*"+choose.pick(counts)+"\r\n$"+choose.pick(counts)+"\r\n"+args[0]+"\r\n"...)
-		case 29: // with one number replaced
+		case 29: // a command with one length replaced
 			whole := cmd(args...)
 			head, rest, _ := strings.Cut(whole, "\r\n")
 			if choose.below(2) == 0 {
@@ -146,11 +146,11 @@ func conversation(choose *tape) []byte {
 				whole = head + "\r\n$" + choose.pick(counts) + "\r\n" + rest
 			}
 			b = append(b, whole...)
-		case 30: // with a text inserted
+		case 30: // a command with a fragment inserted
 			whole := cmd(args...)
 			at := choose.below(len(whole))
 			b = append(b, whole[:at]+choose.pick(pieces)+whole[at:]...)
-		case 31: // with some bytes left out
+		case 31: // a command with some bytes removed
 			whole := cmd(args...)
 			at := choose.below(len(whole))
 			b = append(b, whole[:at]+whole[min(at+1+choose.below(3), len(whole)):]...)
@@ -215,8 +215,8 @@ func commandsIn(stream []byte) (list [][][]byte, err error) {
 
 var testLimits = codec.Limits{Bulk: 16 << 20, Args: 1 << 20, Query: 64 << 20, Inline: 64 << 10}
 
-// looseCount reads a line with a count as Redis does. n is -1 if the count is invalid or the
-// line has no end. differs is set if this server reads the line in a different way.
+// looseCount parses a RESP length line as leniently as Redis does. n is -1 if the length is invalid or the line
+// is unterminated. differs is set if this server parses the line differently.
 func looseCount(in []byte) (n int, rest []byte, differs bool) {
 	line, rest, ended := bytes.Cut(in, []byte("\r"))
 	if bytes.IndexByte(line, 0) >= 0 || len(rest) > 0 && rest[0] != '\n' {
@@ -237,7 +237,7 @@ func newIncomparable(t testing.TB, sock string) *incomparable {
 	t.Helper()
 	s := &incomparable{ours: map[string]bool{}, theirs: map[string]bool{}}
 	for name := range strings.FieldsSeq(redisAnswers(t, sock, []byte(cmd("COMMAND", "LIST")))) {
-		s.theirs[name] = true // also the lengths in the reply, which do no harm
+		s.theirs[name] = true // this also adds the RESP length lines as names, which is harmless
 	}
 	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
@@ -258,7 +258,7 @@ func newIncomparable(t testing.TB, sock string) *incomparable {
 	return s
 }
 
-// in reports whether a stream contains such a command.
+// in reports whether stream contains a command whose reply cannot be compared with Redis's.
 func (s *incomparable) in(stream []byte) bool {
 	list, _ := commandsIn(stream)
 	return slices.ContainsFunc(list, func(command [][]byte) bool {
@@ -271,7 +271,7 @@ func (s *incomparable) in(stream []byte) bool {
 			name += "|" + args[1]
 		}
 		switch name {
-		case "command", "command|count", "command|list", "command|docs": // about all commands, or about the named ones
+		case "command", "command|count", "command|list", "command|docs": // these describe all commands, or the named ones
 			return len(args) <= 2 || slices.ContainsFunc(args[2:], s.is)
 		case "command|getkeys":
 			return slices.ContainsFunc(args[2:], s.is)

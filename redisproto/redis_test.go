@@ -64,7 +64,7 @@ func compare(t *testing.T, mine, theirs string, scripts []string) {
 	}
 }
 
-// difference describes where two conversations begin to differ.
+// difference describes the first point at which two reply streams differ.
 func difference(got, want string) string {
 	same := 0
 	for same < min(len(got), len(want)) && got[same] == want[same] {
@@ -103,8 +103,7 @@ func TestConnectionCommandRepliesMatchRedis(t *testing.T) {
 		lines("HELLO 3 FOO", "HELLO 2 AUTH a", "HELLO 2 AUTH a b", "HELLO 2 SETNAME", `HELLO 3 SETNAME "a b"`, "HELLO 3 AUTH default x SETNAME",
 			`HELLO 3 "a\r\nb"`),
 		lines("HELLO 2 AUTH default any SETNAME joe", "CLIENT GETNAME"),
-		// Found by FuzzRedis: the options take effect one after the other, even if a later one
-		// is invalid.
+		// Found by FuzzRedis: HELLO's options take effect in order, even if a later one is invalid.
 		lines("HELLO 3 AUTH nobody x SETNAME", "HELLO 3 SETNAME joe FOO", "CLIENT GETNAME", `HELLO 3 SETNAME jim SETNAME "a b"`, "CLIENT GETNAME",
 			"HELLO 3 AUTH nobody x", "PING"),
 		lines("HELLO 3 SETNAME joe", "CLIENT GETNAME", "GET nosuch", "RESET", "CLIENT GETNAME", "GET nosuch"),
@@ -125,8 +124,7 @@ func TestConnectionCommandRepliesMatchRedis(t *testing.T) {
 		lines("SET k v", "CLIENT REPLY SKIP", "GET k", "GET k", "CLIENT REPLY SKIP", "PING", "PING", "CLIENT REPLY SKIP", "nosuch", "GET k"),
 		lines("CLIENT REPLY SKIP", "CLIENT REPLY SKIP", "PING", "PING"),
 		lines("CLIENT REPLY OFF", "RESET", "PING"),
-		// Found by FuzzRedis: ON also ends SKIP. SKIP also drops the error that precedes the
-		// end of a connection.
+		// Found by FuzzRedis: CLIENT REPLY ON cancels SKIP, and SKIP also drops a connection-closing error.
 		lines("CLIENT REPLY SKIP", "CLIENT REPLY ON", "PING", "CLIENT REPLY SKIP", "RESET", "PING"),
 		lines("PING", "CLIENT REPLY SKIP") + "*a\r\n", lines("CLIENT REPLY SKIP", "PING") + "*a\r\n",
 		lines("COMMAND COUNT x", "COMMAND FOO", "COMMAND GETKEYS", "COMMAND GETKEYS get", "COMMAND GETKEYS get a", "COMMAND GETKEYS get a b",
@@ -161,7 +159,7 @@ func TestProtocolErrorsMatchRedis(t *testing.T) {
 		"*0\r\n*-1\r\n\r\n \r\n\t\r\nPING\r\n*-99999\r\n", "ECHO a\"b c\"\r\n", "ECHO 'a\\'b\\n'\r\n", `ECHO "\x41\n\q\x4\xzz\a\b\t\r"` + "\r\n",
 		"ECHO\ta\r\nECHO\va\n\rPING\n", "ECHO \"\"''\r\n", "ECHO x\\n\r\n",
 	}
-	for _, s := range scripts[:25:25] { // the commands before the invalid bytes have to be answered
+	for _, s := range scripts[:25:25] { // valid commands before the protocol error must still be answered
 		scripts = append(scripts, cmd("PING")+cmd("SET", "k", "v")+cmd("GET", "k")+s)
 	}
 	compare(t, mine, realRedis(t), scripts)

@@ -23,16 +23,16 @@ import (
 // ErrServerClosed is returned by Serve after Shutdown or Close.
 var ErrServerClosed = errors.New("redisproto: server closed")
 
-// Shutdown keeps reading for drainWindow, since commands may already be in flight. During its final
-// lastReplies, each connection closes right after its next replies. lastReplies exceeds a cross-region round
+// Shutdown keeps reading for drainWindow, since commands may already be in flight. During the last lastReplies
+// of that window, each connection closes right after its next replies. lastReplies exceeds a cross-region round
 // trip, so every busy client is covered.
 const (
 	drainWindow = 300 * time.Millisecond
 	lastReplies = 200 * time.Millisecond
 )
 
-// coresPerLoop is the number of CPUs per additional [eventLoop]. Half of them are kept busy by the log entries
-// that it produces.
+// coresPerLoop is the number of CPUs per additional [eventLoop]. Processing the log entries that one loop
+// produces keeps half of those CPUs busy.
 const coresPerLoop = 4
 
 // Server serves Redis clients on any number of listeners.
@@ -48,26 +48,26 @@ type Server struct {
 	buffers       buffers
 	pause         atomic.Pointer[pause] // the last CLIENT PAUSE, possibly expired; nil after CLIENT UNPAUSE
 	rates         rates
-	loops         []*eventLoop // clients are sharded over them by id
+	loops         []*eventLoop // the event loops; clients are assigned to them by id
 
-	peakMemory atomic.Int64 // bytes; the largest value that MEMORY STATS has seen
+	peakMemory atomic.Int64 // highest memory use that MEMORY STATS has seen, in bytes
 
-	settings map[string]Setting // by name
+	settings map[string]Setting // the CONFIG settings by name
 
 	ctx           context.Context // cancelled when the server stops; parent of all client contexts
 	cancel        context.CancelFunc
 	open          context.Context // cancelled when Shutdown starts; aborts blocked commands
 	shut          context.CancelFunc
-	gone          chan struct{} // closed when the last goroutine has ended
+	gone          chan struct{} // closed when the server's last goroutine has exited
 	wg            sync.WaitGroup
 	reject        chan struct{} // semaphore for rejectConn's goroutines
-	blocked       atomic.Int64  // clients whose command is blocked
+	blocked       atomic.Int64  // number of clients in a blocking command
 	catalog       *acl.Catalog
 	users         atomic.Pointer[users]
-	confirmed     bool      // see ConfirmUsers; guarded by mu
+	confirmed     bool      // ConfirmUsers has been called; guarded by mu
 	inProcessUser *acl.User // the unrestricted user of in-process connections
 	denials       denials
-	warned        atomic.Int64 // unix seconds of the last warning about another protocol
+	warned        atomic.Int64 // Unix time of the last warning about a client that does not speak RESP
 
 	mu        sync.Mutex
 	closing   bool
@@ -121,7 +121,7 @@ func New(cfg Config, backend Backend) (*Server, error) {
 // error if ln ends in any other way.
 func (s *Server) Serve(ln net.Listener) error { return s.ServeTLS(ln, nil) }
 
-// ServeTLS is Serve with TLS on every connection, unless config is nil.
+// ServeTLS is like [Server.Serve], but uses TLS on every connection unless config is nil.
 func (s *Server) ServeTLS(ln net.Listener, config *tls.Config) error {
 	s.mu.Lock()
 	if s.closing {
@@ -160,7 +160,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Unlock()
 	s.shut()
 	if first {
-		go func() { // exits last; every caller of Shutdown waits for it
+		go func() { // this goroutine exits last; every caller of Shutdown waits for it
 			s.wg.Wait()
 			s.cancel()
 			for _, l := range s.loops {

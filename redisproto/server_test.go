@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// failing is a listener whose next left calls of Accept fail with EMFILE.
+// failing is a listener whose Accept fails with EMFILE as many times as its field left says.
 type failing struct {
 	net.Listener
 	left atomic.Int64
@@ -63,7 +63,7 @@ func TestClientKillClosesConnections(t *testing.T) {
 	b.wantEnd()
 	a.exchange(cmd("CLIENT", "KILL", c.LocalAddr().String()), "+OK\r\n")
 	c.wantEnd()
-	a.exchange(cmd("CLIENT", "KILL", "TYPE", "normal"), ":0\r\n") // the client itself is spared
+	a.exchange(cmd("CLIENT", "KILL", "TYPE", "normal"), ":0\r\n") // CLIENT KILL skips the calling client by default
 	a.exchange(cmd("CLIENT", "KILL", "ADDR", a.LocalAddr().String(), "LADDR", addr, "SKIPME", "no")+cmd("PING"), ":1\r\n")
 	a.wantEnd()
 }
@@ -76,7 +76,7 @@ func TestShutdownFinishesInFlightCommands(t *testing.T) {
 	idle.exchange(cmd("PING"), "+PONG\r\n")
 	busy.send(cmd("SET", "a", "1"))
 	<-m.inside
-	busy.send(cmd("GET", "a") + cmd("PING")) // sent before the shutdown, not yet read
+	busy.send(cmd("GET", "a") + cmd("PING")) // sent before the shutdown, but not yet read by the server
 	done := make(chan error, 1)
 	go func() { done <- srv.Shutdown(context.Background()) }()
 	idle.wantEnd()

@@ -81,8 +81,8 @@ func TestTLSServesCommandsAndQueuedReplies(t *testing.T) {
 	p := dialTLS(t, addr, client)
 	p.exchange(cmd("SET", "k", "v")+"GET k\r\n", "+OK\r\n$1\r\nv\r\n")
 
-	// Unread replies wait in the queue beneath TLS: a TLS connection cannot be used after a
-	// write that timed out.
+	// Unread replies are queued below the TLS layer, because a TLS connection is unusable after a write
+	// timeout.
 	const n, size = 100, 100_000
 	p.send(strings.Repeat(cmd("FILL", "100000"), n) + cmd("SET", "done", "1"))
 	eventually(t, "the last command", func() bool { return srv.Stats().Commands.Load() == n+3 })

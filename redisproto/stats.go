@@ -52,7 +52,7 @@ func (s *Server) ClientCount() int {
 	return len(s.clients)
 }
 
-// Blocked returns how many clients wait for a blocking command.
+// Blocked returns how many clients are in a blocking command.
 func (s *Server) Blocked() int64 { return s.blocked.Load() }
 
 // MaxClients returns how many clients may be connected.
@@ -72,7 +72,7 @@ func (s *Server) InfoClients() []Field {
 // take, in bytes. [Config.MaxBuffers] is its limit.
 func (s *Server) ClientBuffers() int64 { return s.buffers.held.Load() }
 
-// InfoStats returns those fields of the section "stats" of INFO that the server knows.
+// InfoStats returns this package's share of the fields in the "stats" section of INFO.
 func (s *Server) InfoStats() []Field {
 	keys, items, prefixes := s.trackingTable.counts()
 	return []Field{

@@ -20,13 +20,13 @@ const maxErrorKinds = 128
 
 // meter counts and times the commands of this node's clients. Times include forwarding to other nodes.
 type meter struct {
-	commands map[*command.Spec]*commandStats // all commands; the map does not change after init
+	commands map[*command.Spec]*commandStats // counters for every command; the map is read-only after init
 	hits     atomic.Int64                    // keyspace hits
 	misses   atomic.Int64
 
 	mu         sync.Mutex
-	errors     map[string]int64 // by prefix
-	errorCount atomic.Int64     // of all prefixes
+	errors     map[string]int64 // number of error replies by prefix
+	errorCount atomic.Int64     // total number of error replies
 
 	slow    slowlog
 	latency latencies
@@ -36,7 +36,7 @@ type meter struct {
 type commandStats struct {
 	calls, nanos, rejected, failed atomic.Int64
 
-	buckets [latencyBuckets]atomic.Int64 // calls by duration
+	buckets [latencyBuckets]atomic.Int64 // latency histogram: number of calls per bucket
 }
 
 // latencyBuckets is the number of histogram buckets. The first bound is 1024 ns, each further one doubles, and
@@ -78,7 +78,7 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 	case reply.IsError():
 		s.failed.Add(1)
 		m.countError(reply)
-		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // script errors append a position
+		if strings.HasPrefix(reply.Str, resp.ErrStringTooLong.Str) { // match by prefix, since script errors append the position
 			c.srv.stats.ValueLimit.Add(1)
 		}
 	case spec.Has(command.ReadOnly) && spec.HasKeys():
@@ -114,7 +114,7 @@ var separators = strings.NewReplacer("#", "_", ":", "_", "\r", "_", "\n", "_")
 func (m *meter) countError(reply resp.Value) {
 	m.errorCount.Add(1)
 	kind, _, _ := strings.Cut(reply.Str, " ")
-	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // used as a metric label and in an INFO field name
+	kind = separators.Replace(strings.ToValidUTF8(kind, "?")) // sanitized for use as a metric label and INFO field name
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.errors[kind]; known || len(m.errors) < maxErrorKinds {
@@ -204,13 +204,13 @@ type CommandCounts struct {
 	Counts []int64
 }
 
-// [CommandBounds] has every second bucket bound from firstBound to lastBound: 33 µs to 34 s.
+// [CommandBounds] uses every other histogram bucket bound from firstBound (33 µs) to lastBound (34 s).
 const (
 	firstBound = 5
 	lastBound  = 25
 )
 
-// CommandBounds returns the bounds of [CommandCounts].
+// CommandBounds returns the upper bounds of the latency buckets in [CommandCounts].
 func CommandBounds() []time.Duration {
 	var list []time.Duration
 	for i := firstBound; i <= lastBound; i += 2 {

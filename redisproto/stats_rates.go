@@ -17,7 +17,7 @@ type rates struct {
 	stats *Stats
 
 	mu      sync.Mutex
-	samples [rateSamples]rateSample // a ring
+	samples [rateSamples]rateSample // ring buffer of the latest samples
 	next    int
 }
 
@@ -68,7 +68,7 @@ func (r *rates) commands() int64 {
 	return int64(r.since(func(s rateSample) int64 { return s.commands }))
 }
 
-// input and output are in KiB per second.
+// input and output return the network traffic rates in KiB per second.
 func (r *rates) input() float64 {
 	return r.since(func(s rateSample) int64 { return s.input }) / 1024
 }

@@ -115,7 +115,7 @@ func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	return conn.out.String()
 }
 
-// pending matches the timing-dependent fields of CLIENT LIST.
+// pending matches the fields of CLIENT LIST that depend on timing.
 var pending = regexp.MustCompile(`age=\d+ idle=\d+|oll=\d+ omem=\d+`)
 
 // FuzzStream checks that replies do not depend on how the input is split into reads, with and without a
@@ -137,7 +137,7 @@ func FuzzStream(f *testing.F) {
 		f.Add([]byte(cmd("AUTH", "sesame")+in), uint64(i), true)
 	}
 	open := DefaultConfig()
-	open.MaxBulk, open.MaxQuery, open.MaxInline, open.MaxArgs = 20<<10, 64<<10, 256, 32 // low enough for short inputs to reach them
+	open.MaxBulk, open.MaxQuery, open.MaxInline, open.MaxArgs = 20<<10, 64<<10, 256, 32 // limits that short inputs can reach
 	locked := open
 	locked.Password = "sesame"
 	f.Fuzz(func(t *testing.T, in []byte, seed uint64, password bool) {

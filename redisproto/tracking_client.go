@@ -23,9 +23,9 @@ type tracker struct {
 	caching atomic.Bool
 
 	mu     sync.Mutex
-	busy   bool     // only the client's goroutine changes it
+	busy   bool     // invalidations are being held; only the client's goroutine changes this
 	missed []string // keys invalidated while busy
-	bytes  int      // size of missed
+	bytes  int      // total size of the keys in missed
 	all    bool     // all keys were invalidated while busy
 }
 
@@ -36,7 +36,7 @@ type trackOptions struct {
 	optIn, optOut bool
 	noLoop        bool
 	trackingID    string   // identifies the client's own changes; "" without noLoop
-	prefixes      []string // sorted
+	prefixes      []string // the BCAST prefixes, sorted
 }
 
 // maxMissed limits the bytes of held invalidations per client. Beyond it, all keys are invalidated.
@@ -96,7 +96,7 @@ func (t *tracker) invalidate(keys []string) {
 	}
 }
 
-// invalidateAll is invalidate for all keys.
+// invalidateAll is like invalidate, but tells the client to drop all cached keys.
 func (t *tracker) invalidateAll() {
 	t.mu.Lock()
 	busy := t.busy
@@ -154,7 +154,7 @@ func (t *tracker) push(what resp.Value) {
 	to.sendMessage(f)
 }
 
-// byID returns a connection, or nil.
+// byID returns this node's client with the given id, or nil.
 func (s *Server) byID(id int64) *Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,11 +17,11 @@ import (
 type trackingTable struct {
 	srv   *Server
 	run   string       // random id of this server instance
-	limit atomic.Int64 // on items + long; 0 for no limit
+	limit atomic.Int64 // maximum of items + long; 0 for no limit
 	count atomic.Int64 // len(trackers), readable without mu
 
 	mu       sync.Mutex
-	trackers map[int64]*tracker // by client id
+	trackers map[int64]*tracker // the tracking clients by client id
 	// readers maps a key to the sorted ids of the clients that may have cached it. Some may have disconnected.
 	readers map[string][]int64
 	items   int64 // total number of ids in readers
@@ -150,7 +150,7 @@ func (t *trackingTable) evict(pending map[*tracker][]string) {
 	if limit == 0 || t.items+t.long <= limit {
 		return
 	}
-	for key := range t.readers { // map order is random
+	for key := range t.readers { // random map order makes the eviction random
 		t.takeReaders(command.KeyChange{Key: key}, pending)
 		if t.items+t.long <= limit {
 			return

@@ -98,7 +98,7 @@ func (p *clientSet) runStep(step string) string {
 	return connectionID.ReplaceAllString(all, "id N")
 }
 
-// connectionID matches the number of the connection in the reply to HELLO.
+// connectionID matches the client id in the reply to HELLO.
 var connectionID = regexp.MustCompile(`id\\r\\n:\d+`)
 
 func newClientSet(t *testing.T, addr string) *clientSet {
@@ -155,7 +155,7 @@ func TestTrackingEnabledInMultiInvalidatesAllKeys(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
 	p := newClientSet(t, addr)
 	p.runStep("a: HELLO 3")
-	for _, options := range []string{"", " optin", ""} { // the last one changes the options of a client that tracks keys
+	for _, options := range []string{"", " optin", ""} { // the last iteration changes the options while tracking is on
 		if got := p.runStep("a: MULTI; CLIENT TRACKING on" + options + "; GET k; EXEC"); !strings.Contains(got, "everything") {
 			t.Errorf("TRACKING ON%q in MULTI: clients got %s, want all keys invalidated", options, got)
 		}

@@ -42,7 +42,7 @@ type Node struct {
 	resp3    bool
 	password string
 	drop     map[string]int
-	hung     chan struct{} // closed when the test is over; nil unless the node hangs
+	hung     chan struct{} // closed when the test ends; nil unless Hang was called
 }
 
 // Option changes how a node behaves.
@@ -90,7 +90,7 @@ func Serve(t testing.TB, ln net.Listener, replies map[string]any, options ...Opt
 			close(n.hung)
 		}
 		n.mu.Unlock()
-		ln.Close() // also needed if Serve has not begun yet
+		ln.Close() // closes the listener even if Serve has not started yet
 		server.Close()
 		<-done
 	})

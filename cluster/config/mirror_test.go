@@ -75,7 +75,7 @@ func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 		{"{east: {addresses: [h], databases: 3}}", `mirror.east.databases: "3" is not NUMBER=NUMBER`},
 		{"{east: {addresses: [h], include: []}}", "mirror.east.include: is empty"},
 		{"{east: {addresses: [h], include: ['']}}", "mirror.east.include: has an empty item"},
-		{"{east: {addresses: [h], include: ['User.[0-9']}}", `mirror.east.include: "User.[0-9" ends within "[0-9"`},
+		{"{east: {addresses: [h], include: ['User.[0-9']}}", `mirror.east.include: "User.[0-9" has an unterminated bracket or escape at "[0-9"`},
 		{"{east: {addresses: [h], exclude: ['User.\\']}}", "mirror.east.exclude: "},
 		{"{east: {addresses: [h], rate_limit: -1}}", "mirror.east.rate_limit: -1 is out of range"},
 		{"{east: {addresses: [h], username: u}}", "mirror.east.username: needs password"},

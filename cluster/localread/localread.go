@@ -49,10 +49,10 @@ type Reads struct {
 	move    lastMigration
 	failing map[string]neighborHealth // neighbors whose last read failed
 
-	invalidatedAt atomic.Int64 // uptime of the last Invalidate
+	invalidatedAt atomic.Int64 // uptime at the last call of Invalidate
 
 	answered atomic.Int64 // bounded-staleness calls served
-	ages     atomic.Int64 // their total staleness, in ns
+	ages     atomic.Int64 // total staleness of the calls counted in answered, in ns
 	latest   atomic.Int64 // calls served for everywhere keys
 }
 
@@ -68,14 +68,14 @@ type Replica interface {
 
 // position is a group's log position at a point in time.
 type position struct {
-	asked        time.Duration // uptime when the leader was asked for it
+	asked        time.Duration // uptime at which this position was requested from the leader
 	epoch, index uint64
 }
 
 // groupProgress tracks the staleness of the local replica of a group.
 type groupProgress struct {
 	reached    position // the latest position that the replica has reached
-	next       position // a later position that it may not have reached yet
+	next       position // a later position that the replica may not have reached yet
 	refreshing bool
 }
 
@@ -83,7 +83,7 @@ type groupProgress struct {
 type lastMigration struct {
 	number   uint64
 	underWay bool
-	seen     time.Duration // the last uptime at which it may have been running
+	seen     time.Duration // the last uptime at which the migration may have been running
 }
 
 // requiredMigration returns the migration that a replica must have seen before it serves reads, or 0. A replica
@@ -120,7 +120,7 @@ func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 type Client struct {
 	reads *Reads
 	since time.Duration       // when the client last got a reply without a log position
-	seen  map[string]position // latest observed position by group; asked is set only if the leader supplied it after since
+	seen  map[string]position // latest observed position by group; its asked is nonzero only if fetched after c.since
 }
 
 // Begin returns the state of a client that has just sent READONLY, and may already have seen replies from any

@@ -18,9 +18,9 @@ type harness struct {
 	leads, partitioned bool
 	paused             time.Duration // how long a local read takes
 	asked              int           // number of requests to the leader
-	leased             time.Duration // see ReadEverywhere
+	leased             time.Duration // uptime at which the fake read lease expires
 	move               uint64        // the latest migration known to the node
-	moving             bool          // that migration is running
+	moving             bool          // the latest migration is still running
 	heardOf            uint64        // the latest migration known to the replica
 	neighborHandler    func(b []byte) ([]byte, error)
 	reads              *Reads

@@ -90,7 +90,7 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		if q.calls[i].Spec = r.Spec(q.calls[i].Args); q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
-		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // the two nodes disagree about a migration
+		if owner, _ := r.Owner(q.calls[i]); owner != q.group { // this node and the caller disagree about a migration
 			return nil, nil
 		}
 	}

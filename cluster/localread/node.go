@@ -19,7 +19,7 @@ import (
 // Node holds the parts of the node that [Reads] depends on.
 type Node struct {
 	Region    string
-	MaxAge    time.Duration        // the staleness bound
+	MaxAge    time.Duration        // maximum staleness of a bounded-staleness read
 	Uptime    func() time.Duration // a monotonic clock that keeps running while the machine is suspended
 	Peers     *rpc.Peers
 	State     *metadata.State
@@ -76,7 +76,7 @@ func New(n Node) *Reads {
 }
 
 // readEverywhere reports whether all keys of c are everywhere keys. It is false below feature level 5, where a
-// released node in this region would serve multi-key reads unsafely.
+// node of an earlier release in this region would serve multi-key reads unsafely.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
 	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)

@@ -23,7 +23,7 @@ func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 		if got := appendEvent(nil, e, channels); !slices.Equal(got, want) {
 			t.Errorf("channels %q: messages = %v, want %v", channels, got, want)
 		}
-		lost := redisproto.Message{Channel: "__session__:s@eu", Payload: "lost"} // the setting for key events does not matter
+		lost := redisproto.Message{Channel: "__session__:s@eu", Payload: "lost"} // session events ignore notify-keyspace-events
 		if got := appendEvent(nil, fsm.Event{Class: fsm.EventSession, Name: "lost", Key: "s@eu"}, channels); !slices.Equal(got, []redisproto.Message{lost}) {
 			t.Errorf("channels %q: session event = %v, want one message on the session channel", channels, got)
 		}
@@ -45,7 +45,7 @@ func TestEventsArePublishedInOrder(t *testing.T) {
 			}
 		}, &dropped)
 		long := strings.Repeat("x", 8<<10)
-		const n = 2000 // about half of them fit
+		const n = 2000 // about half of the events fit into the queue
 		for i := range n / 4 {
 			var events []fsm.Event
 			for j := range 4 {

@@ -19,14 +19,14 @@ import (
 // The feed is reset, with a new id, whenever it may have missed a change or any key may have changed. So a
 // subscriber with a valid position under the current id gets every later change.
 type Feed struct {
-	wanted atomic.Bool // readable without mu
+	wanted atomic.Bool // some node polls the feed; readable without mu
 
 	mu       sync.Mutex
 	lastPoll time.Time // when a node last polled
 	id       uint64
 	first    uint64              // the position of list[0]
-	list     []command.KeyChange // append-only, because replies share it
-	size     int                 // bytes accounted for list
+	list     []command.KeyChange // the recorded changes; append-only, because replies share it
+	size     int                 // approximate size of list, in bytes
 	changed  chan struct{}       // closed on the next change
 }
 
@@ -43,10 +43,10 @@ const (
 
 func newFeed() *Feed { return &Feed{id: rand.Uint64(), changed: make(chan struct{})} }
 
-// HasSubscribers implements [group.Feed].
+// HasSubscribers reports whether any node polls the feed. It implements [group.Feed].
 func (f *Feed) HasSubscribers() bool { return f.wanted.Load() }
 
-// Changed implements [group.Feed].
+// Changed records changed keys, or resets the feed if all is set. It implements [group.Feed].
 func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,7 +113,7 @@ func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a
 		var news <-chan struct{}
 		a, news = f.since(q)
 		if !waiting || a.Missed || len(a.Keys) > 0 {
-			a.Groups = led() // read last; a newly led group resets the feed either before or after this reply
+			a.Groups = led() // read after the changes: becoming leader resets the feed, so no gap goes unreported
 			return a
 		}
 		select {

@@ -25,7 +25,7 @@ func appendMessages(b []byte, messages []redisproto.Message) []byte {
 func decodeMessages(b []byte) ([]redisproto.Message, error) {
 	d := rpc.Decoder{Rest: b}
 	n := d.Uvarint()
-	messages := make([]redisproto.Message, 0, min(n, 1024)) // n is untrusted
+	messages := make([]redisproto.Message, 0, min(n, 1024)) // cap the capacity, since n comes from the network
 	for range n {
 		kind := d.Byte()
 		if d.Err != nil || kind > 1 {

@@ -71,7 +71,7 @@ func (h *invalidator) allFresh() bool {
 func (h *invalidator) run() {
 	ctx, cancel := context.WithCancel(h.Tasks.Ctx)
 	defer cancel()
-	asked := map[string]context.CancelFunc{} // by node
+	asked := map[string]context.CancelFunc{} // cancels the poll loop of each node
 	for h.stillNeeded() {
 		state := h.State.Load()
 		for _, node := range state.Nodes {
@@ -128,7 +128,7 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 		case err != nil:
 			h.Tasks.Pause(retryInterval, false)
 			continue
-		case a.Missed && len(a.Groups) > 0: // if it leads no group, the new leader's feed reports the reset
+		case a.Missed && len(a.Groups) > 0: // if the node leads no group, the new leader's feed reports the reset
 			h.Server().InvalidateAll()
 		case len(a.Keys) > 0:
 			h.Server().Invalidate(a.Keys)

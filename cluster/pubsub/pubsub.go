@@ -21,7 +21,7 @@ type Config struct {
 	Server func() *redisproto.Server // returns the server with this node's clients
 }
 
-// Broker is one node's end of the cluster-wide delivery.
+// Broker delivers messages and invalidations between this node's clients and the other nodes.
 type Broker struct {
 	Feed *Feed // the change feed of the groups that this node leads
 	// Lost counts unacknowledged messages, once per destination node. Dropped counts keyspace events that arrived

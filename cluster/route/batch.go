@@ -12,9 +12,9 @@ type Kind byte
 // The kinds of calls.
 const (
 	Unbatched  Kind = iota // never batched with the calls of other clients
-	Reads                  // need no log entry
-	ClockReads             // depend on the time, so they wait for the next log entry
-	Writes                 // go into a log entry
+	Reads                  // reads, which need no log entry
+	ClockReads             // reads that depend on the time, and so wait for the next log entry
+	Writes                 // writes, which go into a log entry
 )
 
 // BatchKey returns the group and kind of calls. Calls of different clients with the same key may share a

@@ -33,7 +33,7 @@ func (n keyScope) String() string {
 	return what + " lives in " + n.region
 }
 
-// advice returns the remedy for a scope that is in another region.
+// advice returns the hint, for an error message, on how to handle keys that are in another region.
 func (n keyScope) advice() string {
 	if n.command != "" {
 		return "Send " + n.command + " by itself"
@@ -86,7 +86,7 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	}
 	i := slices.IndexFunc(all, func(n keyScope) bool { return n.region == "" || n.region != all[0].region })
 	switch {
-	case i < 0: // the table has changed since, and the keys are in one region
+	case i < 0: // the slot table has changed since routing, and the keys are now in one region
 		return resp.ErrCrossSlot
 	case i == 0:
 		return resp.Err(fmt.Sprintf("%s: %v. %s", resp.ErrCrossSlot.Str, all[0], all[0].advice()))
@@ -139,7 +139,7 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	if n < 0 {
 		return t.Region(pattern)
 	}
-	const prefix = "phonon_" // part of the key, but possibly not of its tag
+	const prefix = "phonon_" // phonon's key prefix, which may not be part of the key's tag
 	head := tag[:n]
 	region := t.regionOfPrefix(head)
 	switch rest, ok := bytes.CutPrefix(head, []byte(prefix)); {

@@ -75,7 +75,7 @@ func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
 
 func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 	tables := tables(t)
-	long := strings.Repeat("x", 1000) + "{foo}" // in eu
+	long := strings.Repeat("x", 1000) + "{foo}" // the tag foo belongs to region eu
 	for _, tt := range []struct {
 		table string
 		calls [][]string

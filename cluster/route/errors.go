@@ -17,7 +17,7 @@ type Error struct {
 	// Maybe is true if the request may have been applied, or may still be. If false, it was not and never will
 	// be.
 	Maybe   bool
-	Request uint64 // sequence number; 0 for reads
+	Request uint64 // the request's sequence number; 0 for reads
 	Cause   error
 }
 
@@ -100,7 +100,7 @@ func ErrorReply(err error) resp.Value {
 
 var (
 	errMigrating = resp.Err("TRYAGAIN keys of this command are being moved to another region, nothing was applied")
-	// The partial errors are for commands that some groups have already applied.
+	// The errPartial replies are for multi-group commands that only some groups have applied.
 	errPartialMigrating = resp.Err("TIMEOUT partially applied: some keys of this command are being moved to another region, and only the others were changed")
 	errPartialRestoring = resp.Err("TIMEOUT partially applied: some keys of this command are being restored, and only the keys in other regions were changed")
 )
@@ -119,7 +119,7 @@ func noSpaceReply(name string, why *group.NoSpaceError) resp.Value {
 type outcome byte
 
 const (
-	completed    outcome = iota // the calls have replies, or those without must go into a new request
+	completed    outcome = iota // the group replied; any calls still without a reply need a new request
 	unknown                     // possibly applied, now or later; only a retry with the same id can find out
 	retryable                   // not applied; a retry may succeed
 	unregistered                // not applied; retry after registering the proposer id

@@ -33,7 +33,7 @@ type harness struct {
 	nodes      map[string]*node
 	leads      map[string]string // the node that holds each group
 	table      atomic.Pointer[Table]
-	level      atomic.Uint32 // the space level of every disk
+	level      atomic.Uint32 // the disk space level that every node reports
 	memoryFull atomic.Bool   // whether all nodes are out of memory
 	// wrap, if non-nil, wraps each dialed connection.
 	wrap func(from string, c net.Conn) net.Conn
@@ -145,7 +145,7 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 		},
 		MemoryFull: r.memoryFull.Load,
 		Scripts:    oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) },
-		Peers: struct{ group.Peers }{}, // enables ReadIndex; never called, since there are no other replicas
+		Peers: struct{ group.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
 		Fatal: func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})
 	if err != nil {
@@ -203,7 +203,7 @@ func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, 
 			}
 			n.served.Go(func() {
 				defer c.Close()
-				for head := make([]byte, 13); ; { // length, kind, id
+				for head := make([]byte, 13); ; { // frame header: length, kind, id
 					if _, err := io.ReadFull(c, head); err != nil {
 						return
 					}

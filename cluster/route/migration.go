@@ -18,7 +18,7 @@ type Places struct {
 	Return bool
 }
 
-// Of implements [fsm.MigrationPlan].
+// Of returns the groups that own key before and after the migration. It implements [fsm.MigrationPlan].
 func (p Places) Of(key []byte) (from, to string, slot int) {
 	tag := Tag(key)
 	if from, to = p.Before.place(tag), p.After.place(tag); from == to {
@@ -35,12 +35,12 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 	return to, to, 0
 }
 
-// Progress is this node's view of a migration: the slot up to which each group has closed its outgoing keys. It
-// may lag, which costs a redirect.
+// Progress is this node's view of a migration: the slot up to which each group has stopped serving its outgoing
+// keys. It may lag, which costs a redirect.
 type Progress struct {
 	move   uint64
 	first  uint64                         // the migration's number before it was halted; else equal to move
-	closed atomic.Pointer[map[string]int] // by group; copy-on-write
+	closed atomic.Pointer[map[string]int] // the slot that each group has reached; copy-on-write
 }
 
 // NewProgress returns the progress of a migration that has just started.
@@ -66,7 +66,7 @@ func (p *Progress) Move() uint64 {
 	return p.move
 }
 
-// Record records the closed slots reported in a redirect, and reports whether the progress has advanced.
+// Record updates the progress from a wrong-group redirect, and reports whether it has advanced.
 func (p *Progress) Record(e *fsm.WrongGroup) bool {
 	for p != nil && p.first <= e.Move && e.Move <= p.move {
 		old := p.closed.Load()
@@ -146,7 +146,7 @@ type redirects struct {
 	learned  bool          // a redirect has updated the table
 	pause    time.Duration // the last backoff
 	split    bool          // the keys of a call in this round are split between groups
-	since    time.Time     // when the first such round ended; its other requests may have been slow
+	since    time.Time     // end of the first round with split keys; not its start, since a round may be slow
 }
 
 // note records a wrong-group redirect.

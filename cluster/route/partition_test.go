@@ -23,7 +23,7 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 		bytes   int           // value length
 		before  time.Duration // how long before the write the partition starts
 		want    string
-		applied bool // after the partition heals
+		applied bool // the write is applied after the partition heals
 	}{
 		{"no connection", 10, time.Minute, "CLUSTERDOWN", false},
 		{"a silently dead connection", 10, 0, "TIMEOUT", true},
@@ -36,7 +36,7 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 				x.do("SET", key, "old")
 				r.net.Cut("e", "x")
 				if tc.before > 0 {
-					x.do("GET", key) // detects the dead connection
+					x.do("GET", key) // makes the node detect the dead connection
 					time.Sleep(tc.before)
 				}
 				if v := x.do("SET", key, strings.Repeat("x", tc.bytes)); !strings.HasPrefix(v.Str, tc.want+" ") {
@@ -72,7 +72,7 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 		ask(time.Second, "SET", key, "0")
 		for range 2 {
 			r.net.Cut("e", "x")
-			ask(10*time.Second, "INCR", key) // may have been applied
+			ask(10*time.Second, "INCR", key) // this INCR may have been applied
 			for range 100 {
 				if v := ask(0, "INCR", key); !cut(v) {
 					t.Fatalf("INCR = %+v, want the partition error", v)
@@ -85,7 +85,7 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
-			time.Sleep(time.Minute) // without requests, the failed dials become stale
+			time.Sleep(time.Minute) // with no requests, the node forgets its failed dials
 			if v := ask(rpc.DialTimeout+time.Second, "INCR", key); !cut(v) {
 				t.Errorf("INCR after an idle minute = %+v, want the partition error", v)
 			}
@@ -95,7 +95,7 @@ func TestPartitionedNodeFailsFast(t *testing.T) {
 				t.Errorf("INCR a minute after healing = %+v, want success", v)
 			}
 		}
-		if v := ask(time.Second, "GET", key); v.Str != "4" { // two in flight when a partition started, and two after healing
+		if v := ask(time.Second, "GET", key); v.Str != "4" { // four INCRs: two in flight when a partition started, two after healing
 			t.Errorf("counter = %+v, want 4", v)
 		}
 	})
@@ -120,7 +120,7 @@ func TestShortPartitionFailsNoRequest(t *testing.T) {
 	})
 }
 
-// Reconnecting helps because one address may resolve to several nodes.
+// go-redis must reconnect after the error: that helps because one address may resolve to several nodes.
 func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	for _, tc := range []struct {
 		err   error

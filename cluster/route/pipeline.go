@@ -39,19 +39,19 @@ type pipeline struct {
 	calls       []command.Call
 	original    []command.Call // the client's calls, if built-in scripts replace some of them in calls; else nil
 	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
-	unit        *unit          // if non-nil, sent in place of the single call
+	unit        *unit          // if non-nil, the transaction or blocking call to send in place of the single call
 	replies     []resp.Value
 	failed      []*Error // the errors of calls that got no reply from their group
 
 	next     int   // index of the first call not yet dispatched
 	retry    []int // dispatched calls without a final reply, in order
-	reopened []int // calls whose sub-session has been reopened
+	reopened []int // indexes of the calls whose sub-session has been reopened
 
 	requests  []*request // the current round: at most one per group
 	size      int        // number of calls in requests
 	bytes     int
 	maxReads  int  // limit on the reads per request; 0 for none
-	separate  bool // send each call that may need space in its own request
+	separate  bool // send each call that may need disk space or memory in its own request
 	redirects redirects
 }
 
@@ -101,7 +101,7 @@ func (p *pipeline) fillRound() {
 			p.retry = append(p.retry, i)
 			break
 		}
-		if p.separate && len(p.retry) > 0 { // one round per call is possible; scanning all calls each time would be quadratic
+		if p.separate && len(p.retry) > 0 { // there may be one round per call, so scanning all calls each time is quadratic
 			break
 		}
 	}
@@ -241,7 +241,7 @@ func (p *pipeline) handleResult(q *request) {
 		return
 	}
 	switch e, _ := q.err.(*Error); {
-	case e == nil: // the remaining replies did not fit
+	case e == nil: // the remaining replies exceeded the reply size limit
 		p.retry = append(p.retry, rest...)
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
 		p.maxReads = len(rest) / 2
@@ -277,13 +277,13 @@ func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool 
 // handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls
 // that need space and retries the others.
 func (p *pipeline) handleNoSpace(calls []int, e *Error) {
-	scopes := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
-	p.separate = p.separate || !slices.ContainsFunc(calls, scopes) // only some of the scripts may need space
+	needsSpace := func(i int) bool { return len(calls) == 1 || p.calls[i].Spec.Has(command.DenyOOM) }
+	p.separate = p.separate || !slices.ContainsFunc(calls, needsSpace) // some scripts may not need space: send each alone
 	for _, i := range calls {
 		switch {
 		case p.replaced(i):
 			p.retryOriginal(i)
-		case scopes(i):
+		case needsSpace(i):
 			p.fail(i, e)
 		default:
 			p.retry = append(p.retry, i)

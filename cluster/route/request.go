@@ -29,12 +29,12 @@ type request struct {
 	wait          *wait  // set for a blocking call
 
 	ids          *requestIDs // the source of the request id; nil for reads
-	decoded      fsm.Request // what is sent; zero for reads
-	body         []byte      // decoded, in encoded form; nil for reads
+	decoded      fsm.Request // the request to send; zero for reads
+	body         []byte      // the encoding of the field decoded; nil for reads
 	maybeApplied bool        // some attempt may have been applied
 
-	replies []resp.Value // for a prefix of calls
-	err     error        // for the remaining calls: an [Error], a redirect, or nil if their replies did not fit
+	replies []resp.Value // replies to the first len(replies) calls
+	err     error        // why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached
 }
 
 // Run executes calls in one group, in order and as one request, and returns their replies. Reads are
@@ -172,7 +172,7 @@ func (q *request) recordFailure(is outcome) {
 	// A blocking call that reached a replica may be queued there, whatever this attempt returned.
 	q.maybeApplied = q.maybeApplied || is == unknown && !q.readOnly || q.wait != nil && is != unsent && is != partitioned
 	if is == conflict && (len(q.watched) > 0 || q.pinnedAddress != "") {
-		q.maybeApplied = false // had an earlier attempt been applied, this one would have got its cached replies
+		q.maybeApplied = false // if an earlier attempt had been applied, the group would have returned its cached replies
 	}
 }
 
@@ -238,7 +238,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 // noteLeader updates the cached leader of the group from a reply.
 func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 	if !leaderUnknown(r.peers.Groups()[q.group]) {
-		return // the local replica tracks the leader
+		return // no cache is needed: the local replica knows the leader
 	}
 	leader := got.Leader
 	if got.Err == nil || errors.Is(got.Err, group.ErrUnknownProposer) || errors.Is(got.Err, group.ErrConflict) || errors.Is(got.Err, group.ErrCancelled) {
@@ -293,7 +293,7 @@ func (a *attempt) finish(res group.Result) { a.reply <- rpc.Reply{Result: res} }
 // markStale makes a request that predates a recovery of its group fail with a conflict, because the state that
 // it relies on may be lost. If an earlier attempt was applied and survived, the client still gets its replies.
 func (q *request) markStale() {
-	var read command.KeyVersion // any key of the group will do
+	var read command.KeyVersion // the key to report as changed; any key of the group will do
 	if len(q.watched) > 0 {
 		read = q.watched[0]
 	} else if keys, _ := q.calls[0].Spec.Keys(nil, q.calls[0].Args); len(keys) > 0 {
@@ -324,7 +324,7 @@ func (r *Router) target(name string, g *group.Group) string {
 		}
 	}
 	if leader == r.peers.Self {
-		return "" // elected but not serving yet; LeaderChanged signals when it is
+		return "" // this node is elected but not serving yet; LeaderChanged signals when it is
 	}
 	return leader
 }

@@ -16,9 +16,9 @@ const maxInFlight = fsm.MaxUnacked / 2
 type requestIDs struct {
 	proposer     uint64 // the proposer id
 	mu           sync.Mutex
-	next         uint64              // the last number assigned
-	acked        uint64              // all lower numbers are finished
-	done         map[uint64]struct{} // finished numbers above acked
+	next         uint64              // the last sequence number assigned
+	acked        uint64              // all requests with lower sequence numbers are finished
+	done         map[uint64]struct{} // sequence numbers of the finished requests above acked
 	freed        chan struct{}       // closed when a full window gets a free slot
 	registering  chan struct{}       // semaphore, held while the proposer id is being registered
 	registeredAt time.Time           // time of the last registration; guarded by registering

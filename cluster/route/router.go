@@ -53,8 +53,8 @@ type Router struct {
 	cfg      Config
 	peers    *rpc.Peers
 	proposer uint64 // the proposer id of this process
-	// slowProposer is the proposer id for writes that may wait for a write intent. An in-flight request holds
-	// back its proposer's acknowledgements, so ordinary writes behind it would fill the window.
+	// slowProposer is the proposer id for writes that may wait for a write intent. An in-flight request delays
+	// its proposer's acknowledgements, so ordinary writes with the same id would fill the deduplication window.
 	slowProposer uint64
 	waitIDs      waitIDs
 	usage        usage
@@ -70,7 +70,7 @@ type Router struct {
 	scripts atomic.Pointer[map[string]bool] // SHA1s of the scripts loaded into all groups
 	// scriptsAfter is the Unix time in ms until which scripts are not loaded into all groups.
 	scriptsAfter atomic.Int64
-	builtinEval  *command.Spec // EVAL for built-in scripts, which need not be loaded into all groups
+	builtinEval  *command.Spec // the spec of EVAL for built-in scripts, which need not be loaded into all groups
 	nextReplica  atomic.Uint64 // round-robin counter, used while the leader is unknown
 }
 

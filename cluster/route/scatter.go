@@ -118,8 +118,8 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 		return resp.ErrArity(c.Spec.Name), nil
 	}
 	p := pipeline{Router: r, ctx: ctx}
-	parts := map[string]int{} // index in p.calls, by group
-	var keys [][]int          // for each part, the positions of its keys in c
+	parts := map[string]int{} // for each group, the index of its call in p.calls
+	var keys [][]int          // for each group's call, the positions of its keys in c
 	for i := c.Spec.FirstKey; i < len(c.Args); i += step {
 		name := table.Region(c.Args[i])
 		part, ok := parts[name]
@@ -155,7 +155,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 // scanPosition is the cross-group state of a SCAN. It is stored in the high bits of the client's cursor; the
 // low bits are the current group's cursor.
 type scanPosition struct {
-	group int // index in Config.Regions
+	group int // the group being scanned, as an index into Config.Regions
 	// A key may migrate to a group that was already visited, so a scan during a migration makes another pass
 	// over all groups. It ends after a pass during which no migration started, provided that none was running
 	// when the pass began, or none started during the previous pass either. again is set if another pass is
@@ -165,7 +165,7 @@ type scanPosition struct {
 }
 
 const (
-	groupBits = 6 // enough for [placement.MaxRegions]
+	groupBits = 6 // cursor bits for the group index; enough for [placement.MaxRegions]
 	moveBits  = 64 - fsm.CursorBits - groupBits - 1
 )
 

@@ -31,7 +31,7 @@ func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 	for i := len(calls) - 1; i >= 0; i-- {
 		c := &calls[i]
 		if c.Spec.Scripting == command.ForgetScripts {
-			return nil // the scripts resolved here may be flushed by the time they run
+			return nil // SCRIPT FLUSH may delete the client's scripts before they would run
 		}
 		keys, named := c.Spec.Keys(nil, c.Args)
 		free := named && !slices.ContainsFunc(keys, func(key []byte) bool { return later[string(key)] })

@@ -83,7 +83,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 		return
 	}
 	if slices.ContainsFunc(replies, resp.Value.IsError) {
-		return // EVAL will return the error
+		return // the EVAL itself will return the script's error
 	}
 	known := r.scripts.Load()
 	next := map[string]bool{shaOf(text): true}

@@ -42,7 +42,7 @@ func resource(key []byte) ([]byte, bool) {
 	if dot < 0 {
 		return nil, false
 	}
-	switch string(key[dot:]) { // does not allocate
+	switch string(key[dot:]) { // this conversion does not allocate
 	case ".lock":
 		return key[:dot], true
 	case ".nodelist", ".refcount", ".times_modified", ".reflist", ".completions":
@@ -106,15 +106,15 @@ func (rs Rules) region(tag []byte) (string, bool) {
 // creates a new table with a higher epoch.
 type Table struct {
 	epoch   uint64
-	ranges  slotRanges // for keys that match no rule
-	spread  slotRanges // for keys whose rule has no region; nil if there is no such rule
+	ranges  slotRanges // placement of the keys that match no rule
+	spread  slotRanges // placement of the keys whose rule names no region; nil if there is no such rule
 	rules   Rules
 	regions map[string]bool // the regions that may own keys
-	primary string          // owns all keys that match no rule; "" if those are spread
-	only    string          // owns all keys; "" if several regions may own some
+	primary string          // the region that owns all keys that match no rule; "" if those are spread
+	only    string          // the region that owns all keys; "" if several regions may own some
 
-	migration *Places   // set during a migration; ranges, spread and rules are then empty
-	progress  *Progress // set during a migration
+	migration *Places   // the tables before and after the running migration, if any; ranges, spread and rules are then empty
+	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
 
 	homes map[string]string // home region by group, for error messages; defaults to the group's name
@@ -231,7 +231,7 @@ func (r *Router) owner(table *Table, c *command.Call) (name string, whole bool) 
 	var buf [8][]byte
 	if c.Spec.Scatter == command.AllGroups {
 		if c.Spec.Join == command.Pages && table.latest > 0 {
-			return "", false // the cursor may date from when the keys spanned groups
+			return "", false // a SCAN cursor may date from a time when the keys spanned groups
 		}
 		return table.only, table.only != ""
 	}

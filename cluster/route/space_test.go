@@ -54,7 +54,7 @@ func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 				if v := n.do("GET", a); v.Kind != resp.Nil {
 					t.Errorf("GET on a full disk = %+v, want nil", v)
 				}
-				synctest.Wait() // otherwise the leader's cached disk-full state could reject the next SET
+				synctest.Wait() // without this, the leader's cached disk-full state could reject the next SET
 				r.level.Store(uint32(storage.SpaceOK))
 				if v := n.do("SET", a, "x"); v.IsError() {
 					t.Errorf("SET after space was freed = %+v, want OK", v)
@@ -64,7 +64,7 @@ func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
 	}
 }
 
-// A long pipeline must terminate without one request per call.
+// On a low disk, a long pipeline must finish without taking one request per call.
 func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 	bubble(t, func(r *harness) {
 		asked := 0
@@ -80,7 +80,7 @@ func TestLongPipelineOnLowDiskTakesTwoRequests(t *testing.T) {
 				t.Errorf("reply %d = %+v, want MISCONF", i, v)
 			}
 		}
-		if asked != 2 { // the whole pipeline, then the DELs
+		if asked != 2 { // one request for the whole pipeline, and one for the DELs
 			t.Errorf("pipeline took %d requests, want 2", asked)
 		}
 	})
@@ -101,7 +101,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 			}
 			return ""
 		}
-		for _, text := range []string{take, release, take} { // a script is replaced only once its group has it
+		for _, text := range []string{take, release, take} { // a built-in script is used only once the group has the original
 			if v := n.do("EVAL", text, "1", held, "v", "100000"); v.IsError() {
 				t.Fatalf("EVAL %s = %+v, want success", text, v)
 			}

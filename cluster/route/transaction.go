@@ -34,7 +34,7 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 	return u.sent, reply, nil
 }
 
-// dispatchUnit is the counterpart of fillRound for a unit.
+// dispatchUnit builds the request for a transaction or other [unit], as fillRound does for plain calls.
 func (p *pipeline) dispatchUnit(table *Table) {
 	u := p.unit
 	p.next, p.retry = 1, nil
@@ -51,7 +51,8 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	}
 }
 
-// handleUnitResult is the counterpart of handleResult for a unit.
+// handleUnitResult processes the outcome of a transaction or other [unit], as handleResult does for plain
+// calls.
 func (p *pipeline) handleUnitResult(q *request) {
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
 		p.redirects.note(p.cfg.Table(), redirect)

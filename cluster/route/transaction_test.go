@@ -191,7 +191,7 @@ func TestScriptCommandsSpanAllGroups(t *testing.T) {
 		}{
 			{[]string{"EVALSHA", sha, "1", west}, resp.ErrNoScript.Str},
 			{[]string{"EVAL", text, "1", east}, "1"},
-			{[]string{"EVALSHA", sha, "1", west}, "1"}, // not the group that ran the EVAL
+			{[]string{"EVALSHA", sha, "1", west}, "1"}, // a key outside the group that ran the EVAL
 			{[]string{"EVALSHA", strings.ToUpper(sha), "1", east}, "2"},
 			{[]string{"EVAL", "", "0"}, "ERR nothing to run"},
 			{[]string{"EVAL", "INCR " + west, "1", east}, "ERR Script attempted to access a non local key in a cluster node"},
@@ -231,7 +231,7 @@ func TestScriptKillReachesOtherNodes(t *testing.T) {
 func TestPipelineContinuesAfterKilledScript(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
-		for _, at := range []string{"w", "x"} { // the leader's node, and another one
+		for _, at := range []string{"w", "x"} { // via the leader's node, then via a node that forwards
 			key := r.keyIn("west", 0)
 			done := make(chan []resp.Value, 1)
 			go func() {

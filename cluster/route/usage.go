@@ -20,13 +20,13 @@ type Usage struct {
 
 const (
 	sampleEvery = 256
-	maxPrefix   = 32   // bytes
-	maxPrefixes = 1000 // further prefixes are not counted
+	maxPrefix   = 32   // maximum length of a counted key prefix, in bytes
+	maxPrefixes = 1000 // maximum number of distinct prefixes counted
 )
 
 // usage collects a [Usage]. The zero value is ready to use.
 type usage struct {
-	groups sync.Map // *atomic.Int64 by group name
+	groups sync.Map // call count (*atomic.Int64) by group name
 	calls  atomic.Uint64
 
 	mu       sync.Mutex

@@ -13,14 +13,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// wait is the state of a blocking call that outlasts its attempts.
+// wait is the state of a blocking call that is shared by all its attempts.
 type wait struct {
 	group.Wait                 // the template for each attempt
 	client     context.Context // canceled when the client stops waiting
 }
 
-// stopped returns a channel that is closed when the leader has to be notified that the client has stopped
-// waiting. It is nil if w is nil or the attempt already said so.
+// stopped returns a channel that is closed when the client stops waiting, so that the leader can be notified.
+// It returns nil if w is nil or the attempt has already told the leader.
 func (w *wait) stopped() <-chan struct{} {
 	if w == nil || w.Ended {
 		return nil
@@ -63,7 +63,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	b := ws.of(name)
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
-	if call.Reads { // it never reaches the log, so it cannot carry acknowledgements
+	if call.Reads { // a read never reaches the log, so it cannot carry acknowledgements
 		n = 0
 	}
 	done := slices.Clone(b.done[:n])

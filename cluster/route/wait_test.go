@@ -59,7 +59,7 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 	})
 }
 
-// A node without a replica infers the leader from its "unknown proposer" error, and registers there.
+// A node without a replica takes the sender of an "unknown proposer" error for the leader, and registers there.
 func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		var elsewhere, opened atomic.Int32

@@ -83,7 +83,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 				res.Resolve(calls)
 				done(Reply{Result: res})
 			}(res)
-		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok { // no script has run
+		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok { // a wrong-group redirect means that no script has run
 			done(Reply{Result: group.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
 		} else {
 			done(withLeader(g, res))

@@ -92,7 +92,7 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	})
 }
 
-// maxAge caps the waiting time, in µs, that a peer may claim for its client.
+// maxAge caps the time, in µs, that a peer may report its client has already waited.
 const maxAge = 365 * 24 * 60 * 60 * 1e6
 
 // waitSources tracks the connection on which each proposer sends its blocking calls. A frame from a broken
@@ -109,7 +109,7 @@ type waitSource struct {
 	at   time.Time
 
 	seq   uint64    // the highest sequence number among the proposer's blocking calls
-	since time.Time // when that call started waiting
+	since time.Time // when the call with sequence number seq started waiting
 }
 
 // sourceExpiry is how long an idle proposer is remembered.

@@ -17,18 +17,18 @@ import (
 type frameKind byte
 
 const (
-	frameWrite     frameKind = 1 + iota // group address, encoded request
-	frameRead                           // group address, encoded calls
-	frameReply                          // error code, leader hint, replies
-	frameCall                           // method, argument
-	framePing                           // empty, or acceptsChunks; the reply is empty
+	frameWrite     frameKind = 1 + iota // payload: group address, encoded request
+	frameRead                           // payload: group address, encoded calls
+	frameReply                          // payload: error code, leader hint, replies
+	frameCall                           // payload: method name, argument
+	framePing                           // payload: empty, or acceptsChunks; the reply is empty
 	frameRetry                          // like frameWrite, but an earlier attempt may have been applied
-	frameHeartbeat                      // group, replica, lease flag; the reply has term, clock and disk space
-	frameWait                           // ended flag, µs waited, group address, encoded blocking call
-	frameCancel                         // empty; the client of the frameWait with this id has stopped waiting
-	frameNotify                         // node, run id, body
+	frameHeartbeat                      // payload: group, replica, lease flag; the reply has term, clock and disk space
+	frameWait                           // payload: ended flag, µs waited, group address, encoded blocking call
+	frameCancel                         // no payload; the client of the frameWait with this id has stopped waiting
+	frameNotify                         // payload: sending node, its run id, notification body
 	frameChunk                          // one chunk of a large reply, which ends with a frameReply; see [largeReplies]
-	frameMessage                        // group, replica, message; see [group.Peers]
+	frameMessage                        // payload: group, replica, message; see [group.Peers]
 )
 
 // maxFrame is the largest payload in bytes. It fits the largest command that a client may send.

@@ -20,7 +20,7 @@ func FuzzReadFrame(f *testing.F) {
 	f.Add(appendFrame(appendFrame(nil, frameWrite, 7, payload), framePing, 0, noPayload))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte{0, 0, 0, 1, 1})
-	f.Add([]byte{4, 0, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 1, 'x'}) // claims 64 MiB, but the data is missing
+	f.Add([]byte{4, 0, 0, 9, 1, 0, 0, 0, 0, 0, 0, 0, 1, 'x'}) // the header announces 64 MiB, but the data is missing
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bufio.NewReader(bytes.NewReader(b))
 		var again []byte
@@ -151,7 +151,7 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 	})
 }
 
-// The error must keep its level and node list, which operators need.
+// A decoded NoSpaceError must keep its level and node list, which operators need.
 func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
 	sent := &group.NoSpaceError{Level: storage.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
 	got, ok := errors.AsType[*group.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)

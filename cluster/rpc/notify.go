@@ -48,7 +48,7 @@ func (p *Peers) Notify(node string, body []byte, done func(ack []byte, err error
 type notifySender struct {
 	mu    sync.Mutex // held while a notification is handled
 	runID uint64     // the sender's [Peers.runID]
-	last  uint64     // the frame id
+	last  uint64     // frame id of the last notification handled
 }
 
 // serveNotify handles a notification. Frames of a broken connection may still be read while its replacement is

@@ -40,8 +40,8 @@ type Peer struct {
 	outbox
 	liveness
 	queued   int // total bytes of frames queued for the current connection
-	written  int // how many of them were passed to the connection; a partly written frame is never executed
-	consumed int // how many of them the peer has certainly read
+	written  int // queued bytes passed to the connection so far; a partly written frame is never executed
+	consumed int // queued bytes that the peer has certainly read
 
 	unacked int // bytes of unacknowledged notifications
 }
@@ -49,7 +49,7 @@ type Peer struct {
 // pendingFrame is a frame that awaits its reply.
 type pendingFrame struct {
 	done       func(Reply)
-	start, end int // Peer.queued before and after this frame
+	start, end int // the frame's byte range in the stream, as counted by Peer.queued
 }
 
 // clientConn is one connection of a [Peer].
@@ -92,7 +92,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	switch c := l.conn; {
 	case c == nil:
 	case l.queued-l.consumed <= inlineWriteLimit && !c.sending:
-		l.flushLocked(c) // cannot block, and saves waking the writer
+		l.flushLocked(c) // a small write cannot block, so skip waking the writer goroutine
 	default:
 		c.wakeWriter()
 	}
@@ -128,7 +128,7 @@ func (l *Peer) Withdraw(id uint64) bool {
 	if !ok || at < 0 {
 		return false
 	}
-	setKind(l.out[at:], framePing) // the peer ignores the payload of a ping
+	setKind(l.out[at:], framePing) // turn the frame into a ping, whose payload the peer ignores
 	delete(l.pending, id)
 	return true
 }
@@ -162,7 +162,7 @@ func (l *Peer) startDial() bool {
 		return false
 	}
 	l.dialing = true
-	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // must be the first frame
+	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // this announcement must be the first frame
 	l.peers.running.Go(l.connect)
 	return true
 }
@@ -212,12 +212,12 @@ func (c *clientConn) Write(b []byte) (int, error) {
 // with [ErrUnreachable] if they were not fully written, and closes c.
 func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 	if c != l.conn {
-		return func() {} // already replaced; the pending frames belong to the new connection
+		return func() {} // c was already replaced; the pending frames belong to the new connection
 	}
 	if c != nil {
 		close(c.gone)
 		l.conn = nil
-		l.expectReply() // the pending frames stay unanswered
+		l.expectReply() // for liveness, the dropped frames count as unanswered
 	}
 	pending, written := l.pending, l.written
 	l.pending, l.out, l.queued, l.written, l.consumed = map[uint64]pendingFrame{}, nil, 0, 0, 0
@@ -230,7 +230,7 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 			}
 		}
 		if c != nil {
-			c.Close() // last, because a TLS close can block on a hung peer
+			c.Close() // close last, because a TLS close can block on a hung peer
 		}
 	}
 }
@@ -259,7 +259,7 @@ func (l *Peer) write(c *clientConn) {
 			finish()
 			return
 		}
-		if due && len(l.pending) > 0 { // even while replies arrive: the peer checks our liveness too
+		if due && len(l.pending) > 0 { // ping even while replies arrive: the peer checks our liveness too
 			l.add(framePing, 0, noPayload)
 		}
 		if len(l.out) > 0 && !c.sending {

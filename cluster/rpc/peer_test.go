@@ -163,7 +163,7 @@ func TestCallsBeyondConcurrencyLimitComplete(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.e.Register(map[string]Handler{"status": func(in []byte) ([]byte, error) { return append([]byte("status:"), in...), nil }})
 		var wg sync.WaitGroup
-		for i := range 3 * maxCalls { // more than the server runs concurrently
+		for i := range 3 * maxCalls { // more calls than the server runs concurrently
 			wg.Go(func() {
 				out, err := r.x.Call(context.Background(), "e", "status", fmt.Append(nil, i))
 				if err != nil || string(out) != fmt.Sprintf("status:%d", i) {

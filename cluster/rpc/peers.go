@@ -50,12 +50,12 @@ type Peers struct {
 	waitSources waitSources
 	dialCtx     context.Context // canceled by Close
 	stopDialing context.CancelFunc
-	running     sync.WaitGroup // the goroutines of outgoing connections
+	running     sync.WaitGroup // tracks the goroutines of outgoing connections
 
 	mu      sync.Mutex
 	byNode  map[string]*Peer
 	conns   map[*serverConn]struct{}
-	senders map[string]*notifySender // by node
+	senders map[string]*notifySender // notification state by sending node
 	closed  bool
 }
 

@@ -44,7 +44,7 @@ const codeNoSpace = 10
 // Reply is the reply to a frame.
 type Reply struct {
 	group.Result
-	Leader string // the leader according to the replying node, if it is not the leader itself
+	Leader string // leader hint from a replying node that is not the leader
 	data   []byte // the result of an RPC other than a forwarded request
 }
 

@@ -15,8 +15,8 @@ import (
 
 // Per-connection limits of the server.
 const (
-	maxCalls    = 16       // concurrent call handlers
-	maxUnread   = 64 << 20 // bytes of replies not yet written to the peer
+	maxCalls    = 16       // maximum number of concurrent call handlers
+	maxUnread   = 64 << 20 // maximum bytes of replies not yet written to the peer
 	readBufSize = 64 << 10
 )
 
@@ -85,7 +85,7 @@ func (s *serverConn) serve() {
 			break
 		}
 	}
-	s.waits.cancelAll() // first, because closing a connection to a hung peer can block
+	s.waits.cancelAll() // cancel before closing, because closing a connection to a hung peer can block
 	s.Conn.Close()
 	writer.Wait()
 }

@@ -144,7 +144,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 				t.Fatalf("%d waiters while the peer reads a large reply, want 1", n)
 			}
 		}
-		for range 5 { // released nodes ping only this often
+		for range 5 { // nodes of earlier releases ping only this often
 			w.send(framePing, 0, nil)
 			time.Sleep(2 * pingInterval)
 			if n := r.east.Waiters(); n != 1 {
@@ -158,7 +158,8 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 	})
 }
 
-// The waiting time in a frame excludes its varying transit time, so sequence numbers decide the order.
+// The waiting time reported in a frame excludes transit time, which varies, so sequence numbers order the
+// calls.
 func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	var wc waitSources
 	conn, now := &remoteWaits{}, time.Now()

@@ -62,7 +62,7 @@ func (c *Commands) Command() redisproto.Command {
 // Handlers returns the RPC handlers that these commands call on other nodes.
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the longest-running function on this node
+		// returns the longest-running function on this node
 		"function": rpc.JSON(func(struct{}) (runningFunction, error) { return c.longest(), nil }),
 	}
 }

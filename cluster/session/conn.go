@@ -41,7 +41,7 @@ func (s *Sessions) full(bound, id string) bool {
 
 // binding ties a session to the connection that keeps it alive.
 type binding struct {
-	to     string // the connection's name
+	to     string // the name of the connection; see connName
 	cancel context.CancelFunc
 }
 
@@ -109,7 +109,7 @@ func (s *Sessions) keepAliveUntil(ctx, until context.Context, id string, every t
 	}
 }
 
-// reasonDisconnected is recorded when a session is closed because its connection was.
+// reasonDisconnected is the close reason of a session whose connection has closed.
 const reasonDisconnected = "its connection is closed"
 
 // closeIfBound closes a session if it is still bound to the named connection.

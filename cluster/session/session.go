@@ -88,7 +88,7 @@ func (s *Sessions) groupOf(id string) (group string, ok bool) {
 // randomName returns 16 hex digits.
 func randomName() string {
 	var b [8]byte
-	rand.Read(b[:]) // never fails
+	rand.Read(b[:]) // crypto/rand.Read never fails
 	return hex.EncodeToString(b[:])
 }
 

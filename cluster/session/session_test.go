@@ -37,8 +37,8 @@ func newSessions(t *testing.T, run func(ctx context.Context, group string, c com
 	return s
 }
 
-// The client may soon hold a grant under that sub-session, so it must not expire before the TTL that the
-// keep-alive confirms.
+// A keep-alive must reach a sub-session that is being opened, because the client may soon hold a grant under
+// it.
 func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0

@@ -220,7 +220,7 @@ func (s *Sessions) remember(k subsessionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.subsessions) >= maxSubsessions {
-		clear(s.subsessions) // later calls refill the cache
+		clear(s.subsessions) // the cache is full: empty it, and let later calls refill it
 	}
 	s.subsessions[k] = struct{}{}
 }

@@ -16,8 +16,8 @@ type Command struct {
 
 // Catalog indexes the commands and categories of a server.
 type Catalog struct {
-	ids        map[string]int // by name
-	commands   []Command      // by id
+	ids        map[string]int // command ids by command name
+	commands   []Command      // the commands, indexed by id
 	categories map[string]set
 	absent     func(name string) bool
 }
@@ -42,7 +42,7 @@ func NewCatalog(commands []Command, categories []string, absent func(name string
 	return c
 }
 
-// ID returns the number of a command for [User.Check].
+// ID returns the id of the named command, for use in [Call].
 func (c *Catalog) ID(name string) int { return c.ids[name] }
 
 // Category returns the names of the commands in a category, sorted. It returns false if there is no such category.
@@ -56,8 +56,8 @@ func (c *Catalog) Category(name string) (commands []string, ok bool) {
 	return commands, ok
 }
 
-// named returns the commands that a rule names: "@category", or a command with its subcommands. It returns false if there is
-// nothing with that name.
+// named returns the commands that name refers to in a rule: a "@category", or a command with its subcommands.
+// It returns false if the name is unknown.
 func (c *Catalog) named(name string) (set, bool) {
 	if category, ok := strings.CutPrefix(name, "@"); ok {
 		members, ok := c.categories[category]

@@ -18,10 +18,10 @@ const (
 
 // selector is a set of permissions. A call is allowed if any one of the user's selectors allows it.
 type selector struct {
-	commands []string // the rules about commands, in order
-	allowed  set      // what they allow
+	commands []string // the command rules, such as "+get", in the order applied
+	allowed  set      // the commands that the command rules allow
 	keys     []keyPattern
-	channels []string // patterns
+	channels []string // glob patterns of the allowed channels
 }
 
 type keyPattern struct {
@@ -29,7 +29,7 @@ type keyPattern struct {
 	pattern string
 }
 
-// every is the pattern for all keys or channels.
+// every is the glob pattern that matches all keys or channels.
 const every = "*"
 
 var (
@@ -133,7 +133,7 @@ func (s *selector) applyCommand(c *Catalog, rule string) error {
 	return nil
 }
 
-// allow changes the allowed commands by a rule.
+// allow updates the set of allowed commands according to a "+" or "-" rule.
 func (s *selector) allow(c *Catalog, rule string) error {
 	if s.allowed == nil {
 		s.allowed = c.none()
@@ -167,14 +167,14 @@ func (c *Catalog) isLeaf(name string) bool {
 
 // Call is a command, with the keys and channels that it uses.
 type Call struct {
-	ID       int // see [Catalog.ID]
+	ID       int // the command's id; see [Catalog.ID]
 	Keys     []Key
 	Channels []string
 	// Patterns is set if Channels are PSUBSCRIBE patterns, which must equal an allowed pattern literally.
 	Patterns bool
 }
 
-// Key is a key of a call.
+// Key is a key that a [Call] uses, with the access that it needs.
 type Key struct {
 	Name   string
 	Access Access

@@ -10,10 +10,10 @@ import (
 // Default holds the initial rules of the default user.
 const Default = "on nopass ~* &* +@all"
 
-// MaxName is the highest length of a user's name, in bytes.
+// MaxName is the maximum length of a user name, in bytes.
 const MaxName = 128
 
-// CheckName returns an error for a name that a user cannot have.
+// CheckName returns an error if name is not a valid user name.
 func CheckName(name string) error {
 	switch {
 	case name == "":
@@ -50,12 +50,12 @@ func Join(words []string) ([]string, error) {
 	return rules, nil
 }
 
-// Split returns the rules in a text.
+// Split splits text into ACL rules, keeping each parenthesized selector as one rule.
 func Split(text string) ([]string, error) { return Join(strings.Fields(text)) }
 
 // Line is a line of an ACL file.
 type Line struct {
-	Number int // from 1
+	Number int // line number, starting at 1
 	User   string
 	Rules  []string
 }
@@ -89,7 +89,7 @@ func ParseFile(text string) ([]Line, error) {
 	return lines, nil
 }
 
-// UserOf returns the user that a line describes. An error names the line and the invalid rule, unless that may be a password.
+// UserOf parses the user on a line. Errors name the line and, unless it may be a password, the invalid rule.
 func (c *Catalog) UserOf(l Line) (*User, error) {
 	u := c.New(l.User)
 	for i, rule := range l.Rules {
@@ -133,8 +133,8 @@ func IsPassword(rule string) bool { return rule != "" && strings.ContainsRune(">
 var keywords = strings.Fields(`on off nopass resetpass reset clearselectors sanitize-payload skip-sanitize-payload
 	allcommands nocommands allkeys resetkeys allchannels resetchannels`)
 
-// Redact returns what may be logged of a rule or a part of a selector. A password or hash is hidden except for
-// its operator. An unrecognized word yields "", since it may be a password without its ">".
+// Redact returns the loggable form of a rule or of a word in a selector. A password or hash is hidden except
+// for its operator. An unrecognized word yields "", since it may be a password without its ">".
 func Redact(rule string) string {
 	if IsPassword(rule) {
 		return hidePasswords(rule)

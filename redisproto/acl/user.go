@@ -13,11 +13,11 @@ import (
 // User is an ACL user. Only [User.Apply] modifies it.
 type User struct {
 	Name       string
-	On         bool     // may log in
-	NoPassword bool     // needs no password
-	Passwords  []string // hexadecimal SHA256 sums, in the order in which they were added
+	On         bool     // the user is enabled and may log in
+	NoPassword bool     // the user accepts any password
+	Passwords  []string // SHA-256 hashes of the passwords, in hex, oldest first
 	catalog    *Catalog
-	selectors  []selector // the root selector, then those in parentheses
+	selectors  []selector // the root selector, then the parenthesized selectors
 	unlimited  bool
 }
 
@@ -47,7 +47,7 @@ type redisError string
 
 func (e redisError) Error() string { return string(e) }
 
-// Error is a rule that cannot be applied.
+// Error reports an invalid ACL rule.
 type Error struct {
 	Rule string
 	Err  error
@@ -67,8 +67,8 @@ var (
 
 const maxPasswords, maxSelectors = 16, 16
 
-// Apply changes the user by a rule of ACL SETUSER. A selector with its parentheses is one rule. If the rule is invalid, the
-// user stays as it was.
+// Apply applies one ACL SETUSER rule to the user. A parenthesized selector counts as one rule. If the rule is
+// invalid, the user is unchanged.
 func (u *User) Apply(rule string) error {
 	if err := u.apply(rule); err != nil {
 		return &Error{rule, err}
@@ -123,7 +123,7 @@ func (u *User) addSelector(rules string) error {
 	}
 	s := selector{allowed: u.catalog.none()}
 	for _, rule := range strings.Fields(rules) {
-		if strings.HasSuffix(rule, ")") { // would be parsed as the end of the selector when read back
+		if strings.HasSuffix(rule, ")") { // when the rule is read back, the ")" would end the selector
 			return errSyntax
 		}
 		if err := s.apply(u.catalog, rule); err != nil {
@@ -190,7 +190,7 @@ func (u *User) Check(call *Call) (reason Reason, object string) {
 	return reason, object
 }
 
-// MayUse reports whether any rule lets the user do something to a key.
+// MayUse reports whether any of the user's selectors grants the requested access to key.
 func (u *User) MayUse(key Key) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.mayUse(key) })
 }
@@ -200,7 +200,7 @@ func (u *User) MaySubscribe(name string, pattern bool) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.maySubscribe(name, pattern) })
 }
 
-// Permissions describes the root selector, then the others.
+// Permissions describes each of the user's selectors, the root selector first.
 func (u *User) Permissions() (list []Permissions) {
 	for i := range u.selectors {
 		list = append(list, u.selectors[i].permissions())

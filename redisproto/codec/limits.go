@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxCountLine limits a count or length line, even an incomplete one. A valid number has at most maxDigits.
+	// maxCountLine limits a RESP array or bulk length line, even an incomplete one. Valid ones are far shorter.
 	maxCountLine = 64 << 10
 	// maxDigits is the length of the longest 64-bit number, with its sign.
 	maxDigits = 20
@@ -32,10 +32,10 @@ const ErrTooBigQuery = ProtocolError("too big query")
 
 // Limits bound one command. They come from redisproto.Config (resp.max_bulk and related settings).
 type Limits struct {
-	Bulk   int // bytes of an argument
-	Args   int // arguments of a command
-	Query  int // bytes of a command, protocol included
-	Inline int // bytes of an inline command
+	Bulk   int // maximum size of an argument, in bytes
+	Args   int // maximum number of arguments per command
+	Query  int // maximum size of a command in bytes, including RESP framing
+	Inline int // maximum size of an inline command, in bytes
 }
 
 // validator checks framing and limits before redcon sees the input. redcon has no limits: it allocates whatever
@@ -45,10 +45,10 @@ type Limits struct {
 // However the input is split into reads, the validator scans each length line once and never scans an argument.
 type validator struct {
 	pos     int // start of the unvalidated bytes
-	count   int // arguments of the command at Reader.start
-	missing int // how many of them are not validated yet
-	size    int // length of the argument at pos, -1 before its length line
-	seen    int // bytes of the line at pos that contain no line end
+	count   int // number of arguments of the command at Reader.start
+	missing int // number of the command's arguments that are not validated yet
+	size    int // length of the argument at pos; -1 until its length line is read
+	seen    int // bytes of the line at pos already searched for the line end
 }
 
 // validate checks the command at r.start. whole is false if it is incomplete.

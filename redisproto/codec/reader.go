@@ -29,8 +29,8 @@ type Reader struct {
 	Limits
 	Authenticated bool
 
-	buf   []byte // bytes that have arrived
-	start int    // where the command at pos starts; the commands before it were returned
+	buf   []byte // the input received so far
+	start int    // offset of the current command; Next has returned all earlier ones
 	validator
 	want int // size of the next read
 }
@@ -41,8 +41,8 @@ func (r *Reader) ReadBuffer() []byte {
 	begun := r.buf[r.start:]
 	if cap(r.buf)-len(r.buf) < r.want || len(begun) == 0 && cap(r.buf) > 2*maxRead {
 		size := 2 * len(begun)
-		if r.missing > 0 && r.size >= 0 { // no more than the argument needs
-			size = min(size, max(r.pos-r.start+r.size+len("\r\n"), len(begun)*5/4)) // a command may have many arguments
+		if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs
+			size = min(size, max(r.pos-r.start+r.size+len("\r\n"), len(begun)*5/4)) // but by at least 25%, as more arguments may follow
 		}
 		r.buf = append(make([]byte, 0, r.want+max(r.want, size, len(begun))), begun...)
 		r.pos -= r.start
@@ -53,7 +53,7 @@ func (r *Reader) ReadBuffer() []byte {
 
 // Advance records that n bytes were read into ReadBuffer.
 func (r *Reader) Advance(n int) {
-	if len(r.buf)+n == cap(r.buf) { // more bytes may have arrived
+	if len(r.buf)+n == cap(r.buf) { // the read filled the buffer, so more input may be waiting
 		r.want = min(2*r.want, maxRead)
 	} else if n < r.want/4 {
 		r.want /= 2
@@ -61,10 +61,10 @@ func (r *Reader) Advance(n int) {
 	r.buf = r.buf[:len(r.buf)+n]
 }
 
-// Size returns how many bytes the buffer takes.
+// Size returns the capacity of the read buffer, in bytes.
 func (r *Reader) Size() int { return cap(r.buf) }
 
-// Reset makes Next parse bytes, which must never be modified again. No partial command may be buffered.
+// Reset makes bytes the input of Next. The caller must not modify it later. No partial command may be buffered.
 func (r *Reader) Reset(bytes []byte) {
 	r.buf = bytes
 	r.Rewind()

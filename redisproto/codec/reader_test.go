@@ -51,7 +51,7 @@ func parse(lim Limits, auth bool, pieces ...[]byte) (list [][][]byte, err error)
 	return list, nil
 }
 
-// reference parses the whole input at once, in the simplest way.
+// reference is a naive parser to compare Reader with. It parses the whole input in one pass.
 func reference(lim Limits, auth bool, in []byte) (list []string, err error) {
 	for len(in) > 0 {
 		if in[0] != '*' {
@@ -259,7 +259,7 @@ func TestReaderReleasesLargeBuffers(t *testing.T) {
 	}
 }
 
-// An unauthenticated client can send such a line.
+// Even an unauthenticated client can send a long inline command, so parsing one must take little memory.
 func TestLongInlineCommandUsesBoundedMemory(t *testing.T) {
 	in := []byte(strings.Repeat("a ", 32<<10-1) + "\n")
 	var before, after runtime.MemStats
@@ -274,7 +274,7 @@ func TestLongInlineCommandUsesBoundedMemory(t *testing.T) {
 	}
 }
 
-// The corpus in testdata/commands is kept as readable files.
+// The corpus in testdata/commands holds raw client input, not Go's fuzz format, so that it is readable.
 func TestReaderMatchesReferenceOnCorpus(t *testing.T) {
 	files, err := filepath.Glob("testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {

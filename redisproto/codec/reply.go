@@ -21,7 +21,7 @@ func AppendReplyParts(b []byte, v resp.Value, proto int, sink resp.Sink) []byte 
 	return appendRESP2(b, v, sink)
 }
 
-// AppendArray appends the beginning of an array with n elements, which the caller appends after it.
+// AppendArray appends the header of an array of n elements. The caller then appends the elements.
 func AppendArray(b []byte, n int) []byte { return redcon.AppendArray(b, n) }
 
 // appendRESP2 encodes v with redcon, mapping RESP3-only kinds to the nearest RESP2 kind.
@@ -47,7 +47,7 @@ func appendRESP2(b []byte, v resp.Value, sink resp.Sink) []byte {
 	panic(fmt.Sprint("codec: unknown kind ", v.Kind))
 }
 
-// appendRESP3 writes the kinds of reply that only RESP3 has, and leaves the others to appendRESP2.
+// appendRESP3 encodes the RESP3-only kinds of reply, and passes the others to appendRESP2.
 func appendRESP3(b []byte, v resp.Value, sink resp.Sink) []byte {
 	switch v.Kind {
 	case resp.Nil, resp.NilArray, resp.None:

@@ -50,7 +50,7 @@ func TestReplyEncodingInRESP2AndRESP3(t *testing.T) {
 	}
 }
 
-// parts is a sink that keeps what it gets.
+// parts is a resp.Sink that collects the chunks it receives.
 type parts [][]byte
 
 func (p *parts) Take(b []byte) []byte {
@@ -100,7 +100,7 @@ func TestEncodedRepliesRoundTrip(t *testing.T) {
 	}
 }
 
-// plainReply writes a reply in the simplest way, without redcon.
+// plainReply is a naive reply encoder, without redcon, to compare AppendReply with.
 func plainReply(v resp.Value, proto int) string {
 	elems := func(of []resp.Value) (s string) {
 		for _, e := range of {
@@ -168,7 +168,8 @@ func plainReply(v resp.Value, proto int) string {
 	return "$-1\r\n"
 }
 
-// FuzzReply checks that every reply has the bytes of plainReply, also in parts, and can be read by a client.
+// FuzzReply checks that replies encode as plainReply does, whole or in chunks, and that a client can parse
+// them.
 func FuzzReply(f *testing.F) {
 	for _, tt := range every {
 		f.Add(tt.v.AppendBinary(nil), 0)
@@ -179,7 +180,7 @@ func FuzzReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if longer %= 100 << 10; longer > 0 && len(v.Elems) > 0 { // long enough to be sent in chunks
+		if longer %= 100 << 10; longer > 0 && len(v.Elems) > 0 { // make the reply long enough to be sent in chunks
 			v.Elems[0].Str += strings.Repeat("x", longer)
 		}
 		for proto := 2; proto <= 3; proto++ {

@@ -14,7 +14,7 @@ type AuditPolicy byte
 const (
 	// AuditByFlags audits a command that has the flag Admin, or both Write and NeedsEveryKey.
 	AuditByFlags AuditPolicy = iota
-	// AuditAlways is for a destructive command whose flags do not say so.
+	// AuditAlways records every call. It is for a destructive command that AuditByFlags would miss.
 	AuditAlways
 	// AuditDenied records only denied calls. It is for the bulk steps of an operation whose start and end are recorded.
 	AuditDenied
@@ -61,7 +61,7 @@ func (s *Spec) dryRun(args [][]byte) bool {
 		slices.ContainsFunc(args[-s.Arity:], func(arg []byte) bool { return bytes.EqualFold(arg, []byte("DRYRUN")) })
 }
 
-// The bounds of one argument in the audit log, and of a whole call, in bytes.
+// The maximum lengths in the audit log of one argument and of a whole call, in bytes.
 const (
 	maxAuditArg  = 128
 	maxAuditText = 1024

@@ -12,27 +12,27 @@ const (
 	Write          Flags = 1 << iota // may change the data set
 	ReadOnly                         // reads the data set and changes nothing
 	DenyOOM                          // may grow the data set: rejected when memory is full
-	Admin                            // for operators
+	Admin                            // is an administrative command
 	Fast                             // takes constant or logarithmic time
 	NoScript                         // not callable from scripts
 	NoAuth                           // allowed before AUTH
 	Loading                          // allowed while the node is starting
 	Stale                            // allowed while the group has no leader
-	Local                            // answered by the node that received it, without a group
+	Local                            // answered by the node that received it, without involving a Raft group
 	Internal                         // sent by nodes only; no client may send it
-	Clock                            // its reply depends on the time
+	Clock                            // the reply depends on the current time
 	Blocking                         // may block until it can be served
 	SessionAware                     // an argument may name the session that will own the grant
 	KeepAlive                        // extends the lease of the session in its first argument
-	Tail                             // may wait for new events before it reads
+	Tail                             // a read that may block until new events arrive
 	EveryKey                         // reads or changes keys that it does not name
 	HideAccess                       // COMMAND INFO omits Write and ReadOnly, which then only control execution
 	ReadOnlyScript                   // runs a script that changes nothing
-	AllowBusy                        // allowed while a slow script runs
-	NoSlowlog                        // not in the slow log, because the commands that it runs have entries of their own
-	PubSub                           // about channels
-	LostIsZero                       // replies 0 if the client's grant is lost
-	LostIsNil                        // replies nil if the client's grant is lost
+	AllowBusy                        // allowed while a slow script is running
+	NoSlowlog                        // omitted from the slow log, which lists the commands that it runs instead
+	PubSub                           // is a Pub/Sub command
+	LostIsZero                       // replies 0 if the client has lost its lock, permits or reference
+	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
 	VersionGated                     // unsupported by the first release: rejected below LevelVersionGated
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it shows or changes keys that it does not name
@@ -55,7 +55,7 @@ const (
 type Join byte
 
 const (
-	// Total adds numbers and concatenates lists.
+	// Total sums integer replies and concatenates array replies.
 	Total Join = iota
 	// Pages sends the command to one group at a time. The cursor in the first argument says
 	// which group is next.
@@ -66,24 +66,23 @@ const (
 	InAll
 )
 
-// Wakes selects the waiters that a write may serve, in addition to those of the keys that it names.
+// Wakes selects which blocked commands a write may unblock, besides those waiting on the keys that it names.
 type Wakes byte
 
 const (
-	// NamedKeys adds no other waiters.
+	// NamedKeys wakes only the waiters of the keys that the write names.
 	NamedKeys Wakes = iota
-	// EveryDatabase adds the waiters of the last key in all databases.
+	// EveryDatabase also wakes the waiters of the write's last key in all databases.
 	EveryDatabase
-	// QueuedCalls adds all queued calls: those that wait for a lock, for permits or to hold the
-	// last reference.
+	// QueuedCalls also wakes all calls that wait for a lock, for permits or to hold the last reference.
 	QueuedCalls
-	// AllWaiters adds all pop calls and all queued calls.
+	// AllWaiters also wakes all blocked pops, such as BLPOP, and all the calls that QueuedCalls wakes.
 	AllWaiters
-	// SessionWaiters adds the queued calls of every key held by the session in the first argument.
+	// SessionWaiters also wakes the calls queued for any key held by the session in the first argument.
 	SessionWaiters
 )
 
-// Scripting is a command's operation on scripts.
+// Scripting says what a command does with Lua scripts.
 type Scripting byte
 
 const (
@@ -99,7 +98,7 @@ const (
 // Spec describes a command.
 type Spec struct {
 	Name     string // lower case; a subcommand is "client|list"
-	Arity    int    // number of arguments, with the name; -n means at least n
+	Arity    int    // number of arguments, including the name; -n means at least n
 	Flags    Flags
 	FirstKey int // position of the first key, 0 for none
 	LastKey  int // position of the last key; -1 is the last argument
@@ -140,7 +139,7 @@ type Spec struct {
 	// none. The first shard channel is the first argument. COMMAND INFO needs the positions,
 	// because in a Redis Cluster shard channels belong to slots, as keys do.
 	LastChannel int
-	// Signed reports whether [Call.Client] has to be set in a call. It may be nil.
+	// Signed reports whether a call must identify its client in [Call.Client]. It may be nil.
 	Signed func(args [][]byte) bool
 	// Calls, if not nil, returns the commands that a call is known to execute on its keys, such as those of a
 	// built-in script.
@@ -157,20 +156,20 @@ type Spec struct {
 	// Access holds the COMMAND INFO key flags. "" means "RO access" for a read and "RW access update" for a
 	// write.
 	Access string
-	// OtherAccess is the access to all keys but the first, "" if it is the same.
+	// OtherAccess holds the key flags of all keys but the first; "" means the same as Access.
 	OtherAccess string
-	// AccessBy returns the access of a call if it depends on the options. It may be nil.
+	// AccessBy returns the key flags of a call, if they depend on its options. It may be nil.
 	AccessBy func(args [][]byte) string
-	// UnknownKeys is the access to keys whose positions COMMAND INFO cannot describe.
+	// UnknownKeys holds the key flags of keys whose positions COMMAND INFO cannot describe.
 	UnknownKeys []string
 	// Categories are the ACL categories that do not follow from the flags. nil means the group's category.
 	Categories []string
 
-	Complexity  string // how the duration grows with the data: see docs/commands.md
+	Complexity  string // time complexity, as shown in docs/commands.md
 	Group       string // "string", "generic", "connection", ... as in COMMAND DOCS
 	Since       string // the first Redis version that has the command, or "" if no Redis has it
 	Syntax      string // arguments after the name, in the notation of redis.io
-	Summary     string // one sentence
+	Summary     string // one-sentence description for COMMAND DOCS and the manual
 	Subcommands []*Spec
 }
 
@@ -179,7 +178,7 @@ func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
 
 // The feature levels that clients' commands need. Package fsm/system describes them.
 const (
-	LevelVersionGated = 3 // commands with the flag Recent
+	LevelVersionGated = 3 // required by commands with the flag VersionGated
 	LevelMerge        = 5
 )
 
@@ -223,7 +222,7 @@ func (s *Spec) Keys(dst [][]byte, args [][]byte) (keys [][]byte, ok bool) {
 		if !ok || n > len(args)-s.NumKeys-1 {
 			return dst, false
 		}
-		if s.FirstKey > 0 && s.FirstKey < s.NumKeys { // the destination, as in ZUNIONSTORE
+		if s.FirstKey > 0 && s.FirstKey < s.NumKeys { // a destination key precedes numkeys, as in ZUNIONSTORE
 			dst = append(dst, args[s.FirstKey])
 		}
 		return append(dst, args[s.NumKeys+1:s.NumKeys+1+n]...), true

@@ -1,11 +1,10 @@
 package command
 
-// MissingSet lists Redis 7.0 commands that phonond omits for the same reason. They are answered as unknown
-// commands.
+// MissingSet is a set of Redis 7.0 commands that phonond omits for one reason. Calls get "unknown command".
 type MissingSet struct {
-	Kind     string   // the kind of the commands: a few words for the docs
-	Commands []string // names, as in COMMAND LIST; a container stands for its subcommands
-	Why      string   // the reason: a sentence for the docs
+	Kind     string   // short heading for the set in the manual
+	Commands []string // command names, as in COMMAND LIST; a container includes its subcommands
+	Why      string   // one sentence for the manual on why the commands are omitted
 }
 
 // Missing contains all commands of Redis 7.0 that phonond does not have. docs/commands.md lists
@@ -26,7 +25,7 @@ var Missing = []MissingSet{
 	},
 }
 
-// missing contains the names of these commands.
+// missing is the set of the command names in [Missing].
 var missing = func() map[string]bool {
 	names := map[string]bool{}
 	for _, a := range Missing {

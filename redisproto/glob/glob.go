@@ -24,8 +24,7 @@ func Match(pattern, s string) bool {
 	return matches
 }
 
-// All reports whether a pattern selects everything, including the empty string. Redis treats
-// "*" so.
+// All reports whether pattern selects every string, even the empty one. Redis special-cases "*" in this way.
 func All(pattern string) bool { return pattern == "*" }
 
 // Check returns an error if pattern ends inside a bracket or escape. Use it for stored patterns; Match, like
@@ -40,7 +39,7 @@ func Check(pattern string) error {
 		}
 		next, _ := one(more, p, 0)
 		if next > len(pattern) {
-			return fmt.Errorf("%q ends within %q", pattern, pattern[p:])
+			return fmt.Errorf("%q has an unterminated bracket or escape at %q", pattern, pattern[p:])
 		}
 		p = next
 	}

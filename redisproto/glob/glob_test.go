@@ -85,7 +85,7 @@ type element struct {
 	set  [256]bool // the bytes that match
 }
 
-// elements parses a pattern in the simplest way.
+// elements is a naive glob parser: it splits pattern into its elements.
 func elements(pattern string) (list []element) {
 	for pattern != "" {
 		var e element
@@ -188,7 +188,7 @@ func TestCheckRejectsUnterminatedPatterns(t *testing.T) {
 		"a[": "[", "a[bc": "[bc", "[a-]": "[a-]", `[a\]`: `[a\]`, `a\`: `\`, "[a][b": "[b", `\\\`: `\`,
 	} {
 		err := Check(pattern)
-		if (err == nil) != (end == "") || err != nil && err.Error() != fmt.Sprintf("%q ends within %q", pattern, end) {
+		if (err == nil) != (end == "") || err != nil && err.Error() != fmt.Sprintf("%q has an unterminated bracket or escape at %q", pattern, end) {
 			t.Errorf("Check(%q) = %v, want an error exactly for an unterminated element", pattern, err)
 		}
 	}

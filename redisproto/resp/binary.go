@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// ErrBadValue is returned for bytes that [Value.AppendBinary] has not written.
+// ErrBadValue is returned when the input is not a valid output of [Value.AppendBinary].
 var ErrBadValue = errors.New("resp: malformed binary value")
 
 // MaxDepth limits the nesting of a decoded value. Command replies nest at most five deep, but scripts may

@@ -100,7 +100,7 @@ func hexDigit(c byte) int {
 	return -1
 }
 
-// blankByte reports whether c is skipped between words.
+// blankByte reports whether c is whitespace, which is skipped between words.
 func blankByte(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
 
 // endsWord reports whether c ends a word. Vertical tabs and form feeds do not, although they

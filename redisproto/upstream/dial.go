@@ -17,7 +17,7 @@ import (
 // Error is a connection error together with the error reply that the server sent before closing.
 type Error struct {
 	Said string // the reason that the server sent, without the dash
-	Err  error  // the error of the connection
+	Err  error  // the network error
 }
 
 func (e *Error) Error() string { return "the server has closed the connection: " + e.Said }
@@ -49,18 +49,17 @@ func WithCloseReason(dial Dialer) Dialer {
 	}
 }
 
-// maxReason bounds the error of the server, in bytes. Redis needs 900 to explain its protected
-// mode.
+// maxReason bounds the server's error reply, in bytes. Redis's protected-mode error takes 900.
 const maxReason = 2 << 10
 
-// lastRead is how long a failed Write waits for the reason of the server.
+// lastRead is how long a failed Write waits for an error reply that explains why the server closed.
 const lastRead = time.Second
 
 type conn struct {
 	net.Conn
 	mu       sync.Mutex
 	received []byte // all bytes received, while they could still be a single error reply
-	more     bool   // something else was received, so there is no reason to report
+	more     bool   // more than one error reply was received, so there is no close reason to report
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -93,7 +92,7 @@ func (c *conn) record(b []byte) {
 	}
 }
 
-// explain adds the reason to err, if the server has sent a single error and nothing else.
+// explain adds the server's close reason to err, if the server has sent a single error reply and nothing else.
 func (c *conn) explain(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,9 +11,9 @@ import (
 
 // Type holds the commands that read values of one Redis type.
 type Type struct {
-	whole  []any  // without the key, which follows the command's name
-	Length string // returns the number of elements, or a string's length
-	Scan   string // reads incrementally; empty if ranges are read by position
+	whole  []any  // the command that reads a whole value; the key is inserted after its name
+	Length string // the command that returns the number of elements, or a string's length
+	Scan   string // the command that reads incrementally; empty if ranges are read by position
 }
 
 // Types holds the value types that can be copied, keyed by the reply to TYPE.
@@ -23,7 +23,7 @@ var Types = map[string]Type{
 	"set":    {[]any{"smembers"}, "scard", "sscan"},
 	"hash":   {[]any{"hgetall"}, "hlen", "hscan"},
 	"zset":   {[]any{"zrange", 0, -1, "withscores"}, "zcard", "zscan"},
-	"stream": {[]any{"xrange", "-", "+"}, "xlen", ""}, // without consumer groups
+	"stream": {[]any{"xrange", "-", "+"}, "xlen", ""}, // consumer groups are not read
 }
 
 // Read returns the command that reads a whole value. [Texts] extracts the elements from its reply.
@@ -55,7 +55,7 @@ func TidyScores(elems []string) {
 // Equal reports whether two values of a type have the same elements, ignoring order for sets, hashes and sorted
 // sets. Scores must be normalized by [TidyScores].
 func Equal(kind string, a, b []string) bool {
-	width := 1 // of an element
+	width := 1 // number of strings per element
 	switch kind {
 	case "set":
 	case "hash", "zset":
@@ -86,7 +86,7 @@ func Info(text string) map[string]string {
 	return fields
 }
 
-// IsReply reports whether an error is a reply of the server, such as an error reply or [redis.Nil], and not an error of the
+// IsReply reports whether err came from the server, as an error reply or [redis.Nil], rather than from a failed
 // connection.
 func IsReply(err error) bool {
 	var reply redis.Error

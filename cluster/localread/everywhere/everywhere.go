@@ -39,7 +39,7 @@ import "time"
 // LeaseDuration is how long a lease lasts. The leaseholder renews it after a quarter of that.
 const LeaseDuration = 2 * time.Second
 
-// drift bounds the assumed clock drift between nodes to one part in drift.
+// drift is the assumed bound on clock drift between nodes: one part in 50.
 const drift = 50
 
 // expiryMargin is how long before a key expires its reads go to the leader. A new leader may extrapolate the

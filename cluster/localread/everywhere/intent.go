@@ -10,8 +10,8 @@ import (
 // every log entry declares those buckets.
 type Intent struct {
 	ledger  *Ledger
-	buckets fsm.Buckets // nil once closed
-	seq     uint64      // the first announcement that lists all its buckets
+	buckets fsm.Buckets // the key buckets that the intent covers; nil once closed
+	seq     uint64      // sequence number of the first announcement that lists all the intent's buckets
 	done    func(*Intent, bool)
 }
 

@@ -11,8 +11,8 @@ import (
 // own clock.
 type Lease struct {
 	mu          sync.RWMutex
-	last        Announcement            // the latest received
-	minIndex    [fsm.AllKeys + 1]uint64 // by bucket: the index to apply before reading it
+	last        Announcement            // the latest announcement received from the leader
+	minIndex    [fsm.AllKeys + 1]uint64 // per bucket, the log index that the replica must apply before reading it
 	requestedAt time.Duration           // when the lease was requested
 	until       time.Duration
 	clock       int64 // the cluster clock at some time after requestedAt

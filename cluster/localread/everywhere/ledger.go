@@ -16,8 +16,8 @@ type Ledger struct {
 	wake   chan struct{}
 
 	mu             sync.Mutex
-	last           Announcement // the latest created
-	index          uint64       // the last applied entry that declared intents
+	last           Announcement // the latest announcement created
+	index          uint64       // index of the last applied entry that declared write intents
 	buckets        map[fsm.Bucket]*bucket
 	waiting        []*Intent
 	holders        map[uint64]*holder
@@ -27,10 +27,10 @@ type Ledger struct {
 	closed         bool
 }
 
-// bucket is open while an intent or an in-flight entry refers to it.
+// bucket is the ledger's state for one key bucket, which is open while an intent or in-flight entry uses it.
 type bucket struct {
 	intents, entries int
-	seq              uint64 // the announcement that opens it
+	seq              uint64 // sequence number of the announcement that opens the bucket
 }
 
 type pendingAnnouncement struct {
@@ -40,11 +40,11 @@ type pendingAnnouncement struct {
 
 type holder struct {
 	replica     string
-	until       time.Duration // when its last lease expires
-	lastRequest time.Duration // when it last requested a lease
-	acked       uint64        // its last acknowledged announcement
-	granted     uint64        // an announcement that preceded or accompanied all its unexpired leases
-	required    uint64        // must be acknowledged before its next lease: the first announcement, or one on which it stalled writes
+	until       time.Duration // when the replica's latest lease expires
+	lastRequest time.Duration // when the replica last requested a lease
+	acked       uint64        // the last announcement that the replica has acknowledged
+	granted     uint64        // an announcement that the replica got with or before all its unexpired leases
+	required    uint64        // announcement to acknowledge before the next lease: the first, or one that stalled writes
 	released    bool
 }
 
@@ -142,7 +142,7 @@ func (l *Ledger) Ack(holder, seq uint64) {
 type Work struct {
 	Announcement Announcement
 	To           []string      // the replicas to send Announcement to
-	Wait         time.Duration // until the next Step, unless [Ledger.Wake] fires first
+	Wait         time.Duration // time until the next Step, unless [Ledger.Wake] fires first
 }
 
 // Step creates the next announcement if intents were opened or closed, and runs the callbacks of the intents

@@ -98,7 +98,7 @@ func TestReleasedLeaseDelaysNoWrite(t *testing.T) {
 	r := newHarness()
 	r.lease.Release()
 	r.ledger.Release(request)
-	r.renew(true) // a request that arrives after the release
+	r.renew(true) // a lease request that arrives after the lease was released
 	if waited := r.write(1, 20, false); waited != 0 || r.allows(20, 2) {
 		t.Errorf("write waited %v, local read allowed = %t; want 0, false", waited, r.allows(20, 2))
 	}
@@ -206,7 +206,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 			}
 			w := ledger.Step()
 			for _, to := range w.To {
-				if (now/(3*LeaseDuration)+time.Duration(ids[to]))%3 > 0 { // else the replica is unreachable
+				if (now/(3*LeaseDuration)+time.Duration(ids[to]))%3 > 0 { // each replica is unreachable a third of the time
 					announce(ledger, to, w.Announcement)
 				}
 			}

@@ -10,8 +10,8 @@ import (
 
 // Request asks the leader for a lease, or releases one.
 type Request struct {
-	Holder  uint64 // a random id, chosen when the replica is opened
-	Replica string // the destination of announcements
+	Holder  uint64 // identifies the leaseholder; chosen at random when the replica is opened
+	Replica string // name of the replica, to which the leader sends announcements
 	Release bool   // the replica has stopped serving local reads
 }
 
