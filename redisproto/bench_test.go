@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// fixed is a fake backend that replies OK to every call.
-type fixed struct {
+// okBackend is a fake backend that replies OK to every call.
+type okBackend struct {
 	*memBackend
 	replies []resp.Value
 }
 
-func (f *fixed) Do(_ context.Context, calls []command.Call) []resp.Value {
+func (f *okBackend) Do(_ context.Context, calls []command.Call) []resp.Value {
 	if len(calls) > len(f.replies) {
 		f.replies = make([]resp.Value, len(calls))
 		for i := range f.replies {
@@ -37,7 +37,7 @@ func BenchmarkPipeline(b *testing.B) { benchmark(b, 32) }
 func BenchmarkSingle(b *testing.B) { benchmark(b, 1) }
 
 func benchmark(b *testing.B, depth int) {
-	_, addr := start(b, DefaultConfig(), &fixed{memBackend: newMemBackend()})
+	_, addr := start(b, DefaultConfig(), &okBackend{memBackend: newMemBackend()})
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		b.Fatal(err)

@@ -48,13 +48,13 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	return verbatim(text)
 }
 
-// listed is the filter of a CLIENT LIST command.
-type listed struct {
+// clientListFilter is the filter of a CLIENT LIST command.
+type clientListFilter struct {
 	ids  map[int64]bool // client ids to match; nil matches any
 	kind string         // client type to match; "" matches any
 }
 
-func parseListed(args [][]byte) (chosen listed, errReply resp.Value) {
+func parseListed(args [][]byte) (chosen clientListFilter, errReply resp.Value) {
 	switch {
 	case len(args) == 2:
 	case len(args) == 4 && bytes.EqualFold(args[2], []byte("TYPE")):
@@ -78,7 +78,7 @@ func parseListed(args [][]byte) (chosen listed, errReply resp.Value) {
 }
 
 // list returns the CLIENT LIST lines of this node's clients that match chosen.
-func (s *Server) list(chosen listed) string {
+func (s *Server) list(chosen clientListFilter) string {
 	var b strings.Builder
 	now := time.Now()
 	for _, c := range s.all() {

@@ -75,7 +75,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 		specs = append(specs, keyRange(first, s.FirstKey, last, s.KeyStep))
 	}
 	for _, option := range s.KeyOptions {
-		specs = append(specs, keyBehind(others, option, -s.Arity))
+		specs = append(specs, keyAfterOption(others, option, -s.Arity))
 	}
 	for _, flags := range s.UnknownKeys {
 		specs = append(specs, keysUnknown(flags))
@@ -107,8 +107,8 @@ func keySpec(flags string, begin int, kind string, find resp.Value) resp.Value {
 	return keysFrom(flags, "index", resp.Pairs(resp.Str("index"), resp.Int(begin)), kind, find)
 }
 
-// keyBehind returns the specification of a key that follows an option, searched from position first.
-func keyBehind(flags, option string, first int) resp.Value {
+// keyAfterOption returns the specification of a key that follows an option, searched from position first.
+func keyAfterOption(flags, option string, first int) resp.Value {
 	begin := resp.Pairs(resp.Str("keyword"), resp.Str(option), resp.Str("startfrom"), resp.Int(first))
 	return keysFrom(flags, "keyword", begin, "range", lastKey(0, 1))
 }

@@ -203,15 +203,15 @@ func latencyDoctor(c *Client, _ [][]byte) resp.Value {
 func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	var list []resp.Value
 	for _, m := range c.srv.meter.used() {
-		if m.calls.Load() > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool { return names(string(a), m.name) })) {
+		if m.calls.Load() > 0 && (len(args) == 2 || slices.ContainsFunc(args[2:], func(a []byte) bool { return namesCommand(string(a), m.name) })) {
 			list = append(list, resp.Str(m.name), m.histogram())
 		}
 	}
 	return resp.Pairs(list...)
 }
 
-// names reports whether asked is the command name, or the name of its container, such as "client".
-func names(asked, name string) bool {
+// namesCommand reports whether asked is the command name, or the name of its container, such as "client".
+func namesCommand(asked, name string) bool {
 	asked = strings.ToLower(asked)
 	return asked == name || strings.HasPrefix(name, asked+"|")
 }

@@ -55,7 +55,7 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	b := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, c.shownAddr())
 	for i, arg := range args {
 		b = append(b, ' ')
-		if secret(spec, args, i) {
+		if isSecretArg(spec, args, i) {
 			arg = []byte("(redacted)")
 		}
 		b = appendRepr(b, arg)
@@ -80,8 +80,8 @@ func (c *Client) shownAddr() string {
 	return c.addr
 }
 
-// secret reports whether monitors must not see argument i, because it is a user name or a password.
-func secret(spec *command.Spec, args [][]byte, i int) bool {
+// isSecretArg reports whether monitors must not see argument i, because it is a user name or a password.
+func isSecretArg(spec *command.Spec, args [][]byte, i int) bool {
 	switch spec.Name {
 	case "auth":
 		return i > 0

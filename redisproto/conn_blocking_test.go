@@ -96,20 +96,20 @@ func TestHalfClosedClientGetsAllReplies(t *testing.T) {
 	p.wantEnd()
 }
 
-// late is a backend that serves a blocked client only after the client has disconnected.
-type late struct {
+// lateBackend is a backend that serves a blocked client only after the client has disconnected.
+type lateBackend struct {
 	*memBackend
 	gone chan struct{}
 }
 
-func (l late) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
+func (l lateBackend) Wait(ctx context.Context, call command.Call) (resp.Value, bool) {
 	<-ctx.Done()
 	close(l.gone)
 	return l.memBackend.Wait(context.Background(), call)
 }
 
 func TestPopIsUndoneAfterDisconnect(t *testing.T) {
-	l := late{newMemBackend(), make(chan struct{})}
+	l := lateBackend{newMemBackend(), make(chan struct{})}
 	_, addr := start(t, DefaultConfig(), l)
 	p, q := dial(t, addr), dial(t, addr)
 	q.exchange(cmd("RPUSH", "q", "x", "y"), ":2\r\n")

@@ -20,19 +20,19 @@ type buffers struct {
 	// evictLargest frees memory for a client that needs extra bytes and would then hold ownBytes. Unless pending
 	// disconnects free enough, it disconnects the client with the largest buffers, if they exceed ownBytes. It
 	// returns how many bytes will be freed soon, and whether that may suffice.
-	evictLargest func(own, more int64) (soon int64, enough bool)
+	evictLargest func(ownBytes, extra int64) (soon int64, enough bool)
 }
 
 // take reserves extra bytes, or releases them if it is negative. ownBytes is the client's resulting input or
 // output total. take fails if ownBytes exceeds bufferShare and the global total would exceed the limit by more
 // than overdraft, which is capped at the limit.
-func (b *buffers) take(own, more, beyond int64) bool {
+func (b *buffers) take(ownBytes, extra, overdraft int64) bool {
 	for {
 		limit, held := b.limit.Load(), b.held.Load()
-		if more >= 0 && limit > 0 && own > bufferShare && held+more > limit+min(beyond, limit) {
+		if extra >= 0 && limit > 0 && ownBytes > bufferShare && held+extra > limit+min(overdraft, limit) {
 			return false
 		}
-		if b.held.CompareAndSwap(held, held+more) {
+		if b.held.CompareAndSwap(held, held+extra) {
 			return true
 		}
 	}
@@ -43,13 +43,13 @@ const maxEvictions = 16
 
 // takeOrEvict is like take, for a client that cannot wait. It evicts clients with larger buffers and treats
 // their memory as already free. It returns false if the calling client must be disconnected instead.
-func (b *buffers) takeOrEvict(own, more int64) bool {
+func (b *buffers) takeOrEvict(ownBytes, extra int64) bool {
 	soon, enough := int64(0), true
 	for range maxEvictions {
-		if b.take(own, more, soon) {
+		if b.take(ownBytes, extra, soon) {
 			return true
 		}
-		if soon, enough = b.evictLargest(own, more); !enough {
+		if soon, enough = b.evictLargest(ownBytes, extra); !enough {
 			return false
 		}
 	}
@@ -57,19 +57,19 @@ func (b *buffers) takeOrEvict(own, more int64) bool {
 }
 
 // evictLargest disconnects the client with the largest buffers if needed; see [buffers.evictLargest].
-func (s *Server) evictLargest(own, more int64) (soon int64, enough bool) {
+func (s *Server) evictLargest(ownBytes, extra int64) (soon int64, enough bool) {
 	var most *Client
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	soon = s.buffers.held.Load() // includes clients already removed from s.clients
-	missing := soon + more - s.buffers.limit.Load()
+	missing := soon + extra - s.buffers.limit.Load()
 	for _, c := range s.clients {
 		if c.evicted.Load() || c.ctx.Err() != nil {
 			continue
 		}
 		n := c.wire.held.Load() + c.wire.out.held()
-		if soon -= n; n > own {
-			most, own = c, n
+		if soon -= n; n > ownBytes {
+			most, ownBytes = c, n
 		}
 	}
 	if missing <= soon || most == nil {
@@ -78,5 +78,5 @@ func (s *Server) evictLargest(own, more int64) (soon int64, enough bool) {
 	most.evicted.Store(true)
 	s.stats.Evicted.Add(1)
 	go most.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
-	return soon + own, true
+	return soon + ownBytes, true
 }

@@ -111,14 +111,14 @@ func TestMaxClientsRejectsNewConnections(t *testing.T) {
 	d.exchange(cmd("PING"), "+PONG\r\n")
 }
 
-// remote is a listener whose peers appear to be on another machine.
-type remote struct{ net.Listener }
+// remoteListener is a listener whose peers appear to be on another machine.
+type remoteListener struct{ net.Listener }
 
 type remoteConn struct{ *net.TCPConn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4711} }
 
-func (a remote) Accept() (net.Conn, error) {
+func (a remoteListener) Accept() (net.Conn, error) {
 	conn, err := a.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -128,11 +128,11 @@ func (a remote) Accept() (net.Conn, error) {
 
 func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 	for _, tt := range []struct {
-		name      string
-		protected bool
-		password  string
-		remote    bool
-		want      string
+		name           string
+		protected      bool
+		password       string
+		remoteListener bool
+		want           string
 	}{
 		{"without a password", true, "", true, "-DENIED "},
 		{"from this machine", true, "", false, "+PONG\r\n"},
@@ -147,8 +147,8 @@ func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 				t.Fatal(err)
 			}
 			addr := ln.Addr().String()
-			if tt.remote {
-				ln = remote{ln}
+			if tt.remoteListener {
+				ln = remoteListener{ln}
 			}
 			startOn(t, cfg, newMemBackend(), ln)
 			p := dial(t, addr)

@@ -86,15 +86,15 @@ func TestPipelineIsNotSplitAtBufferBoundary(t *testing.T) {
 }
 
 func TestMissingBackendReplyBecomesInternalError(t *testing.T) {
-	_, addr := start(t, DefaultConfig(), short{newMemBackend()})
+	_, addr := start(t, DefaultConfig(), shortBackend{newMemBackend()})
 	p := dial(t, addr)
 	p.exchange(cmd("GET", "a")+cmd("GET", "b"), "$-1\r\n-ERR internal error, the command was not applied\r\n")
 }
 
-// short is a backend that leaves out the last reply.
-type short struct{ *memBackend }
+// shortBackend is a backend that leaves out the last reply.
+type shortBackend struct{ *memBackend }
 
-func (s short) Do(ctx context.Context, calls []command.Call) []resp.Value {
+func (s shortBackend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	return s.memBackend.Do(ctx, calls)[:len(calls)-1]
 }
 

@@ -85,16 +85,16 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 			return n, nil
 		}
 	}
-	more := int64(len(rest))
-	if o.full(more) {
+	extra := int64(len(rest))
+	if o.full(extra) {
 		o.fail()
 		return len(b) - len(rest), o.err
 	}
-	if !o.buffers.takeOrEvict(o.waiting.Load()+more, more) {
+	if !o.buffers.takeOrEvict(o.waiting.Load()+extra, extra) {
 		o.evict()
 		return len(b) - len(rest), o.err
 	}
-	o.waiting.Add(more)
+	o.waiting.Add(extra)
 	o.queue = o.queue.add(rest)
 	if !o.sending {
 		o.attach()
@@ -106,10 +106,10 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 
 // waitForSpace blocks until the queue can take extra bytes or the connection fails. Meanwhile rest, the
 // unqueued remainder of the replies, is charged to the client.
-func (o *replyQueue) waitForSpace(more, rest int64) {
+func (o *replyQueue) waitForSpace(extra, rest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	full := func() bool { return o.sending && o.err == nil && o.waiting.Load()+more > o.limit.Load() }
+	full := func() bool { return o.sending && o.err == nil && o.waiting.Load()+extra > o.limit.Load() }
 	if !full() {
 		return
 	}
@@ -203,8 +203,8 @@ func (o *replyQueue) attach() {
 }
 
 // full reports whether queueing extra bytes would exceed a limit. o.mu must be held.
-func (o *replyQueue) full(more int64) bool {
-	n := o.waiting.Load() + more
+func (o *replyQueue) full(extra int64) bool {
+	n := o.waiting.Load() + extra
 	soft := o.soft.Load()
 	switch {
 	case n > o.limit.Load():

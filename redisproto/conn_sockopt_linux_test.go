@@ -28,13 +28,13 @@ func TestSetPeerTimeoutSetsSocketOptions(t *testing.T) {
 		return n
 	}
 	for _, tt := range []struct {
-		d    time.Duration
-		idle int // expected TCP_KEEPIDLE, in seconds
-		give int // expected TCP_USER_TIMEOUT, in milliseconds
+		d           time.Duration
+		idle        int // expected TCP_KEEPIDLE, in seconds
+		userTimeout int // expected TCP_USER_TIMEOUT, in milliseconds
 	}{{30 * time.Second, 15, 30_000}, {time.Minute, 15, 30_000}, {12 * time.Second, 6, 12_000}, {0, 1, 2000}} {
 		client.SetPeerTimeout(tt.d)
-		if idle, give := option(unix.TCP_KEEPIDLE), option(unix.TCP_USER_TIMEOUT); idle != tt.idle || give != tt.give {
-			t.Errorf("timeout %v: TCP_KEEPIDLE = %d s, TCP_USER_TIMEOUT = %d ms; want %d and %d", tt.d, idle, give, tt.idle, tt.give)
+		if idle, userTimeout := option(unix.TCP_KEEPIDLE), option(unix.TCP_USER_TIMEOUT); idle != tt.idle || userTimeout != tt.userTimeout {
+			t.Errorf("timeout %v: TCP_KEEPIDLE = %d s, TCP_USER_TIMEOUT = %d ms; want %d and %d", tt.d, idle, userTimeout, tt.idle, tt.userTimeout)
 		}
 	}
 }

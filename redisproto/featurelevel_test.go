@@ -9,10 +9,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// upgraded is a backend whose GET is version-gated.
-type upgraded struct{ *memBackend }
+// versionGatedBackend is a backend whose GET is version-gated.
+type versionGatedBackend struct{ *memBackend }
 
-func (b upgraded) Specs() []*command.Spec {
+func (b versionGatedBackend) Specs() []*command.Spec {
 	specs := slices.Clone(b.memBackend.Specs())
 	for i, s := range specs {
 		if s.Name == "get" {
@@ -33,7 +33,7 @@ func TestVersionGatedCommandsNeedFeatureLevel(t *testing.T) {
 		}
 		return errReply
 	}
-	_, addr := start(t, cfg, upgraded{newMemBackend()})
+	_, addr := start(t, cfg, versionGatedBackend{newMemBackend()})
 	p := dial(t, addr)
 	refused := "-" + resp.ErrVersionGated.Str + "\r\n"
 	p.exchange(lines("SET a 1", "GET a", "MULTI", "GET a", "EXEC"),

@@ -104,8 +104,8 @@ func (s *Server) keepAlive(conn net.Conn) {
 }
 
 // rejectConn closes conn, first sending the error unless the peer expects TLS.
-func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, secret bool) {
-	if secret {
+func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, expectsTLS bool) {
+	if expectsTLS {
 		conn.Close()
 		return
 	}

@@ -17,13 +17,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// failing is a listener whose Accept fails with EMFILE as many times as its field left says.
-type failing struct {
+// failingListener is a listener whose Accept fails with EMFILE as many times as its field left says.
+type failingListener struct {
 	net.Listener
 	left atomic.Int64
 }
 
-func (f *failing) Accept() (net.Conn, error) {
+func (f *failingListener) Accept() (net.Conn, error) {
 	if f.left.Add(-1) >= 0 {
 		return nil, &net.OpError{Op: "accept", Err: syscall.EMFILE}
 	}
@@ -35,7 +35,7 @@ func TestAcceptRetriesWithBackoff(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &failing{Listener: ln}
+	f := &failingListener{Listener: ln}
 	f.left.Store(4)
 	began := time.Now()
 	srv := startOn(t, DefaultConfig(), newMemBackend(), f)

@@ -176,21 +176,21 @@ func (m *meter) reset() {
 	m.mu.Unlock()
 }
 
-// measured is the name of a command with its counters.
-type measured struct {
+// namedCommandStats is the name of a command with its counters.
+type namedCommandStats struct {
 	name string
 	*commandStats
 }
 
 // used returns the commands that were executed or rejected, sorted by name.
-func (m *meter) used() []measured {
-	var list []measured
+func (m *meter) used() []namedCommandStats {
+	var list []namedCommandStats
 	for spec, s := range m.commands {
 		if s.calls.Load()+s.rejected.Load() > 0 {
-			list = append(list, measured{spec.Name, s})
+			list = append(list, namedCommandStats{spec.Name, s})
 		}
 	}
-	slices.SortFunc(list, func(a, b measured) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(list, func(a, b namedCommandStats) int { return cmp.Compare(a.name, b.name) })
 	return list
 }
 

@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// recorded is a connection with prerecorded input. Each Read returns at most one piece, then io.EOF. Write
+// recordedConn is a connection with prerecorded input. Each Read returns at most one piece, then io.EOF. Write
 // records the server's output.
-type recorded struct {
+type recordedConn struct {
 	pieces [][]byte
 	mu     sync.Mutex
 	out    bytes.Buffer
@@ -23,7 +23,7 @@ type recorded struct {
 	closed chan struct{}
 }
 
-func (c *recorded) Read(p []byte) (int, error) {
+func (c *recordedConn) Read(p []byte) (int, error) {
 	select {
 	case <-c.closed:
 		return 0, net.ErrClosed
@@ -40,22 +40,22 @@ func (c *recorded) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *recorded) Write(p []byte) (int, error) {
+func (c *recordedConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.out.Write(p)
 }
 
-func (c *recorded) Close() error {
+func (c *recordedConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return nil
 }
 
-func (c *recorded) LocalAddr() net.Addr              { return &net.UnixAddr{Net: "unix", Name: "here"} }
-func (c *recorded) RemoteAddr() net.Addr             { return &net.UnixAddr{Net: "unix", Name: "there"} }
-func (c *recorded) SetDeadline(time.Time) error      { return nil }
-func (c *recorded) SetReadDeadline(time.Time) error  { return nil }
-func (c *recorded) SetWriteDeadline(time.Time) error { return nil }
+func (c *recordedConn) LocalAddr() net.Addr              { return &net.UnixAddr{Net: "unix", Name: "here"} }
+func (c *recordedConn) RemoteAddr() net.Addr             { return &net.UnixAddr{Net: "unix", Name: "there"} }
+func (c *recordedConn) SetDeadline(time.Time) error      { return nil }
+func (c *recordedConn) SetReadDeadline(time.Time) error  { return nil }
+func (c *recordedConn) SetWriteDeadline(time.Time) error { return nil }
 
 // oneConn is a listener that accepts a single connection.
 type oneConn struct {
@@ -93,7 +93,7 @@ func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 		t.Fatal(err)
 	}
 	srv.ids.last = firstID
-	conn := &recorded{pieces: pieces, closed: make(chan struct{})}
+	conn := &recordedConn{pieces: pieces, closed: make(chan struct{})}
 	ln := &oneConn{conn: make(chan net.Conn, 1), closed: make(chan struct{})}
 	ln.conn <- conn
 	done := make(chan error, 1)
@@ -115,8 +115,8 @@ func answers(t *testing.T, cfg Config, pieces ...[]byte) string {
 	return conn.out.String()
 }
 
-// pending matches the fields of CLIENT LIST that depend on timing.
-var pending = regexp.MustCompile(`age=\d+ idle=\d+|oll=\d+ omem=\d+`)
+// timingFields matches the fields of CLIENT LIST that depend on timing.
+var timingFields = regexp.MustCompile(`age=\d+ idle=\d+|oll=\d+ omem=\d+`)
 
 // FuzzStream checks that replies do not depend on how the input is split into reads, with and without a
 // password.
@@ -148,8 +148,8 @@ func FuzzStream(f *testing.F) {
 		if password {
 			cfg = locked
 		}
-		want := pending.ReplaceAllString(answers(t, cfg, bytes.Clone(in)), "")
-		got := pending.ReplaceAllString(answers(t, cfg, split(bytes.Clone(in), seed)...), "")
+		want := timingFields.ReplaceAllString(answers(t, cfg, bytes.Clone(in)), "")
+		got := timingFields.ReplaceAllString(answers(t, cfg, split(bytes.Clone(in), seed)...), "")
 		if got != want {
 			t.Fatalf("input %q\nsplit as %q\n got %q\nwant %q", in, split(bytes.Clone(in), seed), got, want)
 		}
