@@ -37,7 +37,7 @@ func Check(pattern string) error {
 			p++
 			continue
 		}
-		next, _ := one(more, p, 0)
+		next, _ := matchElement(more, p, 0)
 		if next > len(pattern) {
 			return fmt.Errorf("%q has an unterminated bracket or escape at %q", pattern, pattern[p:])
 		}
@@ -67,7 +67,7 @@ func match(pattern, s string) (matches bool, steps int) {
 				star, taken = p, i
 				continue
 			}
-			next, ok := one(pattern, p, s[i])
+			next, ok := matchElement(pattern, p, s[i])
 			steps += next - p
 			if ok {
 				p = next
@@ -88,14 +88,14 @@ func match(pattern, s string) (matches bool, steps int) {
 	return p == len(pattern), steps
 }
 
-// one matches c against the element of pattern that starts at p and is not a star. It returns
+// matchElement matches c against the element of pattern that starts at p and is not a star. It returns
 // the position of the next element.
-func one(pattern string, p int, c byte) (next int, ok bool) {
+func matchElement(pattern string, p int, c byte) (next int, ok bool) {
 	switch pattern[p] {
 	case '?':
 		return p + 1, true
 	case '[':
-		return class(pattern, p+1, c)
+		return matchBracket(pattern, p+1, c)
 	case '\\':
 		if p+1 < len(pattern) {
 			p++
@@ -104,9 +104,9 @@ func one(pattern string, p int, c byte) (next int, ok bool) {
 	return p + 1, pattern[p] == c
 }
 
-// class matches c against the bracket whose content starts at p, and returns the position after
+// matchBracket matches c against the bracket whose content starts at p, and returns the position after
 // the bracket.
-func class(pattern string, p int, c byte) (next int, ok bool) {
+func matchBracket(pattern string, p int, c byte) (next int, ok bool) {
 	negated := p < len(pattern) && pattern[p] == '^'
 	if negated {
 		p++
