@@ -16,11 +16,11 @@ import (
 
 // Error is a connection error together with the error reply that the server sent before closing.
 type Error struct {
-	Said string // the reason that the server sent, without the dash
-	Err  error  // the network error
+	Reason string // the reason that the server sent, without the dash
+	Err    error  // the network error
 }
 
-func (e *Error) Error() string { return "the server has closed the connection: " + e.Said }
+func (e *Error) Error() string { return "the server has closed the connection: " + e.Reason }
 
 // Is reports whether the connection failed with target. There is no Unwrap, because go-redis would unwrap the
 // error and lose the reason.

@@ -61,7 +61,7 @@ func TestConnErrorIncludesServerCloseReason(t *testing.T) {
 				}
 			}
 			var said *Error
-			if got := errors.As(err, &said); got != (tc.want != "") || got && said.Said != tc.want {
+			if got := errors.As(err, &said); got != (tc.want != "") || got && said.Reason != tc.want {
 				t.Errorf("connection error = %v, want the server's reason exactly if it sent a single error", err)
 			}
 		})
