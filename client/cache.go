@@ -170,7 +170,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		return err
 	}
 	p.addHandler(background)
-	go c.expireInTime(ctx)
+	go c.expireLoop(ctx)
 	return c, nil
 }
 

@@ -271,8 +271,8 @@ func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	return c.u.Execute(ctx, c.name(done.Resource), done, record)
 }
 
-// expireInTime expires updates after Soft or Hard, and retries merges of unknown outcome, until ctx is done.
-func (c *Cache[T]) expireInTime(ctx context.Context) {
+// expireLoop expires updates after Soft or Hard, and retries merges of unknown outcome, until ctx is done.
+func (c *Cache[T]) expireLoop(ctx context.Context) {
 	for pruned := time.Now(); pause(ctx, max(min(c.o.Soft, c.o.Hard)/4, time.Millisecond)); {
 		c.report(c.expireDue())
 		if time.Since(pruned) >= c.p.o.TTL {

@@ -59,8 +59,8 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 // awaitTurn waits for completions that are queued behind older ones, executing any that have no executor, and
 // returns an error for each. It returns once all are done, by any process, or when waitCtx is
 // cancelled. Executions run under ctx.
-func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h completionHandler) []error {
-	waiting, cancel := p.withProcess(waiting)
+func (p *Process) awaitTurn(ctx, waitCtx context.Context, all []Completion, h completionHandler) []error {
+	waitCtx, cancel := p.withProcess(waitCtx)
 	defer cancel()
 	errs, index := make([]error, len(all)), map[string]int{}
 	for i, c := range all {
@@ -82,9 +82,9 @@ func (p *Process) awaitTurn(ctx, waiting context.Context, all []Completion, h co
 				}
 			}
 		}
-		if open = still; len(open) > 0 && !pause(waiting, jitter(wait)) {
+		if open = still; len(open) > 0 && !pause(waitCtx, jitter(wait)) {
 			for _, c := range open {
-				errs[index[c.Resource]] = fmt.Errorf("%w: %w", ErrPending, context.Cause(waiting))
+				errs[index[c.Resource]] = fmt.Errorf("%w: %w", ErrPending, context.Cause(waitCtx))
 			}
 			break
 		}

@@ -23,7 +23,7 @@ type dedicatedConn struct {
 
 // newDedicatedConn returns a connection that allows perNode for each node when dialing. Its first dial moves the
 // first skip nodes to the end of the order.
-func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
+func (c *Client) newDedicatedConn(perNode time.Duration, skip int) *dedicatedConn {
 	l := &dedicatedConn{}
 	o := *c.redis.Options()
 	o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -31,7 +31,7 @@ func (c *Client) newDedicatedConn(each time.Duration, skip int) *dedicatedConn {
 		over := skip
 		skip = 0
 		l.mu.Unlock()
-		conn, err := c.dialer.dialWithin(ctx, network, each, over)
+		conn, err := c.dialer.dialWithin(ctx, network, perNode, over)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.conn = conn; err == nil && l.over {

@@ -177,7 +177,7 @@ func (e *DialError) nothingListens() bool {
 
 // dialWithin connects to the first node that responds, allowing perNode for each node. It moves the first skip
 // nodes to the end of the order.
-func (d *dialer) dialWithin(ctx context.Context, network string, each time.Duration, skip int) (net.Conn, error) {
+func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Duration, skip int) (net.Conn, error) {
 	var failed DialError
 	order := d.order(time.Now())
 	skip %= len(order)
@@ -185,7 +185,7 @@ func (d *dialer) dialWithin(ctx context.Context, network string, each time.Durat
 		if ctx.Err() != nil {
 			break
 		}
-		conn, err := d.open(ctx, network, addr, min(each, d.timeout))
+		conn, err := d.open(ctx, network, addr, min(perNode, d.timeout))
 		if err == nil || ctx.Err() == nil { // an error after ctx has ended is not the node's fault
 			d.note(addr, err)
 		}

@@ -124,7 +124,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 		switch m := lost[i]; {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
 			m.noRef = false
-		case errors.Is(p.orLost(session, err), ErrSessionLost):
+		case errors.Is(p.wrapSessionLost(session, err), ErrSessionLost):
 			m.noRef, m.noSession = false, true // the next REF.MERGE reveals whether an earlier attempt was applied
 		default:
 			m.fail(err)
@@ -221,7 +221,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	list, _ := reply.([]any)
 	switch {
 	case len(list) > 0 && list[0] == "merged":
-		done, last, err := released(m.ref.resource, list[1:])
+		done, last, err := parseRelease(m.ref.resource, list[1:])
 		if last {
 			m.last = &done
 		}

@@ -219,8 +219,8 @@ const (
 // exhausted.
 func (p *Process) keepAlive() {
 	limit := max(p.o.TTL/heartbeatTimeoutDivisor, minHeartbeatTimeout)
-	each := max(limit/2, minHeartbeatTimeout) // dial timeout per node
-	l, failed := p.c.newDedicatedConn(each, 0), 0
+	perNode := max(limit/2, minHeartbeatTimeout) // dial timeout per node
+	l, failed := p.c.newDedicatedConn(perNode, 0), 0
 	defer func() { l.close() }()
 	again := heartbeatBackoff
 	for wait := jitter(p.o.TTL / heartbeatsPerTTL); p.ctx.Err() == nil; {
@@ -248,7 +248,7 @@ func (p *Process) keepAlive() {
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
-			l = p.c.newDedicatedConn(each, skip)
+			l = p.c.newDedicatedConn(perNode, skip)
 		}
 		wait, again = jitter(again), min(2*again, limit)
 	}
@@ -263,7 +263,7 @@ func (p *Process) heartbeat(l *dedicatedConn, limit time.Duration) error {
 	reply, err := numbers(l.do(ctx, "SESSION.KEEPALIVE", id))
 	switch {
 	case err != nil:
-		return p.orLost(id, err)
+		return p.wrapSessionLost(id, err)
 	case len(reply) < 2:
 		return errBadReply
 	}

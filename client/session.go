@@ -132,9 +132,9 @@ func (p *Process) holds() bool {
 	return false
 }
 
-// orLost wraps an error in ErrSessionLost if it means that the session has ended. If this is the current session, and
+// wrapSessionLost wraps an error in ErrSessionLost if it means that the session has ended. If this is the current session, and
 // the process holds anything, the process ends, too.
-func (p *Process) orLost(id string, err error) error {
+func (p *Process) wrapSessionLost(id string, err error) error {
 	if !redis.HasErrorPrefix(err, "NOSESSION") {
 		return err
 	}
@@ -179,7 +179,7 @@ func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ct
 		if err == nil && p.keep(owner, s.id) {
 			return v, nil
 		}
-		if err = p.orLost(s.id, err); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrSessionLost) {
+		if err = p.wrapSessionLost(s.id, err); err != nil && s.ctx.Err() == nil && !errors.Is(err, ErrSessionLost) {
 			return none, p.failure(ctx, err)
 		}
 		signal(p.renewNow)

@@ -76,7 +76,7 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 	id := p.ID()
 	reply, err := l.do(ctx, "SESSION.INFO", id)
 	if err != nil {
-		return p.orLost(id, err)
+		return p.wrapSessionLost(id, err)
 	}
 	var session struct {
 		Owns []owned `json:"owns"`

@@ -130,12 +130,12 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 		reply, err := p.noteUnknownOutcome(r.value, r.err)
 		if err == nil {
 			var c Completion
-			if c, err = elected(commands[i][1].(string), reply); err == nil {
+			if c, err = parseWaitLast(commands[i][1].(string), reply); err == nil {
 				won, byResource[c.Resource] = append(won, c), asked[i]
 			}
 		}
 		if !errors.Is(err, redis.Nil) { // Nil means that another process took the completion first
-			asked[i].err = p.orLost(s.id, err)
+			asked[i].err = p.wrapSessionLost(s.id, err)
 		}
 	}
 	errs := p.executeAll(ctx, won, func(ctx context.Context, c Completion) error {
@@ -178,8 +178,8 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 	return all
 }
 
-// elected parses the reply to REF.WAITLAST into the completion that this process must execute.
-func elected(resource string, reply any) (c Completion, err error) {
+// parseWaitLast parses the reply to REF.WAITLAST into the completion that this process must execute.
+func parseWaitLast(resource string, reply any) (c Completion, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 4 {
 		return c, errBadReply
