@@ -51,8 +51,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	}
 }
 
-// handleUnitResult processes the outcome of a transaction or other [unit], as handleResult does for plain
-// calls.
+// handleUnitResult processes the outcome of a transaction or other [unit], like handleResult for plain calls.
 func (p *pipeline) handleUnitResult(q *request) {
 	if redirect, ok := errors.AsType[*fsm.WrongGroup](q.err); ok {
 		p.redirects.note(p.cfg.Table(), redirect)

@@ -158,8 +158,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 	})
 }
 
-// The waiting time reported in a frame excludes transit time, which varies, so sequence numbers order the
-// calls.
+// A frame's reported waiting time excludes its varying transit time, so sequence numbers order the calls.
 func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	var wc waitSources
 	conn, now := &remoteWaits{}, time.Now()

@@ -168,8 +168,7 @@ func plainReply(v resp.Value, proto int) string {
 	return "$-1\r\n"
 }
 
-// FuzzReply checks that replies encode as plainReply does, whole or in chunks, and that a client can parse
-// them.
+// FuzzReply checks that replies encode as plainReply does, whole or in chunks, and that clients can parse them.
 func FuzzReply(f *testing.F) {
 	for _, tt := range every {
 		f.Add(tt.v.AppendBinary(nil), 0)
