@@ -12,7 +12,7 @@ import (
 type Outcome struct {
 	Status  Status
 	Replies []resp.Value // one per call, if Status is Applied or Duplicate
-	Missing Buckets      // the missing write intents, if Status is NoIntent
+	Missing Buckets      // write intents that the entry lacked, if Status is NoIntent
 }
 
 const (
@@ -31,7 +31,7 @@ var errExecReplyTooLong = resp.Err("ERR the replies of this transaction are long
 type applying struct {
 	*Machine
 	outcomes []Outcome
-	waiters  []waiter // in the order in which they are served
+	waiters  []waiter // blocked calls of this entry, in serving order
 	served   uint64   // version of the state when all waiters were last tried
 }
 
@@ -94,7 +94,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 		return err
 	}
 	if redirect := a.Misrouted(r.Calls); redirect != nil {
-		if r.Kind == Effects { // the leader reruns the scripts, and then sees the redirect itself
+		if r.Kind == Effects { // report a conflict: the leader reruns the scripts, and gets the redirect then
 			out.Status = Conflict
 			return nil
 		}
@@ -153,7 +153,7 @@ func (a *applying) execute(r *Request) Outcome {
 			return Outcome{Status: NoIntent, Missing: a.missing}
 		}
 		if a.missing != nil && r.Kind == Run {
-			break // a waiter served since the up-front check changed the state; the proposer resends the remaining calls
+			break // serving a waiter outdated the write intent check; the proposer resends the remaining calls
 		}
 		if wrote = wrote || writes; !writes {
 			if budget -= reply.Size(); budget < 0 {

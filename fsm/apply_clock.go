@@ -36,7 +36,7 @@ func (m *Machine) advance(e *Entry, term uint64) {
 	ahead := e.Wall - (m.wall + passed)
 	if m.slew == mayJump {
 		if passed == 0 {
-			return // a later entry will add the time spent without a leader
+			return // keep mayJump for the later entry that adds the time spent without a leader
 		}
 		m.slew = 0
 		if ahead > 0 {
@@ -44,8 +44,8 @@ func (m *Machine) advance(e *Entry, term uint64) {
 			return
 		}
 	}
-	// The clock usually advances by a few ms, which permits less than 1 ms of correction. So the allowance
-	// accumulates in ns, up to 1 s.
+	// The clock usually advances by a few ms per entry, which permits less than 1 ms of wall time correction.
+	// So m.slew accumulates the permitted correction in ns, up to 1 s.
 	m.slew = min(m.slew+passed*slewPPM, 1e9)
 	step := min(m.slew/1e6, max(ahead, -ahead))
 	m.slew -= step * 1e6

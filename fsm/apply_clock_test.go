@@ -14,7 +14,7 @@ func TestWallTimeStepBackKeepsTTLsAndStreamOrder(t *testing.T) {
 	r := newHarness(t)
 	r.clock += 1000
 	r.apply()
-	r.m.wall += hour // as left by a leader with a fast clock
+	r.m.wall += hour // a leader with a fast clock has put the wall time an hour ahead
 	r.do("SET", "k", "v", "PX", "60000")
 	was := r.do("PEXPIRETIME", "k").Int
 	r.do("XADD", "s", "*", "f", "v")

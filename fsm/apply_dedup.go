@@ -23,8 +23,8 @@ const (
 type proposer struct {
 	id     uint64
 	node   string
-	seen   int64  // cluster clock of its last request
-	maxSeq uint64 // highest Seq that was executed
+	seen   int64  // cluster clock at the proposer's last request
+	maxSeq uint64 // highest Request.Seq executed for this proposer
 	acked  uint64 // the proposer has received the replies to all requests with a lower Seq
 	// done caches the replies of executed requests, by Seq.
 	done btree.Map[uint64, []resp.Value]
@@ -45,20 +45,20 @@ const (
 	Applied Status = iota + 1
 	// Duplicate means that the request was executed before; the replies are the cached ones.
 	Duplicate
-	// Void means not applied: the entry was proposed in another term or epoch, or earlier chunks of the request
-	// are missing.
+	// Void means that the request was not applied: its entry was proposed in another term or epoch, or some of
+	// its chunks are missing.
 	Void
-	// UnknownProposer means not applied: the proposer never registered, or has expired.
+	// UnknownProposer means that the request was not applied: its proposer never registered, or has expired.
 	UnknownProposer
-	// Stale means not applied: the proposer has already acknowledged this request.
+	// Stale means that the request was not applied: its proposer has already acknowledged the reply.
 	Stale
-	// Conflict means not applied: a key in the request's Reads has changed.
+	// Conflict means that the request was not applied: a key in its Reads has changed.
 	Conflict
-	// Overrun means not applied: the proposer has too many unacknowledged requests.
+	// Overrun means that the request was not applied: its proposer has too many unacknowledged requests.
 	Overrun
-	// Waiting means not applied: the Wait request is still blocked.
+	// Waiting means that the request's blocking call is still blocked, and was not applied.
 	Waiting
-	// NoIntent means not applied: the request writes everywhere keys without a write intent.
+	// NoIntent means that the request was not applied: it writes read-everywhere keys without a write intent.
 	NoIntent
 )
 
@@ -119,7 +119,7 @@ func (m *Machine) expireIdleProposers() {
 	}
 }
 
-// sortedProposers returns the proposers by id.
+// sortedProposers returns the proposers, sorted by id.
 func (m *Machine) sortedProposers() []*proposer {
 	list := make([]*proposer, 0, len(m.proposers))
 	for _, o := range m.proposers {

@@ -12,7 +12,7 @@ import (
 // digest is a rolling hash of the effects of all applied entries. Replicas that have applied the same entries
 // have the same digest, so a mismatch means that a replica has diverged.
 type digest struct {
-	sum uint64 // after the last entry
+	sum uint64 // hash value after the last applied entry
 	// skipLongStrings is set while a chunked request runs. Such a request may modify a long string many times,
 	// and rehashing it each time would take seconds. Only its length is hashed instead; the calls, which are
 	// hashed too, determine its content.
@@ -41,7 +41,7 @@ const (
 	digestDraining
 )
 
-// begin starts an entry.
+// begin starts hashing a log entry.
 func (d *digest) begin(index, term uint64, clock, wall int64) {
 	d.h.Reset()
 	d.buf = append(d.buf[:0], digestEntry)
@@ -52,7 +52,7 @@ func (d *digest) begin(index, term uint64, clock, wall int64) {
 	d.buf = binary.BigEndian.AppendUint64(d.buf, uint64(wall))
 }
 
-// end finishes the entry.
+// end finishes hashing a log entry.
 func (d *digest) end() {
 	d.h.Write(d.buf)
 	d.sum = d.h.Sum64()
@@ -130,8 +130,8 @@ func (d *digest) flushed(db int) { d.buf = append(d.buf, digestFlushed, byte(db)
 
 func (d *digest) swapped(a, b int) { d.buf = append(d.buf, digestSwapped, byte(a), byte(b)) }
 
-// reply adds the reply of a write command. This indirectly covers what the command read from collections, whose
-// contents are not hashed on each change.
+// reply hashes the reply of a write command. This indirectly covers what the command read from collections,
+// whose contents are not hashed on each change.
 func (d *digest) reply(v resp.Value) {
 	d.buf = v.AppendBinary(append(d.buf, digestReply))
 	d.spill()
@@ -150,7 +150,7 @@ func (d *digest) scriptLoaded(sha string) {
 
 func (d *digest) scriptsFlushed() { d.buf = append(d.buf, digestScriptsFlushed) }
 
-// call adds a logged call, so that replicas with different logs diverge in their digests immediately, even if
+// call hashes a logged call, so that replicas with different logs get different digests immediately, even if
 // their states look alike.
 func (d *digest) call(c *command.Call) {
 	d.buf = append(d.buf, digestCall, byte(c.DB))

@@ -67,8 +67,8 @@ func TestExecFailsIfWatchedKeyChanged(t *testing.T) {
 func TestExecConflictsWithInFlightWrites(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		before []string // applied before the transaction is sent
-		on     []string // in flight when the transaction is sent
+		before []string // commands applied before the transaction is sent
+		on     []string // commands in flight when the transaction is sent
 	}{
 		{"created earlier, deletion in flight", []string{"SET k v"}, []string{"DEL k"}},
 		{"creation and deletion in flight", nil, []string{"SET k v", "DEL k"}},
@@ -126,7 +126,7 @@ func TestBlockedCallsAreServedWithinEntry(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		make     string
-		requests []string // W: Wait, R: Run, X: Exec, E: Effects; each call ends with ;
+		requests []string // a kind (W: Wait, R: Run, X: Exec, E: Effects), then calls separated by ";"
 		want     []string
 	}{
 		{"element already present", "RPUSH k a", []string{"W BLPOP k 0"}, []string{"*2 $1 k $1 a"}},
@@ -188,7 +188,7 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 	if _, known := r.m.CachedReplies(testProposer, wait.Seq); !known {
 		t.Error("reply is not cached after a snapshot restore")
 	}
-	// A later Wait request acknowledges the reply, whatever its own outcome.
+	// A later Wait request must acknowledge the earlier reply, even if it stays blocked itself.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), stillWaiting)
@@ -229,7 +229,7 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 		text := fmt.Sprint(i, big)
 		shas = append(shas, shaOf([]byte(text)))
 		r.do("SCRIPT", "LOAD", text)
-		if i == 1 { // the order has to survive a snapshot
+		if i == 1 { // the eviction order must survive a snapshot
 			r.m = restored(t, r.m)
 		}
 	}

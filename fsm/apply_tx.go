@@ -11,7 +11,7 @@ type View struct {
 	m     *Machine
 	db    int
 	tx    *Tx        // set while a log entry is applied, nil for a read that is not in the log
-	local *localRead // set for [Machine.ReadLocal]
+	local *localRead // records the keys looked up; set only by [Machine.ReadLocal]
 }
 
 // now returns the cluster clock in ms.
@@ -119,16 +119,16 @@ func removeElementsCmd[T interface {
 type Tx struct {
 	View
 	client     string // address and name of the client, "" if the call does not carry them
-	trackingID string // the [command.Call.TrackingID] of the call
+	trackingID string // client-side caching id of the caller: see [command.Call.TrackingID]
 	keys       []stagedKey
-	index      map[dbKey]int // index in keys; nil while there are few
+	index      map[dbKey]int // position of each staged key in keys; nil while there are few
 	flushed    [Databases]bool
 	swapped    [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
 	tokens     uint64 // number of fencing tokens that this command has issued
 	events     []Event
 	edits      []collection        // the collections that the command is editing
-	editSet    map[collection]bool // edits as a set, built if there are many: see [Tx.edited]
-	// seen is the result of the last lookup.
+	editSet    map[collection]bool // the edits slice as a set, built if it is long: see [Tx.edited]
+	// seen caches the result of the last key lookup.
 	seen struct {
 		valid bool
 		db    int
@@ -137,19 +137,19 @@ type Tx struct {
 	}
 
 	sessions   stagedSessions
-	drained    *drainChange // nil if the command does not change the draining sessions
+	drained    *drainChange // session that starts or stops draining; nil if none
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
-	evicted    int64          // receipts up to this time may be missing, 0 for none
-	migration  *migration     // nil if unchanged
-	restoring  *stagedRestore // nil if unchanged
-	everywhere *everywhere    // nil if unchanged
+	evicted    int64          // cluster clock up to which REF.MERGE receipts may have been evicted, or 0
+	migration  *migration     // new migration state; nil if unchanged
+	restoring  *stagedRestore // new in-place restore state; nil if unchanged
+	everywhere *everywhere    // new read-everywhere prefixes; nil if unchanged
 	intents    Buckets        // write intents that the command declares for the rest of the entry
 	quiet      bool           // suppress change notifications for deleted keys
-	minToken   uint64         // later fencing tokens must exceed this one
+	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
-	settingTime bool // step the wall time to that of the entry
+	settingTime bool // on commit, set the machine's wall time to the entry's
 
 	scripts        []loadedScript // scripts to add to the cache
 	scriptsFlushed bool           // SCRIPT FLUSH: clear the cache before adding scripts
@@ -160,7 +160,7 @@ type loadedScript struct{ sha, text string }
 // stagedKey is a key that a command has stored or deleted.
 type stagedKey struct {
 	dbKey
-	old     *item[record] // the item before the command, expired or not
+	old     *item[record] // the key's item before the command, even if expired
 	deleted bool          // the key is deleted
 	record  record
 }
@@ -264,7 +264,7 @@ func (t *Tx) putIn(db int, key []byte, e record) {
 // replace stores e under a key, and keeps the key's deadline.
 func (t *Tx) replace(key []byte, e record) {
 	if old := t.find(key); old != nil {
-		e.more = old.more // putIn takes only the deadline from it
+		e.more = old.more // carries the old deadline; putIn ignores the other optional fields
 	}
 	t.putIn(t.db, key, e)
 }
@@ -501,7 +501,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
-	if !m.atomic && m.fenced(cmd, c) { // atomic requests are checked against the restore fence as a whole
+	if !m.atomic && m.fenced(cmd, c) { // transactions and script effects were checked against the restore fence up front
 		return ErrRestoring
 	}
 	t := &m.tx

@@ -102,13 +102,13 @@ type blockWriter struct {
 	*Backup
 	size      int
 	yield     func(Block) bool
-	migrating bool // see [Backup.MigrationBlocks]
+	migrating bool // blocks are for a migration, not a backup: see [Backup.MigrationBlocks]
 	stopped   bool // yield has returned false
 
 	block []byte
 	begun bool         // an item is being encoded
 	item  bytes.Buffer // the item being encoded
-	items *encoder     // writes to item
+	items *encoder     // encoder that writes to the item buffer
 }
 
 // Flags in the kind byte of an item, in addition to lockBit and plainLockBit.
@@ -196,7 +196,7 @@ func (m *Machine) ago(at int64) int64 {
 // timeLeft returns the time from now to the deadline at, but at least 1, because 0 means no deadline.
 func timeLeft(at, now int64) int64 { return max(at-now, 1) }
 
-// lock encodes a lock record with deadlines as remaining TTLs, followed by the sessions of its holders.
+// lock encodes a lock record, with deadlines as remaining TTLs, and then the sessions of its holders.
 func (w *blockWriter) lock(l *lock) {
 	e := w.items
 	open := l.withoutExpired(&View{m: w.m})
@@ -214,7 +214,7 @@ func (w *blockWriter) lock(l *lock) {
 		}
 		v := View{m: w.m}
 		s := v.session(h.session)
-		if v.draining(h.session) { // back it up as open: after a restore, only session expiry releases its grants
+		if v.draining(h.session) { // back up a draining session as open, so that it expires after a restore
 			s = &sessionState{id: h.session, ttl: MinSessionTTL}
 		}
 		if s != nil {

@@ -46,9 +46,9 @@ var ErrBlock = errors.New("fsm: invalid backup block")
 type BackupItem struct {
 	DB   int
 	Key  []byte
-	More bool   // continues the value of the previous item
+	More bool   // the item continues the value of the previous item
 	Lock bool   // the key is a lock or semaphore, or holds a resource's references or completions
-	Held bool   // like Lock, but also true for a SET NX lock with a TTL
+	Held bool   // Lock is true, or the key is a SET NX lock with a TTL
 	Ends int64  // absolute expiry in Unix ms; 0 if there is none, or if it is a remaining TTL
 	Raw  []byte // the encoded item; [LoadBackup] accepts any concatenation of them
 }
@@ -184,9 +184,9 @@ func (t *Tx) expect(n int) {
 // BackupCounts summarizes the contents of blocks.
 type BackupCounts struct {
 	Keys       int `json:"keys"`
-	Locks      int `json:"locks"` // only locks that are held
+	Locks      int `json:"locks"` // number of locks that are held
 	Semaphores int `json:"semaphores"`
-	References int `json:"references"` // only references that belong to a session
+	References int `json:"references"` // number of references that belong to a session
 }
 
 // Count decodes all items of a block and adds them to the counts.
@@ -243,7 +243,7 @@ func backupItems(b []byte, h hasher) iter.Seq2[backupItem, error] {
 }
 
 func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
-	d.uvarint() // the length of the item
+	d.uvarint() // skip the length of the item
 	b := d.byte()
 	i.more, i.isTTL = b&moreBit != 0, b&ttlBit != 0
 	k := kind(b &^ (lockBit | plainLockBit | ttlBit | moreBit))
@@ -346,7 +346,7 @@ func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 	case ago == 0:
 		return 0
 	}
-	return cmp.Or(t.now()+ago, -1) // 0 means unknown
+	return cmp.Or(t.now()+ago, -1) // never return 0, which means "unknown"
 }
 
 // loadLock rebases a lock record's remaining TTLs on the current time, and opens the sessions of its holders in

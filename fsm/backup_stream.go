@@ -29,16 +29,16 @@ func (s stream) split(size int64, f func(part object) bool) {
 	}
 }
 
-// streamParts collects the parts of a stream.
+// streamParts builds the fragments into which a backup splits a stream.
 type streamParts struct {
 	part    stream
-	group   *streamGroup // the group that is being added, not in part yet
+	group   *streamGroup // consumer group being added; not yet in the current fragment
 	size    int64
 	yield   func(part object) bool
 	stopped bool
 }
 
-// next starts a new fragment if the current one is full. It returns false once yield has.
+// next starts a new fragment if the current one is full. It returns false if yield has returned false.
 func (p *streamParts) next() bool {
 	if p.part.bytes() >= p.size {
 		p.stopped = !p.yield(p.part)

@@ -41,7 +41,7 @@ func populatedHarness(t *testing.T) *harness {
 		r.do(args...)
 	}
 	r.call(callOf(9, "SET", "elsewhere", "nine"))
-	r.clock += 100 // "seen" is expired but not yet deleted
+	r.clock += 100 // the key "seen" is expired but not yet deleted
 	return r
 }
 
@@ -122,7 +122,7 @@ func sameValue(a, b Image) bool {
 		return false
 	}
 	if a.Type() == "stream" {
-		return string(appendDump(a.record)) == string(appendDump(b.record)) // includes the consumer groups
+		return string(appendDump(a.record)) == string(appendDump(b.record)) // dumps include the consumer groups
 	}
 	want := map[string]string{}
 	n := 0

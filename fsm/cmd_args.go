@@ -18,7 +18,7 @@ const (
 	// maxRandom is the maximum number of members that a command such as SRANDMEMBER returns for a
 	// negative count, which may exceed the size of the set.
 	maxRandom = 1 << 20
-	// maxRandomBytes limits the total size of such a reply.
+	// maxRandomBytes limits the size of the reply to SRANDMEMBER and similar commands with a negative count.
 	maxRandomBytes = 64 << 20
 )
 
@@ -40,7 +40,7 @@ func is(arg []byte, option string) bool {
 
 // toggle is an option without a value.
 type toggle struct {
-	name string // in upper case
+	name string // option name, in upper case
 	on   *bool
 }
 

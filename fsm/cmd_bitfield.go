@@ -195,7 +195,7 @@ func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 	return n, errReply
 }
 
-// getBits returns the bits of an integer. Bits after the end of s are 0.
+// getBits returns the raw bits of the integer n in s. Bits after the end of s are 0.
 func getBits[T string | []byte](s T, n bitInteger) (value uint64) {
 	for at := n.offset; at < n.offset+int64(n.bits); at++ {
 		value <<= 1
@@ -225,7 +225,7 @@ func (n bitInteger) extend(value uint64) int64 {
 	return int64(value)
 }
 
-// limits returns the smallest and the largest value that fits.
+// limits returns the smallest and the largest value of the integer's type.
 func (n bitInteger) limits() (least, greatest int64) {
 	if n.signed {
 		greatest = math.MaxInt64 >> (64 - n.bits)

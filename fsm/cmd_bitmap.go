@@ -179,7 +179,7 @@ func bitcountCmd(v *View, args [][]byte) resp.Value {
 			return resp.ErrNotInteger
 		}
 		if start < 0 && end < 0 && start > end {
-			return resp.Int(0) // Redis does not check the unit here
+			return resp.Int(0) // Redis returns 0 for this range without validating BIT or BYTE
 		}
 		unit := int64(8)
 		if len(args) == 5 {
@@ -239,7 +239,7 @@ func bitposCmd(v *View, args [][]byte) resp.Value {
 	}
 	at := findBit(s, within, bit == 1)
 	if at < 0 && bit == 0 && endless {
-		at = int64(len(s)) * 8 // the first zero after the string
+		at = int64(len(s)) * 8 // the first clear bit is the one just past the end of the string
 	}
 	return resp.Int64(at)
 }

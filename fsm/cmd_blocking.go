@@ -222,7 +222,7 @@ func undoCommand(name, key string, elems ...resp.Value) [][]byte {
 	return args
 }
 
-// undoQueued returns the call that releases the grant of a queued call.
+// undoQueued returns the call that releases the lock, permits or completion that a blocking call was granted.
 func undoQueued(args [][]byte, reply resp.Value) [][]byte {
 	switch q := ParseBlocking(command.Call{Args: args}).claim.(type) {
 	case *claim:

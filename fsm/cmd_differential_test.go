@@ -324,10 +324,10 @@ func randomArgs(rnd chooser, form string) []string {
 		args = append(args, "1000000")
 	}
 	if args[0] == "SWAPDB" && len(args) == 3 && args[1] == "0" && args[2] == "1" {
-		args[2] = "0" // the comparison covers only database 0; transcripts test real swaps
+		args[2] = "0" // SWAPDB 0 0: only database 0 is compared; the transcript tests cover real swaps
 	}
 	if args[0] == "SPOP" && len(args) == 2 {
-		args = append(args, "100") // with a smaller count the chosen members may differ
+		args = append(args, "100") // a count of 100 selects all members; fewer would be chosen at random
 	}
 	return args
 }
@@ -410,7 +410,7 @@ func equivalent(args []string, got, want resp.Value) bool {
 			got, want = got.Elems[1], want.Elems[1]
 		}
 		if nondeterministic[name] && len(args) > 3 && len(want.Elems) > 0 && want.Elems[0].Kind != resp.Array {
-			group = 2 // RESP3 has pairs
+			group = 2 // a flat RESP2 reply alternates names and values; RESP3 nests the pairs
 		}
 		got, want = sorted(got, group), sorted(want, group)
 	}

@@ -216,7 +216,7 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 	case o.absolute:
 		at, passed = t.deadlineOf(ttl)
 	case ttl > math.MaxInt64-max(t.now(), t.wallNow()):
-		passed = true // the sum overflows and is negative in Redis
+		passed = true // in Redis, now + ttl overflows to a time in the past
 	default:
 		at = t.now() + ttl
 	}

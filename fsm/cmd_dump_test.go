@@ -65,10 +65,10 @@ func TestRestoreSetsTTL(t *testing.T) {
 	for _, tt := range []struct {
 		ttl  int64
 		opts string
-		want int // reply of TTL
+		want int // expected reply of the TTL command
 	}{
 		{0, "", -1}, {9000, "", 9}, {unix + 9000, "ABSTTL", 9}, {unix, "ABSTTL", -2}, {1, "ABSTTL", -2},
-		{math.MaxInt64, "", -2}, // the sum overflows in Redis
+		{math.MaxInt64, "", -2}, // in Redis, now + TTL overflows, so the key expires immediately
 	} {
 		r.do("SET", "k", "old", "EX", "100")
 		args := append([]string{"RESTORE", "k", strconv.FormatInt(tt.ttl, 10), dump, "REPLACE"}, strings.Fields(tt.opts)...)
@@ -110,14 +110,14 @@ func TestRestoreRejectsMalformedDumps(t *testing.T) {
 		wantReply(t, r.do("RESTORE", "n", "0", good[:i]), errDumpChecksum)
 	}
 	for _, text := range []string{
-		"\x01\x00",                       // no value
+		"\x01\x00",                       // a dump without a value
 		"\x01\x00\x01",                   // a string that is truncated
 		"\x01\x00\x01vx",                 // a byte after the value
 		"\x01\x05\x01\x01a",              // an unknown kind
 		"\x01\x01\x00",                   // an empty list
 		"\x01\x02\x00",                   // an empty set
-		"\x01\x02\x02\x01a\x01a",         // a member twice
-		"\x01\x04\x02\x01a\x00\x01a\x00", // a field twice
+		"\x01\x02\x02\x01a\x01a",         // a duplicate set member
+		"\x01\x04\x02\x01a\x00\x01a\x00", // a duplicate hash field
 		"\x01\x03\x01\x01a\x7f\xf8\x00\x00\x00\x00\x00\x00", // a score that is NaN
 		"\x01\x02\xff\xff\xff\xff\xff\xff\xff\xff\x7f\x01a", // a count that exceeds the data
 		"\x01\x00\x81\x80\x80\x80\x01v",                     // a length that exceeds the data

@@ -42,7 +42,7 @@ func pexpireatCmd(t *Tx, args [][]byte) resp.Value {
 	return t.expire(expiryOption{"pexpireat", 1, true}, args)
 }
 
-// expireEffect drops the condition, which was true when the leader ran the script.
+// expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
 func (t *Tx) expire(x expiryOption, args [][]byte) resp.Value {
@@ -85,7 +85,7 @@ func (t *Tx) expire(x expiryOption, args [][]byte) resp.Value {
 
 // expireNoOp replies to EXPIRE and similar commands if the key does not exist.
 func expireNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	_, small := parseInt32(args[2]) // a larger number may overflow, which is an error
+	_, small := parseInt32(args[2]) // a larger TTL may overflow, and must then get an error reply
 	return resp.Int(0), len(args) == 3 && small && v.find(args[1]) == nil
 }
 
@@ -149,7 +149,7 @@ func pexpiretimeCmd(v *View, args [][]byte) resp.Value {
 // seconds rounds ms to seconds.
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
-// deadlineReply replies with the result of f for a key's deadline.
+// deadlineReply replies with f applied to a key's deadline, for TTL and similar commands.
 func (v *View) deadlineReply(key []byte, f func(at int64) int64) resp.Value {
 	switch e := v.find(key); {
 	case e == nil:

@@ -63,7 +63,7 @@ func sixDecimals(f float64) string {
 
 var errGeoUnit = resp.Err("ERR unsupported unit provided. please use M, KM, FT, MI")
 
-// parseUnit returns a unit of length in meters.
+// parseUnit parses a unit of length (m, km, ft or mi), and returns its size in meters.
 func parseUnit(arg []byte) (meters float64, ok bool) {
 	switch {
 	case is(arg, "M"):
@@ -98,7 +98,7 @@ func geoaddCmd(t *Tx, args [][]byte) resp.Value {
 	return t.addScores(args[1], o, scores, elems)
 }
 
-// point returns the point of a member.
+// point returns the coordinates of a sorted set member.
 func (z zset) point(name []byte) (p geo.Point, ok bool) {
 	score, ok := z.score(name)
 	if !ok {
@@ -142,7 +142,7 @@ func geoposCmd(v *View, args [][]byte) resp.Value {
 	return v.pointReplies(args, resp.NullArray, pointReply)
 }
 
-// pointReplies returns one reply per member, and none for each missing member.
+// pointReplies returns one reply per member in args: reply(point), or none if the member is missing.
 func (v *View) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
 	z, ok := get[zset](v, args[1])
 	if !ok {

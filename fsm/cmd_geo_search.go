@@ -15,7 +15,7 @@ type geoSearch struct {
 	unit                          float64 // meters per unit of distance in replies
 	withDist, withHash, withCoord bool
 	sorted, desc                  bool
-	count                         int64 // 0 for all
+	count                         int64 // maximum number of results, 0 for all
 	any                           bool  // return the first points found instead of the nearest
 	store                         []byte
 	storeDist                     bool
@@ -25,7 +25,7 @@ type geoSearch struct {
 type geoResult struct {
 	zmember
 	point    geo.Point
-	distance float64 // in meters
+	distance float64 // meters from the center of the search
 }
 
 func geosearchCmd(v *View, args [][]byte) resp.Value {

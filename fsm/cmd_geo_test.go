@@ -26,7 +26,7 @@ func (e *earth) move() {
 	if e.IntN(5) == 0 {
 		e.lat = pick(e, -85.05112878, 85.05112878, 0, 66, -80.0001)
 	}
-	e.size = math.Exp(e.Float64()*18 - 1) // up to the whole earth
+	e.size = math.Exp(e.Float64()*18 - 1) // areas range from under a meter to the whole earth
 }
 
 func digits(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
@@ -34,7 +34,7 @@ func digits(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 // points returns the arguments of GEOADD for points, most of which are near the center.
 func (e *earth) points(n int) (args []string) {
 	for i := range n {
-		far := e.size * 3 / 111_000 // degrees of latitude
+		far := e.size * 3 / 111_000 // maximum offset from the center, in degrees of latitude
 		lon, lat := e.lon+far*(e.Float64()*2-1)/math.Cos(radians(e.lat)), e.lat+far*(e.Float64()*2-1)
 		if i%8 == 0 {
 			lon, lat = e.Float64()*360, (e.Float64()*2-1)*85

@@ -46,7 +46,7 @@ func (hash) kind() kind { return kindHash }
 
 func newHash(h hasher) hash { return hash{newElements(h, fieldWeight)} }
 
-// edit returns a writable copy: see [collection].
+// edit returns a writable copy of the hash: see [collection].
 func (h hash) edit(t *Tx) hash {
 	if h.dict == nil {
 		return editing(t, newHash(t.m.hasher()))
@@ -281,8 +281,8 @@ func hrandfieldCmd(v *View, args [][]byte) resp.Value {
 // randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
 type randomOptions struct {
 	one    bool  // no count was given: the reply is one element, not a list
-	count  int64 // negative: elements may occur more than once
-	values bool  // WITHVALUES or WITHSCORES
+	count  int64 // number of elements to return; if negative, they may repeat
+	values bool  // WITHVALUES or WITHSCORES was given
 }
 
 // parseRandomOptions parses the count and the flag that follow the key. option is the flag's name (WITHVALUES

@@ -197,7 +197,7 @@ func pfdebugNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Err("ERR Unknown PFDEBUG subcommand '" + string(args[1]) + "'"), true
 }
 
-// registersOf returns the registers of a HyperLogLog in the dense encoding, which is never corrupted.
+// registersOf replies with the registers of a dense HyperLogLog. Unlike sparse ones, they cannot be corrupt.
 func registersOf(s hyperloglog.Sketch) resp.Value {
 	var values hyperloglog.Values
 	if values.Include(s) != nil {

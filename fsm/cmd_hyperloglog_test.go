@@ -53,7 +53,7 @@ func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 		for _, k := range keys {
 			same("PFCOUNT", k)
 			counted := redis.must(t, "GET", k)
-			if counted.Kind != resp.Nil { // the value includes the estimate that Redis has cached
+			if counted.Kind != resp.Nil { // copy Redis's string, which now includes the cached estimate
 				r.do("SET", k, counted.Str)
 				same("PFCOUNT", k)
 				same("PFADD", k, fmt.Sprint("new ", seed))
@@ -65,7 +65,7 @@ func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 
 // A reader that holds a HyperLogLog, such as a snapshot being written, must not see later writes.
 func TestHyperLogLogIsCopiedOnWrite(t *testing.T) {
-	for _, elements := range []int{20, 5000} { // sparse and dense
+	for _, elements := range []int{20, 5000} { // a sparse and a dense HyperLogLog
 		r := newHarness(t)
 		add := func(key, prefix string) {
 			args := []string{"PFADD", key}

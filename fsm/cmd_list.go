@@ -58,7 +58,7 @@ func (l list) len() int {
 
 func newList() list { return list{&listElems{tree: newTreeMap[int64, string](elementsDegree)}} }
 
-// edit returns a writable copy: see [collection].
+// edit returns a writable copy of the list: see [collection].
 func (l list) edit(t *Tx) list {
 	if l.listElems == nil {
 		return editing(t, newList())

@@ -50,7 +50,7 @@ func lremCmd(t *Tx, args [][]byte) resp.Value {
 		return resp.ErrWrongType
 	}
 	element, limit := string(args[3]), count
-	var found []int // positions, in the order of the search
+	var found []int // positions of the matches, in search order
 	visit := func(i int, e string) bool {
 		if e == element {
 			found = append(found, i)
@@ -208,7 +208,7 @@ func (l list) positions(element string, rank, count, maxLen int64) (found []resp
 	if rank < 0 {
 		each, from, skip = l.eachBack, l.len()-1, -rank-1
 	}
-	if rank == math.MinInt64 { // its negation overflows, and Redis then skips nothing
+	if rank == math.MinInt64 { // -rank overflows; Redis then skips no matches
 		skip = 0
 	}
 	if count == -1 {

@@ -37,7 +37,7 @@ func parseLongDouble[T string | []byte](arg T) (*big.Float, bool) {
 	return f, f.Sign() != 0 || !hasMantissa(strings.TrimLeft(s, "+-"))
 }
 
-// addLongDouble returns the sum. ok is false if it is infinite.
+// addLongDouble returns a + b. ok is false if the sum is infinite.
 func addLongDouble(a, b *big.Float) (sum *big.Float, ok bool) {
 	if a.IsInf() || b.IsInf() {
 		return nil, false

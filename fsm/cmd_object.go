@@ -61,7 +61,7 @@ func objectHelpCmd(*View, [][]byte) resp.Value {
 	)
 }
 
-// helpReply returns the reply of a container's HELP.
+// helpReply returns the reply to the HELP subcommand of a command such as OBJECT.
 func helpReply(name string, lines ...string) resp.Value {
 	elems := []resp.Value{resp.Status(name + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")}
 	for _, l := range append(lines, "HELP", "    Prints this help.") {
@@ -108,16 +108,16 @@ func (v *View) encodingLimits() *EncodingLimits {
 type revision uint64
 
 const (
-	storedWhole   revision = 0       // by SET: encoded as an integer if it looks like one
-	storedAsText  revision = 1 << 62 // by INCRBYFLOAT: never encoded as an integer
-	editedInPlace revision = 2 << 62 // by APPEND and similar commands: never encoded compactly
+	storedWhole   revision = 0       // written by SET: encoded as an integer if it looks like one
+	storedAsText  revision = 1 << 62 // written by INCRBYFLOAT: never encoded as an integer
+	editedInPlace revision = 2 << 62 // written by APPEND or a similar command: never encoded compactly
 
 	revisionForm revision = 3 << 62
 )
 
 func (m revision) version() uint64 { return uint64(m &^ revisionForm) }
 
-// at returns m with another version.
+// at returns the revision with its version replaced.
 func (m revision) at(version uint64) revision {
 	return m&revisionForm | revision(version)&^revisionForm
 }

@@ -18,7 +18,7 @@ var scanCommands = group("generic",
 
 func keysPattern(args [][]byte) [][]byte { return args[1:2] }
 
-// scanPatterns returns the last pattern after MATCH, which is the one that applies.
+// scanPatterns returns the MATCH pattern of a SCAN call. If there are several, the last one applies.
 func scanPatterns(args [][]byte) (pattern [][]byte) {
 	for i := 2; i+1 < len(args); i += 2 {
 		if is(args[i], "MATCH") {
@@ -87,7 +87,7 @@ type scanOptions struct {
 	count   int
 	match   bool
 	pattern string
-	kind    string // of SCAN; "" for any
+	kind    string // TYPE option of SCAN; "" for any type
 }
 
 func (o *scanOptions) matches(s string) bool { return !o.match || glob.Match(o.pattern, s) }

@@ -52,7 +52,7 @@ func (set) kind() kind { return kindSet }
 
 func newSet(h hasher) set { return set{newElements(h, memberWeight)} }
 
-// edit returns a writable copy: see [collection].
+// edit returns a writable copy of the set: see [collection].
 func (s set) edit(t *Tx) set {
 	if s.dict == nil {
 		return editing(t, newSet(t.m.hasher()))

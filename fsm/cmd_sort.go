@@ -25,12 +25,12 @@ var sortCommands = group("generic",
 type sortOptions struct {
 	desc, alpha   bool
 	offset, count int64
-	by            []byte   // nil if not given
-	get           [][]byte // patterns
-	store         []byte   // nil if not given
+	by            []byte   // BY pattern; nil if not given
+	get           [][]byte // GET patterns
+	store         []byte   // destination key of STORE; nil if not given
 }
 
-// unsorted reports whether the pattern of BY has no '*'. Then the elements are not sorted.
+// unsorted reports whether the BY pattern has no '*', which disables sorting.
 func (o *sortOptions) unsorted() bool { return o.by != nil && !isSortPattern(o.by) }
 
 func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply resp.Value) {
@@ -195,7 +195,7 @@ func (v *View) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 type sortItem struct {
 	element string
 	weight  string
-	found   bool // the key of the weight exists
+	found   bool // the key that the BY pattern names exists
 	score   float64
 }
 

@@ -53,7 +53,7 @@ var streamCommands = versionGated(group("stream",
 		read("xinfo|groups", 3, 2, xinfoGroupsCmd, "key", "Lists the groups of a stream.").since("5.0.0").complexity("O(N)"),
 		read("xinfo|consumers", 4, 2, xinfoConsumersCmd, "key group", "Lists the consumers of a group.").flags(command.Clock).since("5.0.0").complexity("O(N)"),
 	).since("5.0.0"),
-	// Nodes call STREAM.LAST before they block an XREAD: see [Table.LatestIDs].
+	// Before blocking an XREAD, nodes resolve "$" with this internal command: see [Table.LatestIDs].
 	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "Returns the last ids of streams.").lastKey(-1, 1).flags(command.Internal),
 ))
 
@@ -103,7 +103,7 @@ func (s stream) bytes() int64 { return streamBytes + s.size }
 
 func (stream) encoding(*EncodingLimits) string { return "stream" }
 
-// edit returns a writable copy.
+// edit returns a writable copy of the stream.
 func (s stream) edit() stream {
 	if s.streamData == nil {
 		return newStream()
@@ -215,7 +215,7 @@ func (s stream) each(from, to streamID, f func(e streamEntry) bool) {
 	})
 }
 
-// eachBack calls f for the same entries as each, the last one first.
+// eachBack is like each, in reverse order.
 func (s stream) eachBack(from, to streamID, f func(e streamEntry) bool) {
 	if s.streamData == nil || to.before(from) {
 		return

@@ -21,7 +21,7 @@ const (
 	trimByID
 )
 
-// trimLimit is the limit for ~ without LIMIT: one command removes at most 100 blocks.
+// trimLimit is the default LIMIT of approximate ("~") trimming: one command removes at most 100 blocks.
 const trimLimit = 100 * blockEntries
 
 // parseOption parses the trimming option at args[i], and returns the index after it. It returns i if args[i] is
@@ -89,7 +89,7 @@ func (o *streamTrim) check(limited bool) (errReply resp.Value) {
 	return errReply
 }
 
-// trim removes entries from the beginning, and returns how many.
+// trim removes the oldest entries as o specifies, and returns their number.
 func (s stream) trim(o *streamTrim) (removed int64) {
 	for {
 		b, some := s.blocks.Min()
@@ -122,7 +122,7 @@ type streamAdd struct {
 	autoSeq  bool // "ms-*": generate the sequence number
 	id       streamID
 	elems    [][]byte
-	at       int // index of the id in the arguments
+	at       int // index of the id argument in args
 }
 
 func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {

@@ -56,7 +56,7 @@ func takesEntry[T string | []byte](b *streamBlock, elems []T) bool {
 	return b.slots < blockEntries && size < blockBytes
 }
 
-// withEntry returns a block that has one more entry.
+// withEntry returns a copy of b with an entry appended.
 func withEntry[T string | []byte](b *streamBlock, id streamID, elems []T) *streamBlock {
 	var buf [256]byte
 	entry := appendIDAfter(buf[:0], b.last, id)
@@ -120,7 +120,7 @@ func (b *streamBlock) clipped() *streamBlock {
 	return &c
 }
 
-// without returns the block without the entries that drop chooses, or nil if none are left.
+// without returns the block without the entries for which drop is true, or nil if none are left.
 func (b *streamBlock) without(drop func(id streamID) bool) *streamBlock {
 	r := b.reader()
 	c := &streamBlock{slots: b.slots}
@@ -148,8 +148,8 @@ func (b *streamBlock) without(drop func(id streamID) bool) *streamBlock {
 type streamEntry struct {
 	id    streamID
 	names []string // the block's shared field names
-	own   int      // number of fields if the entry has names of its own, else 0
-	body  []byte   // its values, or its names and values
+	own   int      // number of fields if the entry does not use the shared names, else 0
+	body  []byte   // encoded values, alternating with field names if own > 0
 }
 
 // elems returns alternating field names and values.

@@ -5,11 +5,11 @@ import "github.com/tidwall/btree"
 // streamGroup is a consumer group of a stream. It is immutable once stored: see [streamGroup.edit].
 type streamGroup struct {
 	name      string
-	last      streamID // the last entry that the group has read
+	last      streamID // id of the last entry delivered to the group
 	read      int64    // entries-read counter, as in XINFO GROUPS, or unknownRead
 	pending   *btree.BTreeG[pendingEntry]
 	consumers *btree.BTreeG[*streamConsumer]
-	texts     int64 // memory of the consumers without their entries
+	texts     int64 // memory of the consumers, excluding their pending entries
 	edits     int64 // incremented by each edit: see [streamGroup.editConsumer]
 }
 
@@ -29,8 +29,8 @@ func (p pendingEntry) before(o pendingEntry) bool { return p.id.before(o.id) }
 // streamConsumer is a member of a consumer group. It is immutable once its group is stored.
 type streamConsumer struct {
 	name string
-	seen int64                   // wall time of its last command, Unix ms
-	ids  *btree.BTreeG[streamID] // its pending entries
+	seen int64                   // wall time of the consumer's last command, Unix ms
+	ids  *btree.BTreeG[streamID] // ids of the consumer's pending entries
 	edit int64                   // value of streamGroup.edits when this copy was made
 }
 
@@ -44,7 +44,7 @@ func (g *streamGroup) bytes() int64 {
 
 func (c *streamConsumer) bytes() int64 { return streamConsumerBytes + textBytes(c.name) }
 
-// group returns a consumer group for reading, or nil.
+// group returns the named consumer group, read-only, or nil.
 func (s stream) group(name string) *streamGroup {
 	if s.streamData == nil {
 		return nil
@@ -53,7 +53,7 @@ func (s stream) group(name string) *streamGroup {
 	return g
 }
 
-// setGroup stores a group, or replaces the one with its name.
+// setGroup stores a consumer group, replacing any of the same name.
 func (s stream) setGroup(g *streamGroup) {
 	if old, replaced := s.groups.Set(g); replaced {
 		s.size -= old.bytes()
@@ -83,7 +83,7 @@ func (g *streamGroup) edit() *streamGroup {
 	return &c
 }
 
-// consumer returns a consumer for reading, or nil.
+// consumer returns the named consumer, read-only, or nil.
 func (g *streamGroup) consumer(name string) *streamConsumer {
 	c, _ := g.consumers.Get(&streamConsumer{name: name})
 	return c
@@ -101,7 +101,7 @@ func (g *streamGroup) editConsumer(name string) *streamConsumer {
 	return c
 }
 
-// newConsumer adds a consumer that the group does not have.
+// newConsumer adds a consumer, which must not exist yet.
 func (g *streamGroup) newConsumer(name string, now int64) *streamConsumer {
 	c := &streamConsumer{name: name, seen: now, ids: newTree(streamID.before), edit: g.edits}
 	g.consumers.Set(c)
@@ -121,7 +121,7 @@ func (g *streamGroup) deleteConsumer(name string) (pending int) {
 	return old.ids.Len()
 }
 
-// deliver makes an entry pending for the consumer to, which must be writable.
+// deliver adds an entry to the pending lists of the group and of consumer to, which must be writable.
 func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 	p.consumer = to.name
 	if old, replaced := g.pending.Set(p); replaced && old.consumer != to.name {
@@ -139,7 +139,7 @@ func (g *streamGroup) ack(id streamID) bool {
 	return found
 }
 
-// takeFrom removes an entry from the list of the consumer for which it was pending.
+// takeFrom removes a pending entry from its consumer's pending list.
 func (g *streamGroup) takeFrom(p pendingEntry) {
 	g.editConsumer(p.consumer).ids.Delete(p.id)
 }
@@ -150,7 +150,7 @@ func (s stream) hasGaps(from streamID) bool {
 	return s.n > 0 && s.maxDeleted != streamID{} && !s.maxDeleted.before(s.first()) && !s.maxDeleted.before(from)
 }
 
-// readUntil returns how many entries were ever added up to an id, or unknownRead.
+// readUntil returns the number of entries ever added to the stream up to id, or unknownRead.
 func (s stream) readUntil(id streamID) int64 {
 	first := s.first()
 	switch {
@@ -180,7 +180,7 @@ func (s stream) lag(g *streamGroup) (n int64, ok bool) {
 	return int64(s.added) - read, read != unknownRead
 }
 
-// advance notes that the group has read an entry.
+// advance records that the consumer group has read the entry with this id.
 func (g *streamGroup) advance(s stream, id streamID) {
 	if !g.last.before(id) {
 		return

@@ -70,7 +70,7 @@ func parseNewID(arg []byte, seq uint64) (id streamID, auto, ok bool) {
 	return id, false, ok
 }
 
-// parseUnsigned parses a number of 64 bits like C's strtoull, but without spaces before it.
+// parseUnsigned parses a 64-bit number like C's strtoull, but rejects leading spaces.
 func parseUnsigned(s []byte) (uint64, bool) {
 	if n, ok := parseInt(s); ok {
 		return uint64(n), n >= 0

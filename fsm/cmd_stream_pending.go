@@ -157,7 +157,7 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 // pending entries that were deleted from the stream, and the next cursor.
 func (t *Tx) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
 	var to *streamConsumer
-	more := true // false once the maximum id has been passed
+	more := true // false once the scan has passed the maximum stream id
 	for looks := count * autoclaimScanFactor; more && looks > 0 && count > 0; looks-- {
 		p, some := firstFrom(g.pending, pendingEntry{id: from})
 		if !some {
@@ -194,7 +194,7 @@ func (t *Tx) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, m
 	return claimed, deleted, next
 }
 
-// firstFrom returns the first item that is not before a pivot.
+// firstFrom returns the first item of tree that is >= pivot.
 func firstFrom[T any](tree *btree.BTreeG[T], pivot T) (first T, found bool) {
 	tree.Ascend(pivot, func(item T) bool {
 		first, found = item, true

@@ -14,8 +14,8 @@ type streamRead struct {
 	group, consumer []byte // nil for XREAD
 	noAck           bool
 	count           int64
-	timeout         int64    // ms; 0 blocks forever, -1 does not block
-	keys            [][]byte // keys and ids have the same length
+	timeout         int64    // BLOCK timeout in ms; 0 blocks forever, -1 does not block
+	keys            [][]byte // stream keys, each with its id at the same index in ids
 	ids             [][]byte
 }
 
@@ -119,7 +119,7 @@ func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 	c.Args = slices.Clone(c.Args)
 	r, _ := parseStreamRead(c.Args)
-	for i, id := range r.ids { // r.ids aliases c.Args
+	for i, id := range r.ids { // r.ids aliases c.Args, so this loop rewrites the call
 		if string(id) == "$" && len(reply.Elems) > 0 {
 			r.ids[i], reply.Elems = []byte(reply.Elems[0].Str), reply.Elems[1:]
 		}
@@ -193,7 +193,7 @@ func (g *groupRead) ready() bool {
 	return !g.fresh || some && g.group.last.before(tail.last)
 }
 
-// groupReads finds the streams and groups of XREADGROUP.
+// groupReads looks up the stream and consumer group for each key of an XREADGROUP call.
 func (v *View) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
 	list = make([]groupRead, len(r.keys))
 	for i, key := range r.keys {
@@ -242,7 +242,7 @@ func xreadgroupCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	var found []resp.Value
 	for i, key := range r.keys {
-		if i > 0 { // a key may be named twice
+		if i > 0 { // look the stream up again, because the call may name a key twice
 			again, _ := t.groupReads(&streamRead{group: r.group, keys: r.keys[i : i+1], ids: r.ids[i : i+1]})
 			reads[i] = again[0]
 		}

@@ -113,7 +113,7 @@ func without(v resp.Value, names ...string) resp.Value {
 	return v
 }
 
-// The test uses small entries, which are typical for streams.
+// The memory comparison with Redis uses small entries, which are typical for streams.
 func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
 	const entries, batch = 200_000, 1000
 	redis := connect(t, proctest.RunRedis(t), 2)

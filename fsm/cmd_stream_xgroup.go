@@ -33,8 +33,8 @@ func inError(arg []byte) string {
 
 // groupOptions are the options of XGROUP CREATE and XGROUP SETID.
 type groupOptions struct {
-	create bool  // MKSTREAM
-	read   int64 // ENTRIESREAD
+	create bool  // MKSTREAM was given
+	read   int64 // value of ENTRIESREAD
 }
 
 func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply resp.Value) {
@@ -62,7 +62,7 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 
 var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
-// existingStream returns the stream under a key. If the key does not exist, errReply is missing.
+// existingStream returns the stream under a key. If the key does not exist, it returns missing as errReply.
 func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
 	s, ok := get[stream](v, key)
 	switch {
@@ -74,7 +74,7 @@ func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errRepl
 	return s, errReply
 }
 
-// streamGroupOf returns the stream and the group of an XGROUP call for reading.
+// streamGroupOf returns, read-only, the stream and the consumer group that an XGROUP call names.
 func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
 	if s, errReply = v.existingStream(args[2], errXGroupNoKey); errReply.IsError() {
 		return s, nil, errReply

@@ -52,7 +52,7 @@ func xinfoStreamCmd(v *View, args [][]byte) resp.Value {
 	return resp.Pairs(append(pairs, resp.Str("groups"), resp.Int(s.groups.Len()), resp.Str("first-entry"), one(false), resp.Str("last-entry"), one(true))...)
 }
 
-// fullGroups describes all groups with up to count pending entries of each group and consumer.
+// fullGroups describes the consumer groups for XINFO STREAM FULL, with up to count pending entries per list.
 func (s stream) fullGroups(count int64) resp.Value {
 	groups := []resp.Value{}
 	for g := range s.groups.Scan {

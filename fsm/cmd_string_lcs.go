@@ -100,7 +100,7 @@ func newLCSTable(a, b string) *lcsTable {
 	return t
 }
 
-// at returns the length for the first i bytes of a and the first j bytes of b.
+// at returns the LCS length of the first i bytes of a and the first j bytes of b.
 func (t *lcsTable) at(i, j int) uint32 { return t.lengths[i*(len(t.b)+1)+j] }
 
 // lcsMatch is a part of the subsequence that is contiguous in both strings. a and b are its
@@ -143,7 +143,7 @@ func (t *lcsTable) walk(f func(m lcsMatch)) {
 	end()
 }
 
-// text returns the subsequence.
+// text returns the longest common subsequence.
 func (t *lcsTable) text() string {
 	var b []byte
 	t.walk(func(m lcsMatch) {

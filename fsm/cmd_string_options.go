@@ -18,8 +18,8 @@ type setOptions struct {
 // expiryOption describes an option or a command that sets a TTL, such as EX or PEXPIREAT.
 type expiryOption struct {
 	name     string
-	unit     int64 // ms
-	absolute bool  // a Unix time instead of a TTL
+	unit     int64 // ms per unit of the option's argument
+	absolute bool  // the argument is a Unix time, not a TTL
 }
 
 var expiryOptions = []expiryOption{{"EX", 1000, false}, {"PX", 1, false}, {"EXAT", 1000, true}, {"PXAT", 1, true}}

@@ -20,8 +20,8 @@ type Command struct {
 	// NoOp, if not nil, is the fast path for a write that would change nothing, such as SET NX on an existing
 	// key. The leader sends its reply without a log entry. ok is false if the command would change the state.
 	NoOp func(v *View, args [][]byte) (reply resp.Value, ok bool)
-	// Grows, which may be nil, reports whether a write command without the flag DenyOOM would make the state
-	// larger.
+	// Grows, if not nil, reports whether a call would enlarge the state. It is for writes without the DenyOOM
+	// flag.
 	Grows func(v *View, args [][]byte) bool
 	// Effect, if not nil, rewrites a script's call into a deterministic one for the log, given the reply that
 	// the script got. It returns nil if the call had no effect. Without Effect, the call is logged as it is.
@@ -60,7 +60,7 @@ func (t *Table) add(c *Command) {
 	if len(c.Subs) == 0 && (c.Read == nil) == (c.Write == nil) {
 		panic("fsm: command " + c.Name + " needs one function")
 	}
-	c.Subs = slices.Clone(c.Subs) // the caller's slice must not change
+	c.Subs = slices.Clone(c.Subs) // copy, so that the caller's slice is not modified
 	for i := range c.Subs {
 		c.Subcommands = append(c.Subcommands, &c.Subs[i].Spec)
 		t.add(&c.Subs[i])
@@ -70,7 +70,7 @@ func (t *Table) add(c *Command) {
 // Specs returns the specs of all commands, including containers, in declaration order.
 func (t *Table) Specs() []*command.Spec { return t.specs }
 
-// maxName is the length of the longest name, "container|subcommand" included.
+// maxName is the maximum length of a command name, including names like "script|load".
 const maxName = 48
 
 // Lookup returns the command that args invoke, or nil. It ignores case, and does not allocate.

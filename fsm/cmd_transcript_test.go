@@ -41,7 +41,7 @@ func (s *step) proto() int {
 	return 2
 }
 
-// shown returns a reply as it is written in a transcript.
+// shown formats a reply as a transcript file shows it.
 func (s *step) shown(v resp.Value) string {
 	switch {
 	case s.has("~~"):
@@ -126,7 +126,7 @@ func runTranscript(t *testing.T, path string, rewrite bool, do func(s *step, arg
 		}
 		v := do(&s, args)
 		if v.Kind == resp.None {
-			continue // not sent to a real server
+			continue // "$>" steps are not sent to a real redis-server
 		}
 		got := s.shown(v)
 		want := s.reply

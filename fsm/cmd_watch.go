@@ -56,8 +56,8 @@ const deletionSlots = 1024
 // deletions records the state versions of the latest deletions. It is replicated, because all replicas must
 // agree on whether a transaction runs.
 type deletions struct {
-	byHash     [deletionSlots]uint64 // by the hash of the key and its database
-	byDatabase [Databases]uint64     // when any key of the database may have been deleted, by FLUSHDB or SWAPDB
+	byHash     [deletionSlots]uint64 // version of the last deletion, by hash of database and key
+	byDatabase [Databases]uint64     // version of the last FLUSHDB or SWAPDB that may have deleted keys, by database
 }
 
 // lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was
@@ -80,7 +80,7 @@ func (m *Machine) watchedVersion(db int, key []byte) uint64 {
 	return absentBit | m.version
 }
 
-// Unchanged reports whether a key has not changed since it had this version. It must not run concurrently with
+// Unchanged reports whether a watched key still has the version in read. It must not run concurrently with
 // Apply.
 func (m *Machine) Unchanged(read command.KeyVersion) bool {
 	if !m.migration.has(m.cfg.Group, read.Key) {
@@ -93,7 +93,7 @@ func (m *Machine) Unchanged(read command.KeyVersion) bool {
 	return version == read.Version
 }
 
-// A node queries a group's position to measure how far its own replica lags.
+// The internal command that returns a group's applied index, from which a node measures its replica's lag.
 var positionCommands = group("transactions",
 	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").flags(command.Internal),
 )

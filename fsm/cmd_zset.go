@@ -104,7 +104,7 @@ func (a zmember) before(b zmember) bool {
 	return a.name < b.name
 }
 
-// scoreOrder is the order of zmember.before for items of the dict of scores.
+// scoreOrder orders dict items by score and then by name, like zmember.before.
 func scoreOrder(a, b *item[float64]) int {
 	return cmp.Or(cmp.Compare(a.val, b.val), strings.Compare(a.key, b.key))
 }
@@ -141,7 +141,7 @@ func zsetOf(scores *dict[float64]) zset {
 	return z
 }
 
-// edit returns a writable copy: see [collection].
+// edit returns a writable copy of the sorted set: see [collection].
 func (z zset) edit(t *Tx) zset {
 	if z.zsetElems == nil {
 		return editing(t, newZSet(t.m.hasher()))
@@ -183,7 +183,7 @@ func (z zset) set(name string, score float64) {
 // replace is like set for a caller that has already looked up the member's old score.
 func (z zset) replace(name string, old float64, found bool, score float64) {
 	if score == 0 {
-		score = 0 // replaces -0, which equals 0 but is printed differently
+		score = 0 // normalize -0, which equals 0 but is printed differently
 	}
 	if found {
 		z.order.Delete(zmember{old, name})
@@ -209,7 +209,7 @@ func (z zset) each(f func(m zmember) bool) {
 	}
 }
 
-// at returns the member with a rank, which must exist.
+// at returns the member at the given rank, which must exist.
 func (z zset) at(rank int) zmember {
 	m, _ := z.order.GetAt(rank)
 	return m
@@ -248,7 +248,7 @@ func (r ranks) page(offset, count int64, reverse bool) ranks {
 	return ranks{r.from + int(offset), r.from + int(offset) + int(n) - 1}
 }
 
-// members returns the members of an interval.
+// members returns the members in a range of ranks.
 func (z zset) members(r ranks, reverse bool) []zmember {
 	n := r.len()
 	if n == 0 {
@@ -305,7 +305,7 @@ func decodeZSet(d *snapshotReader, n uint64, h hasher) object {
 	return z
 }
 
-// zmembersReply returns a reply with the members.
+// zmembersReply returns a reply that lists the members, with their scores if withScores is true.
 func zmembersReply(list []zmember, withScores bool) resp.Value {
 	if !withScores {
 		elems := make([]resp.Value, len(list))

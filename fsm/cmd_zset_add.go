@@ -37,7 +37,7 @@ func zaddCmd(t *Tx, args [][]byte) resp.Value {
 
 func zincrbyCmd(t *Tx, args [][]byte) resp.Value {
 	o := zaddOptions{incr: true}
-	elems := o.parse(args[2:]) // as in Redis, an option here consumes an argument, and causes a syntax error
+	elems := o.parse(args[2:]) // like Redis, parse ZADD's options here; any option then causes a syntax error
 	if len(elems) != 2 {
 		return resp.ErrSyntax
 	}

@@ -32,7 +32,7 @@ func (src *zsource) score(name string) (float64, bool) {
 // weigh returns a score multiplied by the weight of its source, or 0 if the product is NaN.
 func (src *zsource) weigh(score float64) float64 { return numberOr0(src.weight * score) }
 
-// smaller returns the smaller number, or a if one of them is NaN.
+// smaller returns the minimum of a and b, or a if either is NaN.
 func smaller(a, b float64) float64 {
 	if b < a {
 		return b
@@ -52,7 +52,7 @@ type zcombination struct {
 	sources    []zsource
 	aggregate  func(a, b float64) float64
 	withScores bool
-	limit      int64 // of ZINTERCARD; 0 for none
+	limit      int64 // LIMIT of ZINTERCARD; 0 for none
 }
 
 // zoptions selects the options that a command accepts.
@@ -128,7 +128,7 @@ func (c *zcombination) bySize() []zsource {
 	return c.sources
 }
 
-// zop computes a sorted set from several.
+// zop is a sorted set operation: union, intersection or difference.
 type zop func(c *zcombination, h hasher) zset
 
 func zunite(c *zcombination, h hasher) zset {

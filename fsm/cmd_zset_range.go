@@ -17,7 +17,7 @@ const (
 type zrange struct {
 	by            rangeBy
 	reverse       bool
-	start, stop   []byte // in the order of the arguments
+	start, stop   []byte // bounds of the range, in the order in which the client gave them
 	offset, count int64
 	limited       bool // LIMIT was given
 	withScores    bool
@@ -117,7 +117,7 @@ func (r *zrange) parse(args [][]byte, name string) resp.Value {
 	return resp.Value{}
 }
 
-// bounds reads the ends of the range. It returns a function that finds the range in a sorted set.
+// bounds parses start and stop, and returns a function that finds their ranks in a sorted set.
 func (r *zrange) bounds() (find func(z zset) ranks, errReply resp.Value) {
 	low, high := r.start, r.stop
 	if r.reverse {
@@ -245,7 +245,7 @@ func (r scoreRange) ranks(z zset) ranks {
 // lexRange is a range of names, for members with equal scores.
 type lexRange struct{ low, high lexBound }
 
-// lexBound is an end of a lexRange.
+// lexBound is the lower or upper bound of a lexRange.
 type lexBound struct {
 	infinite int // -1: before every name; 1: after every name
 	name     string

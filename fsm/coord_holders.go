@@ -10,7 +10,7 @@ import (
 // holders is the set of a key's holders, ordered by token and thus by grant time. It is a persistent data
 // structure: an update costs O(log N) and does not affect copies. The zero value is empty.
 type holders struct {
-	few  []*holder    // all holders, unless the index is in use
+	few  []*holder    // all holders, while many is nil
 	many *holderIndex // the index, used once the set has grown beyond fewHolders
 }
 
@@ -19,12 +19,12 @@ const fewHolders = 16
 
 // holderIndex indexes a large set of holders. It is immutable.
 type holderIndex struct {
-	byToken *trie // see tokenKey
-	byOwner *trie // keys only (see ownerKey), so that a renewal does not touch it
+	byToken *trie // holders by fencing token: see tokenKey
+	byOwner *trie // index by owner (see ownerKey); it stores no holders, so renewals do not touch it
 	totals
 }
 
-// totals are sums over holders.
+// totals holds sums over all holders of a key.
 type totals struct {
 	count int
 	holds int64
@@ -164,13 +164,13 @@ func (s holders) byToken(token uint64) *holder {
 	return nil
 }
 
-// search looks for a token in s.few.
+// search finds the position of a token in s.few.
 func (s holders) search(token uint64) (at int, found bool) {
 	return slices.BinarySearchFunc(s.few, token, func(h *holder, token uint64) int { return cmp.Compare(h.token, token) })
 }
 
-// byOwner returns the oldest holder with this owner name and this session, or nil. A holder with the
-// same name but another session is another owner.
+// byOwner returns the oldest holder with this owner name and this session, or nil. The same name in a different
+// session counts as a different owner.
 func (s holders) byOwner(owner, session string) (found *holder) {
 	if s.many == nil {
 		return s.firstOfFew(func(h *holder) bool { return h.owner == owner && h.session == session })

@@ -28,7 +28,7 @@ func (r *harness) must(lines ...string) resp.Value {
 	return replies[len(replies)-1]
 }
 
-// holderCycles each add one more holder to a key, use the grant and release it, with one entry per step.
+// holderCycles are the benchmarked sequences: acquire a grant, use it and release it, one entry per step.
 var holderCycles = []struct {
 	name    string
 	acquire string // format string that takes the owner number and the session number
@@ -126,7 +126,7 @@ func sessionWithReferences(t testing.TB, n, total int) *harness {
 	return r
 }
 
-// sessionEnds end the session s@eu in one entry, as below feature level 5, and incrementally, as from level 5.
+// sessionEnds are the two ways to end the session s@eu: in one entry (below feature level 5), or incrementally.
 var sessionEnds = map[string]func(r *harness){
 	"at-once": func(r *harness) { r.must(endSession) },
 	"spread": func(r *harness) {

@@ -10,8 +10,8 @@ import (
 // depends on the keys alone, so two versions can be compared without visiting the nodes that they share.
 type trie struct {
 	key    trieKey // in a branch, only the digits before its depth are significant
-	holder *holder // in a leaf; nil if the trie stores only keys
-	branch *branch // nil for a leaf
+	holder *holder // value of a leaf; nil if the trie stores only keys
+	branch *branch // children of an inner node; nil for a leaf
 }
 
 // branch is the inner part of a trie node. It has at least two children.
@@ -21,7 +21,7 @@ type branch struct {
 	children [trieRadix]*trie
 }
 
-// trieKey is a number of 128 bits, the high half first.
+// trieKey is a 128-bit key, high half first.
 type trieKey [2]uint64
 
 const (
@@ -62,7 +62,7 @@ func (x expiries) merge(o expiries) expiries {
 	return x
 }
 
-// anyBefore reports whether a grant expires before a time.
+// anyBefore reports whether any grant expires before at.
 func (x expiries) anyBefore(at int64) bool { return x.first != 0 && x.first < at }
 
 func (n *trie) expiries() expiries {
@@ -180,7 +180,7 @@ func (n *trie) withChild(digit int, child *trie) *trie {
 	b := c.branch
 	was, is := b.children[digit].expiries(), child.expiries()
 	b.children[digit] = child
-	if is.merge(was) == is { // the new child's range contains the old one's, so the siblings need not be rescanned
+	if is.merge(was) == is { // the new child's expiry range contains the old child's, so skip rescanning siblings
 		b.expiries = b.expiries.merge(is)
 	} else {
 		b.summarize()

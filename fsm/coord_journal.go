@@ -47,7 +47,7 @@ type journal struct {
 	base  uint64      // index of the last event before the journal was created
 	first uint64      // index of the oldest event that is kept, last+1 if there is none
 	bytes int         // total length of the strings in the events that are kept
-	kept  []LockEvent // a ring buffer
+	kept  []LockEvent // ring buffer of the retained events
 }
 
 // newJournal returns an empty journal whose next event has the index last+1.
@@ -79,7 +79,7 @@ func (j *journal) drop() {
 	j.first++
 }
 
-// at returns the event with an index. The journal must still have this event.
+// at returns the event with the given index, which must still be in the journal.
 func (j *journal) at(index uint64) *LockEvent { return &j.kept[(index-j.base-1)%journalSize] }
 
 func (e *LockEvent) bytes() int { return len(e.Key) + len(e.Owner) + len(e.Session) + len(e.Reason) }
@@ -187,7 +187,7 @@ func (e *LockEvent) reply() resp.Value {
 func (m *Machine) HasLockEvents(c command.Call) bool {
 	since, ok := parseInt(c.Args[2])
 	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
-		// These calls never block: for the index 0 or "$" the reply gives the index to continue from, and any
+		// The call does not block: for the index 0 or "$" the reply gives the index to continue from, and any
 		// other out-of-range index is an error.
 		return true
 	}

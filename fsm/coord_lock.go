@@ -25,7 +25,7 @@ type lock struct {
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
 	holders   holders
 
-	// seal computes firstExpiry and size from the holders.
+	// The fields below are derived from the holders by [lock.seal].
 	firstExpiry int64 // cluster clock at which the first grant expires, 0 for never
 	size        int64 // approximate memory in bytes
 }
@@ -36,7 +36,7 @@ type mode byte
 const (
 	exclusive   mode = iota // a lock with one holder
 	shared                  // a lock with any number of holders
-	semaphore               // permits of a semaphore; the key is a string
+	semaphore               // a semaphore, whose holders have permits; the key is a string
 	references              // references that belong to a session; the key is a hash: the node list of a [resource]
 	completions             // the right to execute the oldest [completion] of a resource; the key is the hash of completions
 	modes

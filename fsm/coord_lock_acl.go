@@ -36,7 +36,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 		text := clientOption(args)
 		return filterList(reply, func(l resp.Value) (resp.Value, bool) {
 			l, ok := listed(l)
-			return l, ok && (text == "" || replyInvolvesClient(l, text)) // recheck CLIENT, which could otherwise probe hidden values
+			return l, ok && (text == "" || replyInvolvesClient(l, text)) // refilter, or CLIENT could probe hidden values
 		})
 	case "lock.audit": // audit records of older releases may contain any string's value
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
@@ -187,7 +187,7 @@ func extendNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), v.plainString(args[1]) != nil
 }
 
-// withoutData returns the arguments of LOCK.RELEASE without those additional keys that hold ordinary strings.
+// withoutData returns the arguments of LOCK.RELEASE, minus any additional keys that hold ordinary strings.
 func (v *View) withoutData(args [][]byte) [][]byte {
 	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isData))
 }
@@ -196,7 +196,7 @@ func unlockCmd(t *Tx, args [][]byte) resp.Value {
 	if args = t.withoutData(args); !t.isData(args[1]) {
 		return releaseCmd(t, args)
 	}
-	if len(args) > 3 { // the first lock was lost, but the others are still released
+	if len(args) > 3 { // the first key is not a lock, but the additional keys are still released
 		if reply := releaseCmd(t, slices.Concat(args[:1], args[3:4], args[2:3], args[4:])); reply.IsError() {
 			return reply
 		}
@@ -211,7 +211,7 @@ func unlockNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return releaseNoOp(v, args)
 }
 
-// maxOwner is the limit for the name of an owner or a process, in bytes.
+// maxOwner is the maximum length of an owner or process name, in bytes.
 const maxOwner = 4096
 
 // longerThan returns an error text if arg exceeds limit bytes, and "" otherwise.

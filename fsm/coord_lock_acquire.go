@@ -25,18 +25,18 @@ var (
 type claim struct {
 	keys           [][]byte
 	owner          string
-	ttl            int64 // ms; 0 if the grant ends only with the session
+	ttl            int64 // TTL of the grant in ms; 0 if it ends only with the session
 	delay          int64 // lock delay in ms (see [lock]); -1 if not given
-	wait           int64 // ms; 0 blocks forever, -1 does not block
+	wait           int64 // WAIT timeout in ms; 0 blocks forever, -1 does not block
 	shared         bool
 	reentrant      bool
 	session        string
 	meta           *string
 	semaphore      bool
-	limit, permits int64 // of a semaphore; limit is 0 if not given
+	limit, permits int64 // LIMIT (0 if not given) and PERMITS of SEM.ACQUIRE
 }
 
-// parseClaim parses the arguments of a claim. longest is the maximum TTL in ms: see [longestTTL].
+// parseClaim parses a lock or semaphore request. longest is the maximum TTL in ms: see [longestTTL].
 func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
 	name, rest := nameOf(args), args[1:]
@@ -205,7 +205,7 @@ func (q *claim) grant(t *Tx) resp.Value {
 		return resp.NullArray // older waiters have priority
 	}
 	var h *holder
-	token := uint64(0) // one token for all keys
+	token := uint64(0) // all keys of the call get the same fencing token
 	for _, key := range q.keys {
 		l, own, _, _ := q.check(&t.View, key)
 		l.delay = max(l.delay, q.delay)
@@ -275,7 +275,7 @@ func claimCmd(t *Tx, args [][]byte) resp.Value {
 	return q.grant(t)
 }
 
-// claimNoOp replies to a claim that is invalid or cannot be granted.
+// claimNoOp replies to a lock or semaphore request that is invalid or cannot be granted.
 func claimNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	q, errReply := parseClaim(args, longestTTL(v))
 	if errReply.IsError() {
@@ -284,7 +284,7 @@ func claimNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return q.rejected(v)
 }
 
-// checkSemaphore is the part of check for semaphores. A new owner is admitted if enough permits are free.
+// checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free.
 func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *holder, rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {

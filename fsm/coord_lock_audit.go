@@ -9,9 +9,9 @@ import (
 
 // audit records that an operator revoked a lock with LOCK.FORCE.
 type audit struct {
-	wall                               int64 // Unix ms
+	wall                               int64 // time of the revocation, Unix ms
 	db                                 int
-	key, owner, reason, client, holder string // client and holder: address and name of the operator's and the owner's connection
+	key, owner, reason, client, holder string // client: the operator's connection; holder: the owner's (address and name)
 	token                              uint64
 }
 

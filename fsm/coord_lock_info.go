@@ -92,7 +92,7 @@ func (v *View) queue(key []byte) resp.Value {
 // lockFilter holds the options of LOCK.LIST.
 type lockFilter struct {
 	scanOptions
-	older int64 // ms, -1 if OLDER was not given
+	older int64 // minimum age in ms (OLDER); -1 if not given
 	noTTL bool
 	named bool // MATCH was given, even if the pattern is *
 }
@@ -127,7 +127,7 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 	switch {
 	case !e.isString(),
-		e.lock() == nil && len(e.str()) > maxMeta, // too long for an owner's name
+		e.lock() == nil && len(e.str()) > maxMeta, // a string this long is data, not a lock owner's name
 		f.noTTL && e.deadline() != 0:
 		return false
 	case f.older < 0:

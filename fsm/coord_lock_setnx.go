@@ -14,7 +14,7 @@ type plainLock struct {
 // plainLockBytes is the memory of a plainLock.
 const plainLockBytes = 24
 
-// setSigned reports whether a SET call has NX, in which case it is logged with the client's address and name.
+// setSigned reports whether a SET call has NX, and is therefore logged with the client's address and name.
 func setSigned(args [][]byte) bool {
 	for _, a := range args[min(len(args), 3):] {
 		if is(a, "NX") {
@@ -37,8 +37,8 @@ func (t *Tx) setPlainLock(key []byte, s string, deadline int64) {
 }
 
 // plainLockAfter returns the key's plainLock after a command stores the string s with the given deadline; e is
-// the record before. The string is the owner, so changing it drops the plainLock. Replacing one deadline with
-// another counts as a renewal.
+// the previous record. The string names the lock's owner, so changing it drops the plainLock. Replacing one
+// deadline with another counts as a renewal.
 func (e *record) plainLockAfter(s string, deadline int64) *plainLock {
 	if e.plain() == nil || e.str() != s {
 		return nil

@@ -74,7 +74,7 @@ func TestSetNXLockTracksClientAgeAndRenewals(t *testing.T) {
 			for step := range strings.SplitSeq(tt.steps, ";") {
 				r.from("a", strings.Fields(step)...)
 				r.clock += 100
-				r.do("PERSIST", "nosuch") // only an entry advances the clock
+				r.do("PERSIST", "nosuch") // apply a write, because only a log entry advances the clock
 			}
 			if got := r.holderOf("k"); got != tt.want {
 				t.Errorf("holder = %s, want %s", got, tt.want)

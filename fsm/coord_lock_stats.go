@@ -74,8 +74,8 @@ func topLocksCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// involvesClient reports whether a holder or waiter of a lock has the text client in its owner name, address,
-// connection name or session id.
+// involvesClient reports whether the owner name, address, connection name or session id of any holder or waiter
+// of a lock contains the string client.
 func involvesClient(l *lock, queue []QueuedCall, client string) bool {
 	for h := range l.holders.all {
 		if strings.Contains(h.owner, client) || strings.Contains(h.client, client) || strings.Contains(h.session, client) {

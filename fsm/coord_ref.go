@@ -153,10 +153,10 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 
 // dereferenced is the result of releasing a reference.
 type dereferenced struct {
-	count         int    // references that are left
-	last          bool   // the generation has ended with this reference
-	modifications int64  // how often the resource was modified in that generation
-	generation    uint64 // the token of the node list
+	count         int    // number of references that remain
+	last          bool   // releasing this reference ended the generation
+	modifications int64  // number of modifications of the resource in the generation
+	generation    uint64 // id of the generation: the node list's token
 	session       string // the session that the reference belonged to, "" for none
 }
 
@@ -213,7 +213,7 @@ func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d
 	}
 	t.delete(r.timesModified())
 	if d.session == "" {
-		t.setRecordType(r, "") // without a completion, the client is responsible for the payload
+		t.setRecordType(r, "") // no completion is created, so the client handles the payload itself
 		return d, true
 	}
 	deferred := how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil

@@ -71,7 +71,7 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 	if reply, ok := refAcquireNoOp(&t.View, args); ok {
 		return reply
 	}
-	// A delayed duplicate must not recreate a reference that REF.MERGE has consumed. The check is not in
+	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
 	// refAcquireNoOp, because receipts expire by the cluster clock, which advances only with an entry.
 	if t.receipt(resource(args[1]), string(args[2])) != nil {
 		return errMerged
@@ -240,7 +240,7 @@ func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 type completionClaim struct {
 	resource         resource
 	process, session string
-	wait             int64 // ms; 0 blocks forever, -1 does not block
+	wait             int64 // WAIT timeout in ms; 0 blocks forever, -1 does not block
 }
 
 func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value) {

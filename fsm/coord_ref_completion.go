@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The completions hash has the fields GENERATION.times_modified, .last, .payload and .type per completion, plus
-// these two.
+// The completions hash has the fields GENERATION.times_modified, .last, .payload and .type per completion. It
+// may also have the two fields below.
 const (
 	// typeField holds the type of the current payload, which is still under the resource's key. A hash with
 	// only this field has no lock record, and is not pending.
@@ -65,7 +65,7 @@ var errCompletions = resp.Err("ERR too many generations of the resource wait to 
 // resource's oldest completion can be executed, by one process at a time: the executor.
 type completion struct {
 	generation    uint64
-	modifications int64  // how often the resource was modified in that generation
+	modifications int64  // number of modifications of the resource in the generation
 	last          string // the process that had the last reference
 	payload       resp.Value
 	recordType    string // the TYPE option of REF.MERGE, or ""
@@ -152,8 +152,8 @@ func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
 	return first, x.token
 }
 
-// yieldCompletion removes the executor of the oldest completion if it has the token. Then
-// another process can be elected.
+// yieldCompletion removes the executor of the oldest completion, if token is the executor's, so that another
+// process can be elected.
 func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 	l := t.lockOfMode(key, completions)
 	if l.holders.byToken(token) == nil {
@@ -168,7 +168,7 @@ func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 // putCompletions stores the hash of completions, with the executors in l.
 func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
 	if h.len() == 1 && h.has([]byte(typeField)) {
-		l = lock{mode: references} // a references record without holders is not stored
+		l = lock{mode: references} // drop the lock record: an empty one of mode references is not stored
 	}
 	t.putLockedHash(r.completions(), h, l, event)
 }
@@ -198,14 +198,14 @@ func (t *Tx) dropCompletion(r resource, generation string, l lock) {
 	t.putCompletions(r, h, l, "hdel")
 }
 
-// deferCompletion marks the completion that was just created: see [deferredField].
+// deferCompletion marks the completion that was just created as deferred: see [deferredField].
 func (t *Tx) deferCompletion(r resource, generation uint64) {
 	key, g := r.completions(), strconv.FormatUint(generation, 10)
 	h, ok := get[hash](&t.View, key)
 	if !ok {
 		return
 	}
-	onlyEmpty := h.len() == 2 // .times_modified and .last
+	onlyEmpty := h.len() == 2 // no payload: the only fields are .times_modified and .last
 	l := t.lockOfMode(key, completions)
 	h = h.edit(t)
 	h.set(deferredField, g)

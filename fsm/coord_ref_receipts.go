@@ -29,9 +29,9 @@ type receipt struct {
 	db       int
 	resource resource
 	owner    string
-	at       int64 // cluster clock in ms
+	at       int64 // cluster clock in ms when the merge was applied
 
-	// The fields of the original reply.
+	// The remaining fields hold the original reply to REF.MERGE.
 	count         int
 	last          bool
 	modifications int64
@@ -49,7 +49,7 @@ func (a *receipt) bytes() int64 {
 // receipts holds the receipts of a group. They are replicated state, but not keys: FLUSHALL, backups
 // and the mirror do not see them. The zero value is empty.
 type receipts struct {
-	byName, byAge *btree.BTreeG[*receipt] // nil while there are none
+	byName, byAge *btree.BTreeG[*receipt] // two indexes of the receipts; nil while there are none
 	bytes         int64
 	// evicted is the cluster clock time up to which unexpired receipts may have been evicted, or 0.
 	evicted int64
@@ -91,7 +91,7 @@ func (s *receipts) add(r *receipt) {
 	}
 }
 
-// evictUpTo records that receipts made at or before a time may be missing.
+// evictUpTo records that receipts created up to cluster clock time at may be missing.
 func (s *receipts) evictUpTo(at int64) { s.evicted = max(s.evicted, at, 1) }
 
 func (s *receipts) dropOldest() *receipt {
@@ -136,7 +136,7 @@ func (s *receipts) from(first *receipt) iter.Seq[*receipt] {
 	}
 }
 
-// receipt returns the receipt of an owner, or nil.
+// receipt returns the record of an owner's applied REF.MERGE on a resource, or nil.
 func (v *View) receipt(r resource, owner string) *receipt {
 	s := &v.m.receipts
 	if s.byName == nil {
@@ -271,8 +271,7 @@ func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// receiptsWithoutKey returns the node lists that have receipts but do not exist, each with the size
-// of one receipt.
+// receiptsWithoutKey yields the node list keys that have receipts but no value, each with one receipt's size.
 func (m *Machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 	return func(yield func(KeyName, int64) bool) {
 		var last *receipt

@@ -16,7 +16,7 @@ func digestOf(payload string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// join gives an owner a reference in a session of its own, which is named after it.
+// join acquires a reference for owner, in a new session that is named after the owner.
 func (r *harness) join(resource, owner string) (generation int64) {
 	r.t.Helper()
 	r.do("SESSION.PUT", owner+"@eu", "5000", owner, "", "client", "", "0")
@@ -87,7 +87,7 @@ func TestRefMergeWithCompleteEndsGeneration(t *testing.T) {
 	if v.Elems[1].Int != 1 || v.Elems[2].Int != 1 || v.Elems[6].Str != "1" {
 		t.Fatalf("got %s, want a completion with one reference left", show(v))
 	}
-	// The next generation's payload type must not keep the finished completion pending.
+	// Setting the next generation's payload type must not make the finished completion count as pending.
 	r.join("doc", "c")
 	wantOutcome(t, r.do("REF.MERGE", "doc", "b", "", "2", "TYPE", "second"), "merged")
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("first"))
@@ -203,13 +203,13 @@ func TestEvictedReceiptsShortenMergeRetryWindow(t *testing.T) {
 	if r.m.receipts.bytes > maxReceiptBytes {
 		t.Errorf("receipts take %d bytes, want at most maxReceiptBytes", r.m.receipts.bytes)
 	}
-	// The first merge was 31 s ago: the window must end just after it.
+	// The evicted receipt is 31 s old, so the reply must report a retry window of just under 31 s.
 	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
 	r.m = restored(t, r.m)
 	wantReply(t, r.do("REF.MERGE", "doc", first, "", "1"), noref(31_000-1))
 }
 
-// resourcePlan moves every key from eu to us, in slot 0.
+// resourcePlan is a migration plan that moves every key from group eu to group us, in slot 0.
 type resourcePlan struct{}
 
 func (resourcePlan) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }

@@ -17,13 +17,13 @@ import (
 // same id, which needs its own keep-alives. See package cluster/session.
 type sessionState struct {
 	id     string // "name@homegroup"; name is the ID option of SESSION.OPEN, or random
-	ttl    int64  // ms without a keep-alive after which the session ends
-	name   string // NAME of SESSION.OPEN; not a part of the id
+	ttl    int64  // time in ms without a keep-alive after which the session expires
+	name   string // NAME option of SESSION.OPEN; not part of the id
 	meta   string // free-form metadata from the client
 	client string // address and name of the client that opened the session
-	opened int64  // cluster clock, ms
+	opened int64  // cluster clock in ms when the session was opened
 	bound  string // id of the connection whose closing ends the session, or ""
-	grace  int64  // ms from the closing of that connection to the end of the session
+	grace  int64  // delay in ms between the bound connection closing and the session ending
 	losses int64  // how many grants the session has lost while it was open; FLUSHDB counts as one loss
 	// incarnation distinguishes successive sessions with the same id: a later one has a higher number. A
 	// sub-session has the number of its session.
@@ -34,7 +34,7 @@ type sessionState struct {
 // subSession records, in a session's home group, that the session has a sub-session in another group.
 type subSession struct {
 	group  string
-	since  int64 // cluster clock in ms when a node last started or finished opening it
+	since  int64 // cluster clock in ms when a node last started or finished opening the sub-session
 	opened bool  // the sub-session is confirmed open
 }
 
@@ -70,7 +70,7 @@ func newSessions(h hasher) *dict[sessionState] { return newDict(h, sessionWeight
 // Session holds what the leader needs to expire a session whose keep-alives stop.
 type Session struct {
 	ID  string
-	TTL int64 // ms
+	TTL int64 // keep-alive timeout in ms
 }
 
 // Sessions calls f for every open session until f returns false. It must not run concurrently with Apply.
@@ -81,7 +81,7 @@ func (m *Machine) Sessions(f func(Session) bool) {
 // SessionCount returns the number of open sessions and sub-sessions. It must not run concurrently with Apply.
 func (m *Machine) SessionCount() int { return m.sessions.len() }
 
-// session returns the open session with an id, or nil.
+// session returns the open session with the given id, or nil.
 func (v *View) session(id string) *sessionState {
 	if v.tx != nil {
 		if c := v.tx.sessions.latest(id); c != nil {
@@ -106,7 +106,7 @@ type stagedSession struct {
 	ended bool
 }
 
-// stagedSessions are the changes of sessions by one command, in order.
+// stagedSessions lists, in order, the session changes that one command has staged.
 type stagedSessions struct {
 	list  []stagedSession
 	index map[string]int // position in list of each session's latest change; nil while list is short

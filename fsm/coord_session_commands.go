@@ -53,7 +53,7 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 		}
 	}
 	switch {
-	case t.draining(id): // a new session would inherit the ended one's grants
+	case t.draining(id): // the id's previous session still has grants, which the new one would inherit
 		return resp.NullArray
 	case old == nil:
 	case isSubSession && old.incarnation > s.incarnation: // a late call for an earlier incarnation of the session

@@ -193,7 +193,7 @@ func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 // newDraining returns an empty map from draining session id to end reason.
 func newDraining(h hasher) *dict[string] { return newDict(h, fieldWeight) }
 
-// drainChange records that a session has started or finished draining.
+// drainChange records that an ended session has started or finished releasing its grants.
 type drainChange struct {
 	id, reason string
 	done       bool

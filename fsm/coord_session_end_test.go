@@ -69,7 +69,7 @@ func TestSessionStopToleratesDeletedNodeList(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
 }
 
-// The limit counts grants rather than keys, and is shared by all sessions that an entry ends.
+// The drain limit counts grants rather than keys, and is shared by all sessions that one entry ends.
 func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
 	r := newHarness(t)
 	var stops, drains []string
@@ -147,7 +147,7 @@ func TestLocksMigratedDuringSessionDrainAreReleased(t *testing.T) {
 	wantReply(t, to.do(locks...), resp.Int(0))
 }
 
-// The test uses enough sessions to exercise the index of stagedSessions.
+// DEL must count a lost grant in each holder's session. So many sessions also exercise stagedSessions.index.
 func TestDelCountsLostGrantsInManySessions(t *testing.T) {
 	r := newHarness(t)
 	const sessions = 3 * fewKeys

@@ -44,7 +44,7 @@ func runSteps(t *testing.T, steps []any) {
 		i++
 		args := strings.Fields(line)
 		for j := range args {
-			args[j] = strings.TrimPrefix(args[j], "''") // stands for an empty string
+			args[j] = strings.TrimPrefix(args[j], "''") // '' in a step stands for an empty string
 		}
 		if got, want := brief(r.from("cli", args...)), steps[i].(string); got != want {
 			t.Fatalf("%s:\n got %s\nwant %s", line, got, want)
@@ -141,8 +141,8 @@ func TestSessionGetsEventForEachLostGrant(t *testing.T) {
 	}
 }
 
-// More locks expire than one entry removes. If another owner acquires one of the remainder, the original
-// session must still count the loss.
+// More locks expire than one entry can remove. If another owner acquires a lock that is expired but not yet
+// removed, the previous holder's session must still count the loss.
 func TestMassLockExpiryCountsEveryLostGrant(t *testing.T) {
 	r := newHarness(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
@@ -255,7 +255,7 @@ func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 		t.Fatalf("limit reached at %d completions, want maxCompletions/2", n)
 	}
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(0))
-	r.do("REF.ACQUIRE", "R", "other") // cannot create a completion
+	r.do("REF.ACQUIRE", "R", "other") // allowed: a reference without a session cannot create a completion
 	v := r.do("REF.WAITLAST", "R", "p", "SESSION", "s@eu")
 	r.do("REF.DONE", "R", tok(uint64(v.Elems[2].Int)))
 	if v := r.do("REF.ACQUIRE", "R", "p", "SESSION", "s@eu"); v.Kind != resp.Array {

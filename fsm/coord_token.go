@@ -36,9 +36,9 @@ const tokenMargin = 1 << 40
 // token space.
 const maxStartToken = 1 << 62
 
-// TokensSince returns an upper bound on the tokens of a cluster whose highest token was last, ago in the past.
-// It assumes fewer than a million tokens per second. Because the bound grows with time, a second restore of a
-// backup starts above all tokens of the first.
+// TokensSince returns an upper bound on the current tokens of a cluster whose highest token was last at time
+// now-ago. It assumes fewer than a million tokens per second. Because the bound grows with time, a second
+// restore of a backup starts above all tokens of the first.
 func TokensSince(last uint64, ago time.Duration) uint64 {
 	return last + uint64(max(ago.Microseconds(), 0))
 }
@@ -154,7 +154,7 @@ func (m *Machine) BeginEpoch(known uint64) {
 func (t *Tx) reissueTokens(key []byte) {
 	e := t.find(key)
 	switch {
-	case e == nil: // it has expired
+	case e == nil: // the key has expired
 		return
 	case e.lock() == nil:
 		changed := *e

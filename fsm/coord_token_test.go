@@ -18,7 +18,7 @@ func TestLegacyTokenRaiseKeepsItsBehaviour(t *testing.T) {
 		"TOKEN.RAISE #20", ":#501", // the counter never goes back
 		"LOCK.ACQUIRE c me 5000", "*3 :#502 :5000 :1",
 		"TOKEN.RAISE many", "-ERR the token is not a number",
-		// These tokens belong to the next epoch, or leave too few for later grants.
+		// Rejected tokens: they belong to the next epoch, or leave too few tokens for later grants.
 		"TOKEN.RAISE 562949953421312", "-ERR the token 562949953421312 is too high to go on from: this cluster is at #502",
 		"TOKEN.RAISE 562949953421311", "-ERR the token 562949953421311 is too high to go on from: this cluster is at #502",
 	})
@@ -55,7 +55,7 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 				r = newHarness(t)
 				above(token)
 			case 4:
-				above(1) // a lower token changes nothing
+				above(1) // raising the counter to a lower token must change nothing
 			}
 			for range 3 {
 				got := uint64(r.do("LOCK.ACQUIRE", tok(last), "me", "1000").Elems[0].Int)
@@ -71,7 +71,7 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 	}
 }
 
-// Clients use a restored cluster for a while, and then the same backup is restored again.
+// A backup is restored, used for a while, and restored again. The second restore must issue higher tokens.
 func TestSecondRestoreOfBackupGetsHigherTokens(t *testing.T) {
 	const backup = 5<<tokenBits + 1000
 	first, err := TokensAbove(TokensSince(backup, time.Hour))

@@ -86,12 +86,12 @@ func (c *EverywhereKeys) Empty() bool { return len(c.prefixes) == 0 }
 // replicas read them locally.
 func (c *EverywhereKeys) Guarded() bool { return c.guarded }
 
-// Equal reports whether c and o have the same prefixes and the same guard.
+// Equal reports whether c and o have the same prefixes, and agree on whether writes need a write intent.
 func (c *EverywhereKeys) Equal(o *EverywhereKeys) bool {
 	return c.guarded == o.guarded && slices.Equal(c.prefixes, o.prefixes)
 }
 
-// Guards reports whether c is the result of [GuardEverywhere] with these prefixes.
+// Guards reports whether c has exactly these prefixes, and writes to them need a write intent.
 func (c *EverywhereKeys) Guards(prefixes []string) bool {
 	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
 }

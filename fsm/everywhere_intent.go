@@ -81,7 +81,7 @@ func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 func (m *Machine) dryRun(calls []command.Call) (missing Buckets) {
 	c := m.clone()
 	c.detach()
-	c.cfg.OnPanic, c.speculative = nil, false // run exactly as the entry would
+	c.cfg.OnPanic, c.speculative = nil, false // unlike a fork, the copy must check write intents as the real entry would
 	c.intents, c.applyingIndex, c.entryWall, c.released = m.intents, m.applyingIndex, m.entryWall, m.released
 	for i := range calls {
 		if cmd := m.cfg.Table.Lookup(calls[i].Args); cmd.Write != nil {

@@ -16,7 +16,7 @@ type Footprint struct {
 type localRead struct {
 	Footprint
 	keys       EverywhereKeys
-	ineligible bool // a key is not an everywhere key, or belongs to another group
+	ineligible bool // the read touched a key that is not an everywhere key of this group
 }
 
 // ReadLocal executes reads on any replica. ok is false if they depend on anything but this group's everywhere

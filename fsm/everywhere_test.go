@@ -47,7 +47,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 	for _, tc := range []struct {
 		kind  RequestKind
 		calls []string
-		keys  []string // nil means all keys
+		keys  []string // keys that need a write intent; nil means all keys
 	}{
 		{Run, []string{"SET c:a 2"}, []string{"c:a"}},
 		{Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},

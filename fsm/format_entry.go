@@ -68,13 +68,13 @@ type Request struct {
 	// StateVersion is for Effects. If nonzero, the request is applied only if it equals [Machine.StateVersion].
 	// It is used when a script's read set cannot be listed key by key.
 	StateVersion uint64
-	// Replies are the replies of an Effects request.
+	// Replies holds, for an Effects request, the replies that the leader computed.
 	Replies []resp.Value
 	// Done replaces Acked in Wait requests: it acknowledges earlier blocking calls individually, by Seq. With a
 	// cumulative Acked, one call that blocks for hours would keep the replies of all later calls cached.
 	Done []uint64
 
-	chunk requestChunk // for Chunk, which sets no other field but the id
+	chunk requestChunk // fragment carried by a Chunk request, which has no other field but its id
 }
 
 // Append appends the entry's bytes to b.
@@ -210,7 +210,7 @@ func DecodeCalls(b []byte) ([]command.Call, []byte, error) {
 type decoder struct {
 	b    []byte
 	err  error
-	args [][]byte // spare slab from which argument slices are carved
+	args [][]byte // preallocated buffer from which argument slices are cut
 }
 
 func (d *decoder) fail(format string, args ...any) {
@@ -263,9 +263,9 @@ func (d *decoder) uint64() uint64 {
 // Minimum sizes in bytes of encoded elements. A count is rejected if that many elements cannot fit
 // into the remaining bytes.
 const (
-	minRequest     = 12 // a RegisterProposer request with an empty name
+	minRequest     = 12 // size of a RegisterProposer request with an empty node id
 	minReadVersion = 3
-	minCall        = 2 // without arguments
+	minCall        = 2 // size of a call without arguments
 	minString      = 1
 	minReply       = 1
 	minNumber      = 1

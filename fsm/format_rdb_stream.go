@@ -71,7 +71,7 @@ func (b *streamBlock) listpack() []byte {
 		for texts := (blockReader{b: e.body}); len(texts.b) > 0; {
 			w.Text(texts.text())
 		}
-		w.Int(int64(w.N - before)) // lets Redis walk backwards
+		w.Int(int64(w.N - before)) // element count of the entry, with which Redis iterates backwards
 	}
 	return w.Finish()
 }

@@ -95,7 +95,7 @@ func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 	}
 	restore("s", nacked, 27)
 	restore("8.8", plain, 27)
-	restore("8.6", plain, 26) // without consumer groups, RDB types 26 and 27 are encoded alike
+	restore("8.6", plain, 26) // Redis 8.6's RDB type 26 is encoded like type 27 if there are no consumer groups
 	for line, want := range map[string]string{
 		"XLEN s":           "7",
 		"XRANGE s 3 4":     "3-3 f v3 4-4 f v4",

@@ -25,7 +25,7 @@ var ErrSnapshot = errors.New("fsm: bad snapshot")
 // Snapshot is the state of a machine after an entry. Taking it costs O(1). It can be written while
 // the machine applies further entries.
 type Snapshot struct {
-	m *Machine // a copy with only the fields that a snapshot contains
+	m *Machine // copy of the machine, with only the fields that a snapshot contains
 }
 
 // Snapshot captures the current state. It must not run concurrently with Apply.
@@ -156,7 +156,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 		return nil, d.err
 	}
 	m.recent[m.index%recentDigests] = checkpoint{m.index, m.sum.sum}
-	m.sharedVersion = m.version // collections may be shared with the earlier machine
+	m.sharedVersion = m.version // forbid in-place edits: collections may be shared with the earlier machine
 	return m, nil
 }
 
@@ -188,7 +188,7 @@ func (e *encoder) header(m *Machine) {
 	}
 }
 
-// seedHash returns a hash of the seeds.
+// seedHash returns a fingerprint of the secret hash seed.
 func seedHash(seed [2]uint64) uint64 { return hasher{seed[0], seed[1]}.sum([]byte(snapshotMagic)) }
 
 func (e *encoder) deletions(g *deletions) {
@@ -281,7 +281,7 @@ func (d *snapshotReader) header(m *Machine) (version byte) {
 	return version
 }
 
-// migration encodes the migration state. nil is encoded as number 0 with an empty plan.
+// migration encodes the migration state. A nil state is encoded as migration 0 with an empty plan.
 func (e *encoder) migration(s *migration) {
 	if s == nil {
 		s = &migration{}

@@ -89,7 +89,7 @@ type snapshotReader struct {
 	buf []byte // bytes read from r
 	pos int    // number of bytes in buf that have been decoded
 
-	earlier *keyspace // see [Machine.CatchUp]; nil if nothing can be shared
+	earlier *keyspace // state whose unchanged keys can be reused, or nil: see [Machine.CatchUp]
 	was     *encoder  // encodes items of the earlier state for comparison
 }
 

@@ -135,7 +135,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 			e.buf = append(e.buf, several(len(seqs), func(e *encoder, i int) { e.uvarint(seqs[i]); e.uvarint(0) })...)
 		})
 	}
-	names := []string{"a", "b", "c"} // in the order of their hashes
+	names := []string{"a", "b", "c"} // keys, sorted below into hash order like those of a valid snapshot
 	h := New(testConfig()).hasher()
 	slices.SortFunc(names, func(x, y string) int { return int(int64(h.sum([]byte(x))) - int64(h.sum([]byte(y)))) })
 	key := func(name string, kind kind) []byte {
@@ -184,7 +184,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		{"a longer number in a reply", append(piece(func(e *encoder) {
 			e.uvarint(1)
 			e.uint64(1)
-			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // a request with one reply
+			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // rest of a proposer that has one cached request with one reply
 		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
 	} {
 		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))

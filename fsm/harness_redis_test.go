@@ -16,7 +16,7 @@ import (
 // redisConn is a connection to a real redis-server.
 type redisConn struct{ *proctest.Conn }
 
-// connect connects to a server of [proctest.RunRedis] with a version of the protocol.
+// connect connects to a server started by [proctest.RunRedis], using RESP version proto.
 func connect(t testing.TB, addr string, proto int) redisConn {
 	t.Helper()
 	c, err := proctest.Dial(addr)
@@ -70,7 +70,7 @@ func (c redisConn) mustNotBlock(t testing.TB, args ...string) resp.Value {
 	return commandReply(replies)
 }
 
-// onWire returns v as a client with this version of the protocol reads it.
+// onWire returns v as a client that uses RESP version proto would decode it.
 func onWire(t testing.TB, v resp.Value, proto int) resp.Value {
 	t.Helper()
 	got, err := respclient.Read(bufio.NewReader(bytes.NewReader(codec.AppendReply(nil, v, proto))))

@@ -17,7 +17,7 @@ func testConfig() Config {
 
 const (
 	testProposer = 7
-	testWall     = 1_700_000_000_000 // Unix ms
+	testWall     = 1_700_000_000_000 // initial wall time of the test machines, Unix ms
 )
 
 // harness applies commands to a machine as a leader would, one command per entry.

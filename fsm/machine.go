@@ -54,8 +54,7 @@ type Config struct {
 	// SessionChanged is called for each session that was opened, changed or ended, when the command
 	// commits.
 	SessionChanged func(s Session, ended bool)
-	// EncodingLimits returns the thresholds that OBJECT ENCODING reports by. The default is
-	// [DefaultEncodingLimits].
+	// EncodingLimits returns the size thresholds for OBJECT ENCODING. The default is [DefaultEncodingLimits].
 	EncodingLimits func() *EncodingLimits
 	// Queue returns the waiters of a key, oldest first, for LOCK.INFO.
 	Queue func(db int, key string) []QueuedCall
@@ -80,10 +79,10 @@ type Machine struct {
 	scripts    *scripts // the script cache of EVALSHA
 	sessions   *dict[sessionState]
 	draining   *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
-	receipts   receipts      // of REF.MERGE
+	receipts   receipts      // records of applied REF.MERGE calls, which make retries idempotent
 	journal    *journal
 	audits     []audit        // records of LOCK.FORCE, oldest first
-	migration  *migration     // nil until the group's first migration
+	migration  *migration     // state of the latest key migration; nil before the first
 	restoring  *stagedRestore // nil unless an in-place restore is in progress
 	everywhere everywhere
 	proposers  map[uint64]*proposer
@@ -96,8 +95,8 @@ type Machine struct {
 	version   uint64     // number of key writes so far
 	deletions *deletions // when keys were deleted, for WATCH
 	clock     int64      // cluster clock, ms; never goes back
-	wall      int64      // cluster wall time, Unix ms; see advance. Only [SetTime] moves it back
-	slew      int64      // ns by which wall may still be corrected: see advance
+	wall      int64      // cluster wall time, Unix ms: see [Machine.advance]. Only [SetTime] moves it back
+	slew      int64      // remaining allowance for correcting wall, in ns: see [Machine.advance]
 	sweepAt   int64      // cluster clock of the next sweep for idle proposers
 	index     uint64     // Raft index of the last entry applied
 	term      uint64     // Raft term of the last entry applied
@@ -107,19 +106,19 @@ type Machine struct {
 	entryWall     int64   // wall time in the entry being applied
 	released      int64   // grants of ended sessions that this entry has released: see [Tx.drain]
 	intents       Buckets // write intents that this entry has declared
-	missing       Buckets // write intents whose absence rolled back the last call
+	missing       Buckets // write intents that the last call lacked; it was rolled back if not nil
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
 	cloning       sync.Mutex   // held by clone, because copying a tree also writes to the original
-	recent        []checkpoint // the latest digests, at index modulo recentDigests
+	recent        []checkpoint // ring buffer of recent digests, by Raft index modulo recentDigests
 	eventClasses  EventClass   // classes of keyspace events that this entry collects
-	events        []Event      // of the last entry
+	events        []Event      // keyspace events of the last entry
 	scripted      bool         // on a fork: the current call comes from a script
-	reserved      reservedKeys // keys for which queued calls in this entry could not be served yet
+	reserved      reservedKeys // keys that older blocked lock requests in this entry are waiting for
 	tx            Tx
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
-	sharedVersion uint64        // version up to which collections may share tree nodes with others: see [collection]
+	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [collection]
 
 	expiredKeys int64 // number of expired keys, for INFO
 }
@@ -127,7 +126,7 @@ type Machine struct {
 // recentDigests is the number of past digests that a machine keeps for comparison with the leader's.
 const recentDigests = 1024
 
-// checkpoint is the digest after an entry.
+// checkpoint is the state digest after the log entry at index.
 type checkpoint struct{ index, digest uint64 }
 
 // New returns an empty machine.

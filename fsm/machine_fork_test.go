@@ -66,11 +66,11 @@ func TestForkAdvancesToGivenTimestamp(t *testing.T) {
 	wantReply(t, r.do("PTTL", "k"), resp.Int(100))
 }
 
-// The test is meant for the race detector.
+// Forks are used while the machine applies entries. The test relies on the race detector.
 func TestForksRunConcurrentlyWithApply(t *testing.T) {
 	r := newHarness(t)
 	r.run(everyType...)
-	var apply sync.RWMutex // held by Apply, like the lock of a group
+	var apply sync.RWMutex // write-locked during Apply, as package cluster/group does
 	var forks sync.WaitGroup
 	for range 4 {
 		forks.Go(func() {

@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The sizes of a fuzzed log.
+// Size limits of a fuzzed log.
 const (
 	maxFuzzEntries = 64
 	maxFuzzCalls   = 4
@@ -30,7 +30,7 @@ type logWriter struct {
 	m     *Machine
 	term  uint64
 	stamp int64
-	seq   [3]uint64 // last request of each proposer
+	seq   [3]uint64 // sequence number of each proposer's last request
 	steps []fuzzStep
 }
 
@@ -73,7 +73,7 @@ func (w *logWriter) request() Request {
 		return r
 	}
 	switch w.IntN(8) {
-	case 6: // a duplicate
+	case 6: // resend an earlier request
 		r.Seq -= uint64(w.IntN(int(min(r.Seq, 6))))
 	case 7: // out of order: skip some sequence numbers
 		r.Seq += uint64(w.IntN(3))
@@ -120,7 +120,7 @@ func (w *logWriter) waitCall() command.Call {
 	)...)
 }
 
-// read returns a key that a transaction has read, with its version or a wrong one.
+// read returns an element of a transaction's read set: a key with its current version or a wrong one.
 func (w *logWriter) read() command.KeyVersion {
 	r := command.KeyVersion{DB: w.IntN(3), Key: []byte(pick(w, sample["key"]...))}
 	if e := (&View{m: w.m}).findIn(r.DB, r.Key); e != nil {

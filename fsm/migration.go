@@ -28,9 +28,9 @@ type migration struct {
 	number uint64 // number of the latest migration
 	text   string // the encoded plan: see Config.ParsePlan
 	plan   MigrationPlan
-	// Outgoing keys are closed in all slots below closed, and deleted in all slots below cleared.
+	// Outgoing keys are no longer served in slots below closed, and are deleted in slots below cleared.
 	closed, cleared int
-	opened          []opened // sorted by group
+	opened          []opened // progress of incoming keys, sorted by source group
 }
 
 // opened records that the keys coming from a source group are open in all slots below slot.
@@ -90,7 +90,7 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 		case v.Kind == resp.None:
 			return replies[:i], nil
 		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, wrongGroupPrefix):
-			// Nodes before release 0.3.0 do not flag script replies, so this may be a script's own error.
+			// This may be a script's own error: nodes before release 0.3.0 do not flag script replies.
 			e := new(WrongGroup)
 			if _, err := fmt.Sscan(v.Str[len(wrongGroupPrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e
@@ -299,7 +299,7 @@ const AllSlots = 1 << 14
 func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if old := t.m.migration; old != nil && old.number >= n {
-		return resp.OK // already started
+		return resp.OK // this migration has already started
 	}
 	s := migration{number: n, text: string(args[2])}
 	if err == nil {
@@ -432,16 +432,16 @@ func moveStateCmd(v *View, _ [][]byte) resp.Value {
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
 
-// begins reports whether s starts a new migration, compared with before.
+// begins reports whether s belongs to a different migration than the earlier state.
 func (s *migration) begins(before *migration) bool { return before == nil || s.number != before.number }
 
-// closes reports whether s closes keys that were open in before.
+// closes reports whether s stops serving keys that the earlier state still served.
 func (s *migration) closes(before *migration) bool {
 	return s.closed > 0 && (s.begins(before) || s.closed > before.closed || s.text != before.text)
 }
 
-// fences reports whether a replica still at before would serve keys wrongly: keys that s has closed, or
-// incoming keys, which it would report as missing.
+// fences reports whether a replica that is still in the earlier state would serve keys wrongly: keys that s has
+// closed, or incoming keys, which it would report as missing.
 func (s *migration) fences(before *migration) bool { return s.begins(before) || s.closes(before) }
 
 // commitMigration applies the staged migration state.

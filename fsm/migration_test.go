@@ -108,7 +108,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 		}
 	}
 	load()
-	is(to, "ELSEWHERE 1 us 0", "GET", "mine") // not open yet
+	is(to, "ELSEWHERE 1 us 0", "GET", "mine") // the destination has not opened the key's slot yet
 	if v := to.do("KEYS", "*"); len(v.Elems) != 0 {
 		t.Errorf("KEYS lists keys that are still in transit: %+v", v)
 	}
@@ -117,7 +117,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	is(to, "1", "GET", "mine")
 	is(to, "", "GET", "m-session") // the session has no sub-session here, so its grant was released
 	is(to, "OK", "SET", "mine", "newer")
-	load() // resend, as after a leader change
+	load() // load the blocks again, as a new leader would
 	is(to, "newer", "GET", "mine")
 	if v := to.do("LOCK.CHECK", "m-shared", fmt.Sprint(token)); v.Int != 1 {
 		t.Errorf("LOCK.CHECK after the migration = %+v, want 1", v)
@@ -175,7 +175,7 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.do("MOVE.CLOSE", "1", "10")
 	to.do("MOVE.OPEN", "1", "eu", "5")
-	for range 2 { // repeat, as after a leader change
+	for range 2 { // send the command twice, as a new leader would
 		from.do(MoveHalt, "2", "m to us")
 		if v := to.do(MoveHalt, "2", "m to us"); len(v.Elems) != 2 || v.Elems[0].Str != "eu" || v.Elems[1].Int != 5 {
 			t.Errorf("MOVE.HALT = %+v, want eu and slot 5", v)

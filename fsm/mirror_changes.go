@@ -17,9 +17,9 @@ type Changes struct {
 	mu      sync.Mutex
 	dbs     [Databases]changedKeys
 	missing uint64 // changes up to this version may be missing from the list
-	copied  uint64 // changes up to this version are not listed: the target has them (see Done), or the list was emptied
+	copied  uint64 // changes up to this version are omitted: already copied (see Done), or dropped by a reset
 	resets  int    // number of resets so far; Return ignores changes taken before the last one
-	keeping bool   // see KeepOldValues
+	keeping bool   // old values of large keys are retained: see KeepOldValues
 }
 
 // Change is a key that has changed, with the version, log entry and time of its last change.
@@ -32,8 +32,8 @@ type Change struct {
 	Clock   int64  // cluster clock of that entry, ms
 
 	atTarget *record // the old value, which the target still has; nil if unknown
-	missing  uint64  // Changes.missing before the change was taken
-	resets   int     // Changes.resets when the change was taken
+	missing  uint64  // value of Changes.missing before Take returned this change
+	resets   int     // value of Changes.resets when Take returned this change
 }
 
 // NewChanges returns an empty list that tracks the keys selected by covers. covers runs for every changed key
@@ -236,7 +236,7 @@ func (c *Changes) oldest() (first *changedKey) {
 	return first
 }
 
-// insert requeues a taken change, unless a newer change supersedes it.
+// insert puts a change from Take back into the list, unless a newer change supersedes it.
 func (c *Changes) insert(back Change) {
 	d := &c.dbs[back.DB]
 	if d.all() && d.at(d.first).Version > back.Version || !back.All && d.byName[back.Key] != 0 {

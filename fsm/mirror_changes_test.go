@@ -19,7 +19,7 @@ type copier struct {
 	target  *harness
 	at      map[dbKey]string // deadline and held flag of each key in the target
 
-	busy  bool // the following changes were taken but not yet written
+	busy  bool // the changes in taken have not been written to the target yet
 	taken []Change
 	steps []func()
 
@@ -247,10 +247,10 @@ func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
 		}, "0b2 0a4", 0},
 		{func() { first = c.Take(1) }, "0a4", 2},
 		{func() { second = c.Take(1) }, "", 4},
-		{func() { r.do("DEL", "a"); c.Return(second) }, "0a5", 2}, // superseded by the newer change
+		{func() { r.do("DEL", "a"); c.Return(second) }, "0a5", 2}, // the returned change is superseded by the newer DEL
 		{func() { c.Return(first) }, "0b2 0a5", 0},
 		{func() { c.Done(2) }, "0a5", 2},
-		{func() { c.Return(first) }, "0a5", 2}, // another node has copied it
+		{func() { c.Return(first) }, "0a5", 2}, // the returned change is dropped: Done has marked it as copied
 		{func() { r.do("FLUSHDB"); r.do("SET", "c", "1") }, "0*6 0c7", 2},
 		{func() { r.do("SWAPDB", "0", "3"); r.call(callOf(3, "SET", "c", "1")) }, "0*8 3*8 3c9", 2},
 		{func() { first = c.Take(2); r.call(callOf(3, "FLUSHDB")); c.Return(first) }, "0*8 3*10", 2},
@@ -258,8 +258,8 @@ func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
 		{func() { r.do("SET", "e", "1") }, "", 15},
 		{func() { r.do("SET", "a", "1"); c.Return(first) }, "0a16", 15},
 		{func() { c.Restart(r.m) }, "", 16},
-		{func() { c.Done(18); r.do("SET", "a", "1"); r.do("FLUSHDB"); r.do("SET", "b", "1") }, "0b19", 18},          // the target is ahead
-		{func() { r.do("SET", "a", "1"); first = c.Take(1); c.Restart(New(testConfig())); c.Return(first) }, "", 0}, // taken before the reset
+		{func() { c.Done(18); r.do("SET", "a", "1"); r.do("FLUSHDB"); r.do("SET", "b", "1") }, "0b19", 18},          // changes already marked Done are ignored
+		{func() { r.do("SET", "a", "1"); first = c.Take(1); c.Restart(New(testConfig())); c.Return(first) }, "", 0}, // a change taken before Restart is dropped
 	} {
 		step.do()
 		since := c.Since()

@@ -9,8 +9,8 @@ import (
 // applies further entries.
 type Image struct {
 	*record
-	clock    int64 // cluster clock at that moment, ms
-	offset   int64 // [Machine.Offset] at that moment
+	clock    int64 // cluster clock when the image was taken, ms
+	offset   int64 // [Machine.Offset] when the image was taken
 	expireAt int64 // deadline in Unix ms, 0 for never
 }
 

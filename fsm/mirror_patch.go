@@ -80,9 +80,9 @@ func (p *patch) addCommand(command ...any) {
 	p.yield(command)
 }
 
-// difference adds the commands that turn the dict was into now. It calls set for each new or changed element,
-// and only then deletes the missing ones with the command remove, so that the key never becomes empty and
-// disappears. Unchanged elements share their items in both dicts.
+// difference adds the commands that turn the old dict (was) into the new one (now). It calls set for each new
+// or changed element, and only then deletes the missing ones with the command remove, so that the key never
+// becomes empty and disappears. Unchanged elements share their items in both dicts.
 func difference[V comparable](p *patch, was, now *dict[V], remove string, set func(*item[V])) {
 	if was == now {
 		return
@@ -128,8 +128,8 @@ func difference[V comparable](p *patch, was, now *dict[V], remove string, set fu
 	}
 }
 
-// list adds the commands that turn the list was into now: trim the ends, overwrite changed elements, and push
-// new ones. If the lists' tree keys do not overlap (see [list]), the new list is sent whole.
+// list adds the commands that turn the old list (was) into the new one (now): trim the ends, overwrite changed
+// elements, and push new ones. If their tree keys do not overlap (see [list]), the new list is sent whole.
 func (p *patch) list(was, now list) {
 	if was == now {
 		return
@@ -148,7 +148,7 @@ func (p *patch) list(was, now list) {
 		at := max(in.from, from)
 		for more := at < to && a.Seek(at) && b.Seek(at); more && at < min(in.to+1, to) && p.left >= 0; at++ {
 			if a.Value() != b.Value() {
-				p.left -= 1 + now.len()/buildElements // LSET walks through the list to find the element
+				p.left -= 1 + now.len()/buildElements // LSET is O(N) in Redis, so charge by list length
 				p.addCommand("LSET", p.key, strconv.FormatInt(at-from, 10), b.Value())
 			}
 			more = a.Next() && b.Next()
@@ -167,7 +167,7 @@ func (p *patch) list(was, now list) {
 	})
 }
 
-// text adds the SETRANGE commands that turn the string was into now. A string that has shrunk is sent whole.
+// text adds the SETRANGE commands that turn the old string into the new one. A shorter one is sent whole.
 func (p *patch) text(was, now string) {
 	from, to := 0, len(now)
 	if len(was) > to {
@@ -212,7 +212,7 @@ func diffSpans[K int64 | uint64, V any](a, b *btree.Map[K, V]) []span[K] {
 // comparison accumulates the spans in which two trees differ.
 type comparison[K int64 | uint64] struct{ spans []span[K] }
 
-// compareNodes compares two pointers to tree nodes that both cover the span in.
+// compareNodes compares the tree nodes a and b, which both cover the key range given by in.
 func (c *comparison[K]) compareNodes(a, b reflect.Value, in span[K]) {
 	if a.Pointer() == b.Pointer() {
 		return

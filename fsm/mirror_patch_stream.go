@@ -56,7 +56,7 @@ func (p *patch) stream(was, now stream) {
 	p.streamGroups(was, now)
 }
 
-// streamState adds the commands for the last id and the counts.
+// streamState adds the XSETID commands that set the stream's last id and counters.
 func (p *patch) streamState(now stream) {
 	last := now.last.String()
 	if (now.maxDeleted != streamID{}) {
@@ -103,7 +103,7 @@ type streamCursor struct {
 	blocks btree.IterG[*streamBlock]
 	reader *blockReader
 	entry  streamEntry
-	more   bool // entry is valid
+	more   bool // the cursor is at an entry, not past the end
 }
 
 func newStreamCursor(s stream) *streamCursor {
@@ -134,7 +134,7 @@ func (c *streamCursor) next() {
 	}
 }
 
-// streamGroups adds the commands for the groups.
+// streamGroups adds the commands that update the consumer groups.
 func (p *patch) streamGroups(was, now stream) {
 	now.groups.Scan(func(g *streamGroup) bool {
 		if old := was.group(g.name); old != g {
@@ -149,7 +149,7 @@ func (p *patch) streamGroups(was, now stream) {
 	}
 }
 
-// streamGroup adds the commands that turn the group was, which may be nil, into now.
+// streamGroup adds the commands that turn the old consumer group (was, or nil) into the new one (now).
 func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 	read := strconv.FormatInt(now.read, 10)
 	if was == nil {
@@ -165,7 +165,7 @@ func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 		}
 		return p.left >= 0
 	})
-	var last pendingEntry // the entry whose consumer, time and count the pending XCLAIM uses
+	var last pendingEntry // gives the consumer, time and count of the XCLAIM being built
 	var claim []any
 	send := func() {
 		if claim != nil {

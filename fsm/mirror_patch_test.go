@@ -157,8 +157,7 @@ func BenchmarkPatch(b *testing.B) {
 	}
 }
 
-// The test is meant for the race detector: it reads images after releasing the lock under which they were
-// taken.
+// Images are read after releasing the lock under which they were taken. The test relies on the race detector.
 func TestImagesAreReadableDuringApply(t *testing.T) {
 	r := newHarness(t)
 	changes := NewChanges(func(int, string) bool { return true }, 10)

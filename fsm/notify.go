@@ -12,15 +12,15 @@ const (
 	KeyspaceChannel EventClass = 1 << iota // K: __keyspace@<db>__:<key>
 	KeyeventChannel                        // E: __keyevent@<db>__:<event>
 	EventGeneric                           // g: type-independent commands such as DEL
-	EventString                            // $
-	EventList                              // l
-	EventSet                               // s
-	EventHash                              // h
-	EventZSet                              // z
+	EventString                            // $: string commands
+	EventList                              // l: list commands
+	EventSet                               // s: set commands
+	EventHash                              // h: hash commands
+	EventZSet                              // z: sorted set commands
 	EventExpired                           // x: a key has expired
-	EventEvicted                           // e: never emitted
-	EventStream                            // t
-	EventModule                            // d: never emitted
+	EventEvicted                           // e: evictions; never emitted
+	EventStream                            // t: stream commands
+	EventModule                            // d: module events; never emitted
 	EventMiss                              // m: key misses; never emitted, because most reads bypass the log
 	EventNew                               // n: a key was created
 
@@ -78,7 +78,7 @@ func (c EventClass) String() string {
 
 // Event is a keyspace event, named as in Redis.
 type Event struct {
-	Class EventClass // one class
+	Class EventClass // exactly one class bit is set
 	Name  string
 	DB    int
 	Key   string

@@ -192,8 +192,8 @@ func TestExpiredKeysEmitKeyspaceEventsInOrder(t *testing.T) {
 			t.Fatalf("event %d is %s, want %s", i, got[i], want)
 		}
 	}
-	// Two expired keys are beyond the per-entry limit. SET overwrites one of them, which emits its "expired"
-	// event in this entry.
+	// Two expired keys exceed the per-entry deletion limit. SET overwrites one of them, which must emit its
+	// "expired" event in this entry.
 	want := eventLine(0, "expired", last) + "\n" + eventLine(0, "new", last) + "\n" + eventLine(0, "set", last)
 	if rest := strings.Join(got[maxExpiries:], "\n"); rest != want {
 		t.Fatalf("got\n%s\nwant\n%s", rest, want)

@@ -16,10 +16,10 @@ import (
 // RestorePhase is a group's progress in an in-place restore.
 type RestorePhase byte
 
-// The phases, in order.
+// The phases of an in-place restore, in order.
 const (
 	RestoreNone     RestorePhase = iota
-	RestoreStaging               // invisible to clients
+	RestoreStaging               // backup items are being staged; clients are unaffected
 	RestoreFenced                // calls on the keys that will be replaced get [ErrRestoring]
 	RestorePrepared              // all items are staged
 	RestoreApplying              // keys are being replaced; the restore cannot be aborted
@@ -28,7 +28,7 @@ const (
 // stagedRestore is a group's state in an in-place restore. It is immutable: commands replace it.
 type stagedRestore struct {
 	RestoreState
-	number uint64 // higher for a later restore
+	number uint64 // identifies the restore; a later restore has a higher number
 	block  uint64 // number of the last block that was staged
 	// The staged items, in chunks. Node lists are applied last: see [Tx.restoreReferences].
 	keys, nodelists []string
@@ -252,7 +252,7 @@ func (d *snapshotReader) restoring() *stagedRestore {
 // ErrRestoring is the reply to a call on a key that an in-place restore is replacing. The call was not applied.
 var ErrRestoring = resp.Err("LOADING phonond restores this key from a backup; phononctl status says more")
 
-// fences reports whether the change from before to s raises the restore fence.
+// fences reports whether s starts rejecting calls that the earlier state allowed.
 func (s *stagedRestore) fences(before *stagedRestore) bool {
 	return s.Phase >= RestoreFenced && (before == nil || before.Phase < RestoreFenced)
 }
@@ -281,9 +281,9 @@ func (m *Machine) fenced(cmd *Command, c *command.Call) bool {
 	case s == nil || s.Phase < RestoreFenced || !cmd.ArityOK(len(c.Args)):
 		return false
 	case cmd.Has(command.Internal) && cmd.Write == nil:
-		return false // internal reads, such as the key versions for WATCH
+		return false // allow internal reads, such as the key versions for WATCH
 	case cmd.Has(command.EveryKey) && cmd.Scatter == command.AllGroups:
-		return cmd.Write != nil || s.Phase == RestoreApplying // key listings stay complete until keys are being replaced
+		return cmd.Write != nil || s.Phase == RestoreApplying // KEYS and SCAN are allowed until keys are being replaced
 	}
 	var buf [8][]byte
 	keys, _ := cmd.Keys(buf[:0], c.Args)

@@ -65,7 +65,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
-		case e.held() && (covered || nodelist): // a node list is reported regardless, because its payload key may match the prefix
+		case e.held() && (covered || nodelist): // report any held node list: its payload key may match the prefix
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.bytes(key)
@@ -153,7 +153,7 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case l != nil && l.mode != completions:
 		return false
 	case nodelist:
-		i.record.token = t.newToken() // new generation: the old one may already have been processed
+		i.record.token = t.newToken() // start a new generation: the backed-up one may already have been processed
 	case l != nil:
 		i.record.setLock(lock{mode: completions}.seal())
 		i.sessions = nil

@@ -219,7 +219,7 @@ func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
 			r.do("SESSION.END", "a@eu", "")
 			want := c.want
 			if name == "lost by FLUSHALL" && prefix == "phonon_" {
-				want-- // the payload does not have the prefix
+				want-- // the payload key is outside the restored prefix
 			}
 			if d.drain(r); d.views != want || r.do("DBSIZE").Int != 0 {
 				t.Errorf("%s, prefix %q: %d views, want %d; keys %s", name, prefix, d.views, want, show(r.do("KEYS", "*")))

@@ -56,15 +56,14 @@ func (s *lockScript) noOp(v *View, keys, argv [][]byte) (reply resp.Value, ok bo
 // scriptRun is one execution of a script.
 type scriptRun struct {
 	*View
-	tx         *Tx // nil for a dry run
+	tx         *Tx // transaction that the script writes to; nil for a dry run
 	script     *lockScript
 	keys, argv [][]byte
 	changes    bool // the script has written, or in a dry run would write
 	grows      bool // the script has created a key, or in a dry run would create one
 }
 
-// arg returns KEYS[i] or ARGV[i], or nil if the list is shorter. As in Lua, the first element has
-// the index 1.
+// arg returns list[i] as Lua indexes KEYS and ARGV, starting at 1, or nil if the list is shorter.
 func arg(list [][]byte, i int) []byte {
 	if i > len(list) {
 		return nil

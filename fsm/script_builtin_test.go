@@ -106,7 +106,7 @@ func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
 		r.do("RPUSH", "list", "me")
 		args := append([]string{"EVALSHA", c.sha, "1", c.key}, strings.Split(c.argv, " ")...)
 		version := r.m.version
-		reply := r.do(args...) // do also checks the reply against NoOp
+		reply := r.do(args...) // r.do also checks that the NoOp fast path gives the same reply
 		name := lockScripts[c.sha].name + " " + c.key + " " + c.argv
 		got := strconv.FormatInt(reply.Int, 10)
 		if reply.IsError() {
@@ -121,7 +121,7 @@ func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
 		if ttl := r.do("PTTL", c.key).Int; ttl != c.ttl {
 			t.Errorf("%s: PTTL %d, want %d", name, ttl, c.ttl)
 		}
-		// A call that changes nothing needs no entry.
+		// A call that changes nothing must take the NoOp fast path, without a log entry.
 		if _, isNoOp := r.m.NoOp(callOf(0, args...)); r.m.version == version && !isNoOp {
 			t.Errorf("%s: changed nothing, but did not take the no-op fast path", name)
 		}

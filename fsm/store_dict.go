@@ -27,7 +27,7 @@ func (h hasher) sum(key []byte) uint64 {
 // clones. A nil dict is empty and read-only.
 type dict[V any] struct {
 	hash   hasher
-	weight func(*item[V]) int64 // memory of an item in bytes
+	weight func(*item[V]) int64 // returns the memory of an item in bytes
 	n      int
 	bytes  int64 // memory of all items
 	tree   treeMap[uint64, *item[V]]
@@ -69,7 +69,7 @@ func (d *dict[V]) clone() *dict[V] {
 }
 
 // edit returns a writable copy; d must not be modified afterwards. Unlike clone it does not write to d, so it
-// is safe for concurrent use. For take, see [treeMap.edit].
+// is safe for concurrent use. take allows in-place edits: see [treeMap.edit].
 func (d *dict[V]) edit(take bool) *dict[V] {
 	c := *d
 	c.tree = d.tree.edit(take)
@@ -85,7 +85,7 @@ func (d *dict[V]) get(key []byte) *item[V] {
 		return nil
 	}
 	n, _ := d.tree.Get(d.hash.sum(key))
-	for n != nil && n.key != string(key) { // inlined, because find would copy key to a string
+	for n != nil && n.key != string(key) { // item.find, inlined to avoid copying key into a string
 		n = n.next
 	}
 	return n

@@ -16,7 +16,7 @@ type treeMap[K cmp.Ordered, V any] struct {
 // undo is the undo log of an in-place edit.
 type undo[K cmp.Ordered, V any] struct {
 	original *treeMap[K, V]
-	replaced []replaced[K, V] // oldest first
+	replaced []replaced[K, V] // overwritten values, oldest first
 }
 
 // replaced is an undo log record: the previous value of a key.
@@ -167,6 +167,6 @@ func (t *Tx) shares(k *stagedKey) bool {
 	if !ok {
 		return false
 	}
-	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the value is unchanged, as with EXPIRE
+	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the key keeps its own collection, as with EXPIRE
 	return !kept && !t.edited(c)
 }

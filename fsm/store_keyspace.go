@@ -15,7 +15,7 @@ const Databases = 16
 // so rarely used fields live in [extras].
 type record struct {
 	value
-	more     *extras  // nil if all its fields are zero
+	more     *extras  // optional fields; nil if all are zero
 	revision revision // version of the key, and how its string was written
 	token    uint64   // fencing token of a string without a lock record; generation of a node list
 }
@@ -102,11 +102,11 @@ type keyspace [Databases]database
 // replaces it (see makeWritable), so clones can share empty databases.
 type database struct {
 	keys            *dict[record]
-	keyDeadlines    *btree.BTreeG[deadline] // when keys expire
-	holderDeadlines *btree.BTreeG[deadline] // when the first grant on a key expires, if that is before the key expires
+	keyDeadlines    *btree.BTreeG[deadline] // index of the keys' expiry times
+	holderDeadlines *btree.BTreeG[deadline] // index of each key's first grant expiry, if earlier than the key's own
 	sessionKeys     sessionKeys
 	locks           *dict[struct{}] // the names of keys for which isLock is true
-	streams         int             // keys that hold a stream
+	streams         int             // number of keys that hold a stream
 }
 
 // deadline is an entry of an expiry index: the time at which a key or one of its grants expires.
@@ -257,7 +257,7 @@ func (d *database) countExpired(now int64) int {
 
 // value is a tagged union of a string and an object, half the size of a struct with both.
 type value struct {
-	data unsafe.Pointer // the bytes of the string, or what the object points to
+	data unsafe.Pointer // the string's bytes, or the object's single pointer field
 	size int            // the length of the string, or ^kind of the object
 }
 

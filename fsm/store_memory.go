@@ -8,7 +8,7 @@ import (
 // Heap overhead in bytes on 64-bit platforms, excluding string contents. The figures include the items, their
 // share of partly filled tree nodes, and the trees themselves.
 const (
-	stringBytes         = 80 // a key with a string
+	stringBytes         = 80 // overhead of a key with a string value
 	extrasBytes         = 24
 	deadlineBytes       = 40
 	lockBytes           = 48
@@ -20,9 +20,9 @@ const (
 	listBytes           = 88
 	elementBytes        = 64
 	zsetBytes           = 272
-	scoredBytes         = 104 // a member of a sorted set
+	scoredBytes         = 104 // overhead of a sorted set member
 	scriptBytes         = 160
-	streamBytes         = 400 // an empty stream
+	streamBytes         = 400 // size of an empty stream
 	streamBlockBytes    = 104
 	streamGroupBytes    = 400
 	streamConsumerBytes = 200
@@ -59,7 +59,7 @@ func (e *record) bytes(key string) int64 {
 		n += plainLockBytes
 	}
 	if e.isLock(key) {
-		n += memberBytes // its entry in the lock index
+		n += memberBytes // the key's entry in the lock index
 	}
 	if e.isString() {
 		return n + textBytes(e.str())
@@ -123,7 +123,7 @@ var memoryCommands = group("server",
 )
 
 func memoryUsageCmd(v *View, args [][]byte) resp.Value {
-	// The result does not depend on SAMPLES, but the option is accepted.
+	// MEMORY USAGE accepts the SAMPLES option, but the result does not depend on it.
 	for i := 3; i < len(args); i += 2 {
 		if !is(args[i], "SAMPLES") || i+1 == len(args) {
 			return resp.ErrSyntax
@@ -163,7 +163,7 @@ func (m *Machine) Grows(c command.Call) (grows bool) {
 	cmd := m.cfg.Table.Lookup(c.Args)
 	switch {
 	case cmd == nil || !cmd.ArityOK(len(c.Args)):
-		return false // the call fails anyway
+		return false // a call that fails cannot enlarge the state
 	case cmd.Has(command.DenyOOM):
 		return true
 	case cmd.Grows == nil:

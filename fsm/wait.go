@@ -67,7 +67,7 @@ func (a *applying) serveFrom(i int) {
 	}
 }
 
-// keepWaiting reserves the keys of a blocked queued call, so that newer waiters cannot overtake it.
+// keepWaiting reserves the keys of a blocked lock request, so that newer waiters cannot overtake it.
 func (a *applying) keepWaiting(w *waiter) {
 	if w.call.Queued {
 		a.reserved.add(w.call)

@@ -20,9 +20,9 @@ import (
 type BlockingCall struct {
 	command.Call
 	Keys    [][]byte // the keys that the call waits for; empty if its arguments are invalid
-	Queued  bool     // a queued call
-	Reads   bool     // a read call
-	Grouped bool     // a call of XREADGROUP
+	Queued  bool     // the call acquires a lock, permits or a completion, in FIFO order
+	Reads   bool     // the call is an XREAD, which changes nothing
+	Grouped bool     // the call is an XREADGROUP
 	Group   string   // consumer group of XREADGROUP; calls of different groups do not compete
 	Shared  bool     // a queued call for a shared lock: several such calls can be served together
 	Session string   // the session that a queued call names, "" for none
@@ -30,12 +30,12 @@ type BlockingCall struct {
 	// same grant, even if they arrive through different nodes.
 	Identity string
 
-	claim   claimArgs // set only for a queued call with valid arguments
-	timeout int64     // queued call: ms; 0 blocks forever, -1 does not block
-	ttl     int64     // queued call: requested TTL of the grant, in ms
+	claim   claimArgs // parsed arguments of a queued call; nil if they are invalid
+	timeout int64     // wait timeout of a queued call in ms; 0 blocks forever, -1 does not block
+	ttl     int64     // TTL in ms that a queued call requests for its grant
 
-	kind  kind // pop call: the type of value to pop from
-	first int  // pop call: index of Keys[0] in Args
+	kind  kind // type of value that a pop call pops from
+	first int  // index of a pop call's first key in Args
 }
 
 // claimArgs holds the parsed arguments of a queued call: a [claim] or a [completionClaim].
@@ -100,7 +100,7 @@ func identity(session, owner string) string { return session + "\x00" + owner }
 // malformed call.
 func popKeys(name string, args [][]byte) (first, n int) {
 	switch name {
-	case "blmpop", "bzmpop": // timeout numkeys key [key ...] where
+	case "blmpop", "bzmpop": // arguments: timeout numkeys key [key ...] where
 		if len(args) < 4 {
 			return 0, 0
 		}
@@ -109,9 +109,9 @@ func popKeys(name string, args [][]byte) (first, n int) {
 			return 0, 0
 		}
 		return 3, int(keys)
-	case "blmove", "brpoplpush": // from to ...
+	case "blmove", "brpoplpush": // arguments: source destination ...
 		return 1, min(len(args)-1, 1)
-	default: // key [key ...] timeout
+	default: // arguments: key [key ...] timeout
 		return min(len(args), 1), max(len(args)-2, 0)
 	}
 }
@@ -188,7 +188,7 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 // grantable reports whether a queued call can complete now, with a grant or an error.
 func (c *BlockingCall) grantable(v *View, reserved reservedKeys) bool {
 	if !c.valid(v) {
-		return true // it completes with an error
+		return true // an invalid call completes immediately, with an error
 	}
 	if rejection, rejected := c.claim.rejected(v); rejected && !rejection.IsError() {
 		return false

@@ -5,12 +5,12 @@ import "math"
 // Area is a circle or an axis-aligned box. Lengths are in meters.
 type Area struct {
 	Center        Point
-	Radius        float64 // of a circle
+	Radius        float64 // radius, if the area is a circle
 	Box           bool
-	Width, Height float64 // of a box
+	Width, Height float64 // dimensions, if the area is a box
 }
 
-// earthRadius is what Redis takes for the radius of the earth.
+// earthRadius is the radius of the earth in meters, as in Redis.
 const earthRadius = 6372797.560856
 
 // Distance returns the distance between two points on a sphere, by the haversine formula.
@@ -38,7 +38,7 @@ func (a *Area) Has(p Point) (distance float64, ok bool) {
 func (a *Area) Ranges() []Range {
 	level := a.level()
 	center := cellOf(a.Center, level)
-	if level == 1 { // four cells are the whole grid
+	if level == 1 { // at level 1 the grid has only four cells, so search them all
 		return center.ranges(bounds{}, true)
 	}
 	b := a.bounds()
@@ -48,7 +48,7 @@ func (a *Area) Ranges() []Range {
 	return center.ranges(b, center.level == 1)
 }
 
-// level returns a level at which a cell is about as large as the area.
+// level returns the grid level at which a cell is about as large as the area.
 func (a *Area) level() int {
 	radius := a.Radius
 	if a.Box {
@@ -63,7 +63,7 @@ func (a *Area) level() int {
 	for ; radius < half; radius *= 2 {
 		level++
 	}
-	// Towards the poles, cells are narrower.
+	// Cells are narrower towards the poles, so use a coarser level there.
 	switch lat := math.Abs(a.Center.Lat); {
 	case lat > 80:
 		level -= 2
@@ -83,7 +83,7 @@ func (a *Area) bounds() bounds {
 		w, h = a.Width/2, a.Height/2
 	}
 	lat := h / earthRadius / degree
-	widest := math.Abs(a.Center.Lat) + lat // where a meter has the most degrees of longitude
+	widest := math.Abs(a.Center.Lat) + lat // latitude nearest to a pole, where a meter spans the most longitude
 	lon := w / earthRadius / cosine(radians(widest)) / degree
 	return bounds{a.Center.Lon - lon, a.Center.Lon + lon, a.Center.Lat - lat, a.Center.Lat + lat}
 }
@@ -97,11 +97,11 @@ func (c cell) reaches(b bounds) bool {
 	return north >= b.north && south <= b.south && east >= b.east && west <= b.west
 }
 
-// ranges returns the scores of a cell and of those neighbours that the bounds need, or of all neighbours.
+// ranges returns the score ranges of a cell and of its neighbours: those that may overlap b, or all of them.
 func (c cell) ranges(b bounds, all bool) []Range {
 	west, east := longitudes.ends(c.lon, c.level)
 	south, north := latitudes.ends(c.lat, c.level)
-	// A neighbour is left out if the cell itself goes further than the bounds on that side.
+	// Skip a neighbour if the bounding box does not extend past the cell on that side.
 	needs := func(lon, lat int) bool {
 		return all || !(lat < 0 && south < b.south || lat > 0 && north > b.north || lon < 0 && west < b.west || lon > 0 && east > b.east)
 	}

@@ -7,10 +7,10 @@ package geo
 
 import "math"
 
-// Point is a place, in degrees.
+// Point is a longitude and a latitude, in degrees.
 type Point struct{ Lon, Lat float64 }
 
-// axis is a range of degrees that is divided into equal parts.
+// axis is the longitude or latitude range of the grid, which is divided into equal intervals.
 type axis struct{ min, max float64 }
 
 // The grid's extent. Like Web Mercator, it excludes the poles.
@@ -30,26 +30,26 @@ func (a axis) part(degrees float64, level int) uint32 {
 	return uint32((degrees - a.min) / (a.max - a.min) * float64(uint64(1)<<level))
 }
 
-// ends returns the degrees at which a part begins and ends.
+// ends returns the bounds in degrees of interval number part, out of 1<<level.
 func (a axis) ends(part uint32, level int) (from, to float64) {
 	parts := float64(uint64(1) << level)
 	at := func(n float64) float64 { return a.min + float64(n/parts*(a.max-a.min)) }
 	return at(float64(part)), at(float64(part) + 1)
 }
 
-// middle returns the degrees in the middle of a part, or the nearest that the axis has.
+// middle returns the midpoint in degrees of interval number part, clamped to the axis.
 func (a axis) middle(part uint32, level int) float64 {
 	from, to := a.ends(part, level)
 	return min(max((from+to)/2, a.min), a.max)
 }
 
-// cell is a cell of the grid. At each level, both axes have twice as many parts as at the level before.
+// cell is a cell of the geohash grid. Each level doubles the number of intervals on both axes.
 type cell struct {
-	lon, lat uint32 // the numbers of its parts
+	lon, lat uint32 // indexes of the cell's intervals on the two axes
 	level    int
 }
 
-// finest is the level of the cells whose numbers are scores.
+// finest is the deepest grid level. The Morton code of a cell at this level is a sorted set score.
 const finest = 26
 
 func cellOf(p Point, level int) cell {
@@ -60,7 +60,7 @@ func cellOf(p Point, level int) cell {
 // have consecutive codes.
 func (c cell) number() uint64 { return spread(c.lat) | spread(c.lon)<<1 }
 
-// next returns a neighbour, wrapping around at the ends of the axes.
+// next returns the neighbouring cell at the given offsets, wrapping around at the ends of the axes.
 func (c cell) next(lon, lat int) cell {
 	last := uint32(1)<<c.level - 1
 	if lon != 0 {
@@ -107,7 +107,7 @@ func toUint64(f float64) uint64 {
 	return uint64(f)
 }
 
-// spread puts a 0 before each bit.
+// spread moves bit i of n to bit 2i, for interleaving.
 func spread(n uint32) uint64 {
 	b := uint64(n)
 	b = (b | b<<16) & 0x0000ffff0000ffff
@@ -117,7 +117,7 @@ func spread(n uint32) uint64 {
 	return (b | b<<1) & 0x5555555555555555
 }
 
-// gather returns every other bit, beginning with the lowest one.
+// gather is the inverse of spread: it packs the even-numbered bits of b.
 func gather(b uint64) uint32 {
 	b &= 0x5555555555555555
 	b = (b | b>>1) & 0x3333333333333333
@@ -141,7 +141,7 @@ func (p Point) Geohash() string {
 	return string(text)
 }
 
-// radians converts degrees.
+// radians converts degrees to radians.
 func radians(degrees float64) float64 { return float64(degrees * degree) }
 
 // degree is a degree in radians. It is rounded twice, as in Redis.

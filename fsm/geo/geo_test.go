@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-const precise = 300 // bits
+const precise = 300 // precision of the reference values, in bits
 
-// exactSine returns the sine by its series.
+// exactSine computes the sine of x to high precision by its Taylor series.
 func exactSine(x float64) *big.Float {
 	number := func(f float64) *big.Float { return new(big.Float).SetPrec(precise).SetFloat64(f) }
 	total, term, square := number(0), number(x), number(x)
@@ -22,7 +22,7 @@ func exactSine(x float64) *big.Float {
 	return total
 }
 
-// ulpError returns the distance between two numbers, in units of the last bit of got.
+// ulpError returns the error of got relative to want, in units in the last place (ULP).
 func ulpError(got float64, want *big.Float) float64 {
 	d := new(big.Float).SetPrec(precise).SetFloat64(got)
 	bit := math.Nextafter(math.Abs(got), math.Inf(1)) - math.Abs(got)
@@ -43,7 +43,7 @@ func angles(limit float64) (list []float64) {
 
 // Correct rounding makes the results identical on every CPU.
 func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
-	const most = 0.5001 // units of the last bit
+	const most = 0.5001 // maximum error, in ULP
 	for _, x := range angles(math.Pi) {
 		if d := ulpError(sine(x), exactSine(x)); d > most {
 			t.Errorf("sine of %v: %v is off by %.4f", x, sine(x), d)
@@ -67,7 +67,7 @@ func TestArcsineIsCorrectlyRounded(t *testing.T) {
 	for _, y := range angles(1) {
 		x, want := arcsine(y), new(big.Float).SetFloat64(y)
 		bit := math.Nextafter(x, 4) - x
-		at := func(more float64) *big.Float { // the sine of x and a part of its last bit
+		at := func(more float64) *big.Float { // at returns the sine of x + more*ULP
 			first, left := exactSine(x), new(big.Float).SetPrec(precise).SetFloat64(more*bit)
 			return first.Add(first, left.Mul(left, new(big.Float).SetFloat64(cosine(x))))
 		}
@@ -146,7 +146,7 @@ func TestScoreRangesCoverSearchArea(t *testing.T) {
 	}
 }
 
-// A search reads every member in the ranges, so they must be tight.
+// A search reads every member in its score ranges, so these must not be much larger than the area.
 func TestSmallAreasScanSmallScoreRanges(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	for range 1000 {

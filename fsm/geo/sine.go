@@ -10,14 +10,14 @@ import (
 // uses.
 type doubleDouble struct{ high, low float64 }
 
-// sum returns the exact sum.
+// sum returns a + b without rounding error.
 func sum(a, b float64) doubleDouble {
 	s := a + b
 	part := s - a
 	return doubleDouble{s, (a - (s - part)) + (b - part)}
 }
 
-// product returns the exact product.
+// product returns a * b without rounding error.
 func product(a, b float64) doubleDouble {
 	p := float64(a * b)
 	return doubleDouble{p, math.FMA(a, b, -p)}
@@ -37,7 +37,7 @@ func (a doubleDouble) times(b doubleDouble) doubleDouble {
 	return sum(p.high, math.FMA(a.high, b.low, math.FMA(a.low, b.high, p.low)))
 }
 
-// root returns the square root of a number above 0.
+// root returns the square root of a, which must be positive.
 func (a doubleDouble) root() doubleDouble {
 	r := math.Sqrt(a.high)
 	return sum(r, (math.FMA(-r, r, a.high)+a.low)/(2*r))
@@ -51,7 +51,7 @@ func (a sinCos) plus(b sinCos) sinCos {
 	return sinCos{a.sin.times(b.cos).plus(a.cos.times(b.sin)), a.cos.times(b.cos).minus(a.sin.times(b.sin))}
 }
 
-// sinCosTable holds the multiples of 1/perRadian radians from 0 to pi/2.
+// sinCosTable holds the sine and cosine of each multiple of 1/perRadian radians from 0 to pi/2.
 var sinCosTable = func() (all [102]sinCos) {
 	// Taylor series of sine and cosine at 1/perRadian. Every divisor is an integer that a float64 represents
 	// exactly.
@@ -78,7 +78,7 @@ var sinCosTable = func() (all [102]sinCos) {
 
 const perRadian = 64
 
-// The second and third part of pi, whose first part is math.Pi as a float64.
+// Correction terms for pi: float64(math.Pi) + pi2 + pi3 is pi to triple precision.
 const (
 	pi2 = 1.2246467991473532e-16
 	pi3 = -2.9947698097183397e-33
@@ -89,7 +89,7 @@ func sinCosOf(angle float64) sinCos {
 	if angle <= math.Pi/2 {
 		return sinCosAcute(doubleDouble{high: angle})
 	}
-	rest := sum(math.Pi-angle, pi2) // the first difference is exact
+	rest := sum(math.Pi-angle, pi2) // math.Pi-angle has no rounding error
 	rest.low += pi3
 	t := sinCosAcute(rest)
 	t.cos = doubleDouble{-t.cos.high, -t.cos.low}
@@ -118,7 +118,7 @@ func sine(angle float64) float64 {
 
 func cosine(angle float64) float64 { return sinCosOf(math.Abs(angle)).cos.high }
 
-// arcsine returns the angle for a sine from 0 to 1.
+// arcsine returns the arcsine of a number from 0 to 1.
 func arcsine(sin float64) float64 {
 	if sin >= 1 {
 		return math.Pi / 2
@@ -126,7 +126,7 @@ func arcsine(sin float64) float64 {
 	square := product(sin, sin)
 	cos := doubleDouble{high: 1}.minus(square).root()
 	i := sort.Search(len(sinCosTable), func(i int) bool { return sinCosTable[i].sin.high > sin }) - 1
-	// x is the sine of the small angle between this one and turns[i].
+	// x is the sine of the small difference between the wanted angle and sinCosTable[i].
 	x := sinCosTable[i].cos.times(doubleDouble{high: sin}).minus(sinCosTable[i].sin.times(cos))
 	xx := x.high * x.high
 	more := math.FMA(xx, math.FMA(xx, math.FMA(xx, math.FMA(xx, 63./2816, 35./1152), 5./112), 3./40), 1./6)

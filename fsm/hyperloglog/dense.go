@@ -7,7 +7,7 @@ const (
 	denseSize    = headerSize + Registers*registerBits/8
 )
 
-// packed are the registers of a dense sketch.
+// packed holds the bit-packed registers of a dense sketch.
 type packed []byte
 
 func (s Sketch) packed() packed { return packed(s[headerSize:]) }

@@ -19,7 +19,7 @@ func (h *histogram) estimate() int64 {
 	}
 	z += float64(m * sigma(float64(h[0])/m))
 	if z == 0 { // only in a forged sketch, where every register is out of range
-		return math.MinInt64 // Redis's conversion of infinity
+		return math.MinInt64 // the value that Redis gets by converting infinity to an integer
 	}
 	return int64(math.Round(m * m / (2 * math.Ln2) / z))
 }

@@ -25,8 +25,8 @@ const (
 	encodingAt    = len(magic)
 	estimateAt    = 8
 	headerSize    = 16
-	outdated      = 0x80 // in the last byte of the estimate
-	dense, sparse = 0, 1 // the encodings
+	outdated      = 0x80 // stale flag, in the last byte of the cached estimate
+	dense, sparse = 0, 1 // values of the header's encoding byte
 )
 
 // Registers is the number of registers.
@@ -94,7 +94,7 @@ func (s *Sketch) Add(element []byte) (changed bool, err error) {
 	return s.raise(index, value)
 }
 
-// raise gives a register a value, unless it has a larger one, and reports whether it has changed the register.
+// raise increases a register to at least value, and reports whether the register changed.
 func (s *Sketch) raise(index int, value byte) (changed bool, err error) {
 	if !s.Dense() {
 		p, err := s.find(index)
@@ -116,8 +116,8 @@ func (s *Sketch) raise(index int, value byte) (changed bool, err error) {
 	return true, nil
 }
 
-// Merge raises the registers to the given values. The estimate in the header is outdated afterwards, even
-// if no register has changed.
+// Merge raises the registers to at least the given values. It marks the cached estimate as stale, even if no
+// register has changed.
 func (s *Sketch) Merge(values *Values) error {
 	for i, value := range values {
 		if value > 0 {

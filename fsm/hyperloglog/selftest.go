@@ -6,7 +6,7 @@ import (
 	"math"
 )
 
-// The last check of SelfTest is made with this number of elements.
+// selfTestElements is the largest cardinality that SelfTest checks.
 const selfTestElements = 100_000
 
 // SelfTest checks that registers keep their values and that both encodings give the same, accurate estimates.
@@ -20,7 +20,7 @@ func SelfTest() error {
 
 func testRegisters() error {
 	registers, want := make(packed, denseSize-headerSize), [Registers]byte{}
-	for i := range 4 * Registers { // each register about four times
+	for i := range 4 * Registers { // write each register about four times
 		h := hash(binary.LittleEndian.AppendUint64(nil, uint64(i)))
 		index, value := int(h%Registers), byte(h>>indexBits&registerMask)
 		registers.set(index, value)
@@ -67,7 +67,7 @@ func testEstimates() error {
 	return nil
 }
 
-// tolerance is how wrong an estimate of n elements may be: six times the standard error.
+// tolerance returns the error allowed in an estimate of n elements: six times the standard error.
 func tolerance(n int) float64 {
 	return math.Ceil(6 * 1.04 / math.Sqrt(Registers) * float64(n))
 }

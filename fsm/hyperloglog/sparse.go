@@ -24,7 +24,7 @@ const (
 	MaxSparse = 3000
 )
 
-// run is a number of registers with the same value.
+// run is a sequence of consecutive registers with the same value.
 type run struct {
 	value  byte
 	length int
@@ -59,7 +59,7 @@ func appendRun(b []byte, r run) []byte {
 	return append(b, longZeros|byte(n>>8), byte(n))
 }
 
-// runs returns the runs of a sparse sketch. If one is cut short, the last element is an error.
+// runs yields the runs of a sparse sketch. If the last one is truncated, it yields an error.
 func (s Sketch) runs() iter.Seq2[run, error] {
 	return func(yield func(run, error) bool) {
 		for rest := s[headerSize:]; len(rest) > 0; {
@@ -76,12 +76,12 @@ func (s Sketch) runs() iter.Seq2[run, error] {
 	}
 }
 
-// position is where a register is in a sparse sketch.
+// position locates the run that contains a register in a sparse sketch.
 type position struct {
 	run
 	first    int // the first register of the run
-	at, size int // the place of the run, in bytes
-	previous int // the place of the run before it, or its own if it is the first
+	at, size int // offset and size of the run, in bytes
+	previous int // offset of the previous run, or of this run if it is the first
 }
 
 func (s Sketch) find(index int) (position, error) {
@@ -98,8 +98,8 @@ func (s Sketch) find(index int) (position, error) {
 	}
 }
 
-// replace gives a register of the run at p a larger value. It returns false, and changes nothing, if the
-// sketch has to become dense for that.
+// replace raises one register of the run at p to value. It returns false, and changes nothing, if that requires
+// the dense encoding.
 func (s *Sketch) replace(p position, index int, value byte) bool {
 	if value > maxSparseValue {
 		return false
@@ -131,7 +131,7 @@ func (s *Sketch) join(at int) {
 		next, _ := readRun(b[size:])
 		if r.value > 0 && next.value == r.value && r.length+next.length <= maxEqual {
 			r.length += next.length
-			appendRun((*s)[:at], r) // in the place of the first one
+			appendRun((*s)[:at], r) // overwrite the first run with the merged one
 			*s = slices.Delete(*s, at+1, at+2)
 			continue
 		}

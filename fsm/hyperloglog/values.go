@@ -3,7 +3,7 @@ package hyperloglog
 // Values holds one value per register. A union of sketches has the maximum of each register.
 type Values [Registers]byte
 
-// Include adds the set of a sketch to the union.
+// Include merges the registers of a sketch into the union.
 func (v *Values) Include(s Sketch) error {
 	if s.Dense() {
 		for i := range v {

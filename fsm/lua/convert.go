@@ -14,7 +14,7 @@ import (
 // [resp.MaxDepth], so that other nodes can decode the reply.
 const maxReplyDepth = 7995
 
-// Field names with a meaning for Redis.
+// Names of the table fields that Redis interprets when it converts between Lua values and replies.
 var (
 	errName      = vm.Const("err")
 	okName       = vm.Const("ok")
@@ -212,8 +212,8 @@ func (r *run) errorTable(text string) *vm.Table {
 	return r.field(errName, r.state.NewString(code+" "+strings.Trim(msg, "\r\n"))).Table()
 }
 
-// failure returns the reply for a script or function that was ended by err. name is the SHA1 of the script, or the name of
-// the function.
+// failure returns the reply for a script or function that failed with err. name is the SHA1 of the script, or
+// the name of the function.
 func (r *run) failure(name string, err error) resp.Value {
 	text, at := r.describe(err)
 	if at.Line != 0 {
@@ -222,7 +222,7 @@ func (r *run) failure(name string, err error) resp.Value {
 	return resp.Err(oneLine(text))
 }
 
-// describe returns the text of an error that has ended a run, with its error code, and the place where it was raised.
+// describe returns the text of the error that ended a run, with its error code, and its source position.
 func (r *run) describe(err error) (text string, at vm.Position) {
 	text = "ERR " + err.Error()
 	switch e := err.(type) {
@@ -243,11 +243,11 @@ func (r *run) describe(err error) (text string, at vm.Position) {
 	return cString(text), at
 }
 
-// cString returns a string as C reads it: up to a zero byte.
+// cString truncates s at its first NUL byte, as C would.
 func cString(s string) string {
 	s, _, _ = strings.Cut(s, "\x00")
 	return s
 }
 
-// oneLine returns a text in the form of an error reply, which cannot have line breaks.
+// oneLine removes the line breaks from s, because an error reply cannot contain any.
 func oneLine(s string) string { return resp.OneLine(strings.Trim(s, "\r\n")) }

@@ -28,8 +28,8 @@ type Host interface {
 
 // Limits are the limits of a single script, except Cached. Zero fields get their defaults.
 type Limits struct {
-	Steps  int64         // evaluated nodes of the program; default 50 million, which take a second or two
-	Memory int           // bytes in use at any time; default 64 MiB
+	Steps  int64         // syntax tree nodes evaluated; default 50 million, which take a second or two
+	Memory int           // maximum live memory in bytes; default 64 MiB
 	Time   time.Duration // real time, including the commands that the script calls; default 8 s
 	Source int           // bytes of a script's text; default 1 MiB
 	Cached int           // total bytes of the texts of scripts that are kept compiled; default 8 MiB
@@ -40,7 +40,7 @@ type Limits struct {
 var DefaultLimits = Limits{
 	Steps:  50_000_000,
 	Memory: 64 << 20,
-	Time:   8 * time.Second, // less than nodes wait for a reply by default, so that the client gets the error
+	Time:   8 * time.Second, // below the nodes' default reply timeout, so that the client sees the script's error
 	Source: 1 << 20,
 	Cached: 8 << 20,
 }
@@ -58,11 +58,11 @@ func (l Limits) withDefaults() Limits {
 // Engine runs scripts, caching compiled scripts and interpreter states. It is safe for concurrent use.
 type Engine struct {
 	limits  Limits
-	runs    sync.Pool // of *run
+	runs    sync.Pool // idle *run values, for reuse
 	scripts cache
 
 	mu   sync.Mutex
-	rand lib.Rand48 // state of math.random, which the next script continues
+	rand lib.Rand48 // state of math.random, carried over from script to script
 }
 
 // New returns an engine with these limits.
@@ -79,8 +79,8 @@ type run struct {
 	state    *vm.State
 	settings lib.Settings
 	host     Host
-	proto    int           // version of RESP in which the script gets replies of commands
-	loading  *registration // what a library registers while it is loaded; nil at any other time
+	proto    int           // RESP version in which redis.call returns replies (redis.setresp)
+	loading  *registration // collects a library's functions while it loads; otherwise nil
 }
 
 func (r *run) Settings() *lib.Settings { return &r.settings }
@@ -144,7 +144,7 @@ func (e *Engine) begin(ctx context.Context, host Host, steps int64) *run {
 	return r
 }
 
-// end makes an interpreter state available to the next run.
+// end returns an interpreter state to the pool.
 func (e *Engine) end(r *run) {
 	e.mu.Lock()
 	e.rand = r.settings.Rand
@@ -154,7 +154,7 @@ func (e *Engine) end(r *run) {
 	e.runs.Put(r)
 }
 
-// first returns the reply for the first of the results of a script or function.
+// first converts the first return value of a script or function to a reply.
 func (r *run) first(results []vm.Value) resp.Value {
 	if len(results) == 0 {
 		return r.reply(vm.Nil, 0)

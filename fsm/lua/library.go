@@ -18,8 +18,8 @@ type Library struct{ program *vm.Proto }
 // Function is a function as its library has registered it.
 type Function struct {
 	Name        string
-	Description []byte   // nil if there is none
-	Flags       []string // in the order of functionFlags
+	Description []byte   // nil if the function has no description
+	Flags       []string // flag names, in the order of functionFlags
 }
 
 var functionFlags = []string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
@@ -59,7 +59,7 @@ func sharedGlobals() *vm.Table {
 
 var validName = regexp.MustCompile(`^[a-zA-Z0-9_]+$`)
 
-// errLibraryName is Redis's text for the invalid name of a library or of a function.
+// errLibraryName is Redis's error text for an invalid library or function name.
 const errLibraryName = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long"
 
 // LibraryName parses a library's first line, "#!lua name=...". It returns an error reply if Redis would reject
@@ -144,14 +144,14 @@ func (e *Engine) Call(ctx context.Context, host Host, l *Library, name string, k
 	return reply, !vm.Aborted(err)
 }
 
-// registration is what a library registers while it is loaded.
+// registration collects the functions that a library registers while it loads.
 type registration struct {
-	first     bool // the library is loaded by FUNCTION LOAD, not for a call
+	first     bool // true for FUNCTION LOAD, false when the library is reloaded for an FCALL
 	functions []Function
-	callbacks *vm.Table // by the names of the functions
+	callbacks *vm.Table // the registered Lua functions, by name
 }
 
-// load executes a library. The result is valid until the end of the run.
+// load executes a library, and returns the functions that it registers, valid until the run ends.
 func (r *run) load(l *Library, first bool) *registration {
 	st := r.state
 	reg := &registration{first: first, callbacks: st.NewTable(0, 0)}
@@ -184,7 +184,7 @@ func (r *run) registerFunction(args []vm.Value) []vm.Value {
 	default:
 		r.raise("wrong number of arguments to redis.register_function")
 	}
-	same := func(other Function) bool { return strings.EqualFold(other.Name, f.Name) } // FCALL ignores the case
+	same := func(other Function) bool { return strings.EqualFold(other.Name, f.Name) } // FCALL is case-insensitive
 	switch {
 	case !validName.MatchString(f.Name):
 		r.raise(errLibraryName)
@@ -237,7 +237,7 @@ func (r *run) namedArguments(arg vm.Value) (f Function, callback vm.Value) {
 	return f, callback
 }
 
-// flagsIn returns the flags in a list.
+// flagsIn returns the function flags that the Lua list t names.
 func (r *run) flagsIn(t *vm.Table) (flags []string) {
 	if t == nil {
 		r.raise("flags argument to redis.register_function must be a table representing function flags")

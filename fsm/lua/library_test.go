@@ -108,8 +108,8 @@ func TestFunctionLoadMatchesRedis(t *testing.T) {
 	}
 }
 
-// TestFunctionCallsMatchRedis calls functions here and on a real server. Each is called twice: what it does to its variables
-// must not matter.
+// TestFunctionCallsMatchRedis calls functions here and on a real server. Each is called twice, to check that
+// the first call leaves no state behind.
 func TestFunctionCallsMatchRedis(t *testing.T) {
 	server, host := redisAndHost(t, "2")
 	e := New(Limits{})

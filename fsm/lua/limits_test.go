@@ -261,7 +261,7 @@ func FuzzCmsgpack(f *testing.F) {
 
 // Run reports an abort, which makes the host roll back, only if a limit was hit.
 func TestRunReportsAbortByLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // on a busy machine, 50 ms can pass before a script has begun
+	synctest.Test(t, func(t *testing.T) { // use fake time: on a busy machine, 50 ms can pass before a script starts
 		e := New(Limits{Steps: 100_000, Memory: 1 << 20, Time: 50 * time.Millisecond})
 		for script, want := range map[string]bool{
 			`return 1`:                                    true,

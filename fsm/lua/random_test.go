@@ -24,7 +24,7 @@ func TestRandomScriptsMatchRedis(t *testing.T) {
 	}
 }
 
-// generator generates expressions.
+// generator generates random Lua expressions.
 type generator struct{ *rand.Rand }
 
 func (g generator) pick(options ...string) string { return options[g.IntN(len(options))] }

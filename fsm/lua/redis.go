@@ -80,7 +80,7 @@ type functions map[string]func(r *run, args []vm.Value) []vm.Value
 
 var (
 	forAll = functions{"log": (*run).log}
-	// forCalls are the functions for scripts, and for functions that FCALL has called.
+	// forCalls are the redis.* functions available to scripts, and to library functions during FCALL.
 	forCalls = functions{
 		"call":          func(r *run, args []vm.Value) []vm.Value { return r.call(args, true) },
 		"pcall":         func(r *run, args []vm.Value) []vm.Value { return r.call(args, false) },
@@ -99,7 +99,7 @@ var (
 	forLibraries = functions{"register_function": (*run).registerFunction}
 )
 
-// redisLibrary returns a table "redis" with these functions.
+// redisLibrary builds the Lua table "redis" from the given functions.
 func redisLibrary(all ...functions) *vm.Table {
 	t := vm.NewShared()
 	for name, n := range map[string]int{
@@ -133,7 +133,7 @@ const (
 	replReplica = 2
 )
 
-// raise raises an error as the functions of the table "redis" do: with a table.
+// raise raises a Lua error whose value is an error table, as the redis.* functions do.
 func (r *run) raise(text string) { r.state.Throw(vm.TableValue(r.errorTable(text))) }
 
 // arguments converts the arguments of redis.call to a command, or returns an error text.

@@ -29,7 +29,7 @@ func redisAndHost(t testing.TB, proto string) (server, host realRedis) {
 	return connect(t, addr, "2"), connect(t, addr, proto)
 }
 
-// connect connects to a server of [proctest.RunRedis] with a version of the protocol.
+// connect connects to a server started by [proctest.RunRedis], using RESP version proto.
 func connect(t testing.TB, addr, proto string) realRedis {
 	t.Helper()
 	c, err := proctest.Dial(addr)

@@ -12,7 +12,7 @@ import (
 
 // Flags are the flags in the first line of a script, "#!lua flags=...".
 type Flags struct {
-	Shebang           bool // the script has such a line
+	Shebang           bool // the script starts with a "#!" line
 	NoWrites          bool
 	AllowOOM          bool
 	AllowStale        bool
@@ -26,7 +26,7 @@ type script struct {
 	size     int
 	flags    Flags
 	program  *vm.Proto
-	form     string // see [vm.NormalForm]
+	form     string // normal form of the script: see [vm.NormalForm]
 	errReply resp.Value
 }
 
@@ -129,10 +129,10 @@ func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 // cache is an LRU cache of compiled scripts.
 type cache struct {
 	mu    sync.Mutex
-	limit int // total bytes of the texts
+	limit int // maximum total bytes of the cached scripts' texts
 	size  int
-	bySHA map[string]*list.Element // of *script
-	order list.List                // the latest first
+	bySHA map[string]*list.Element // elements of order, whose values are *script
+	order list.List                // cached scripts, most recently used first
 }
 
 func (c *cache) get(sha string) *script {

@@ -10,52 +10,52 @@ import (
 
 // Versions of the format. A Redis reads its own version and all earlier ones.
 const (
-	Version    = 10 // of Redis 7.0
-	OldVersion = 6  // of Redis 2.6
+	Version    = 10 // RDB version of Redis 7.0
+	OldVersion = 6  // RDB version of Redis 2.6
 )
 
 // TrailerLen is the length of the version and checksum that follow a value.
 const TrailerLen = 2 + 8
 
-// The types of values. All versions of Redis read the types below ZSet.
+// RDB type bytes. Every Redis version can read the types numbered below ZSet.
 const (
 	String       = 0
 	List         = 1
 	Set          = 2
-	ZSetText     = 3 // with the scores as texts
+	ZSetText     = 3 // sorted set whose scores are stored as text
 	Hash         = 4
 	ZSet         = 5
 	Intset       = 11
-	Stream1      = 15 // of Redis 5 and 6
+	Stream1      = 15 // stream format of Redis 5 and 6
 	HashListpack = 16
 	ZSetListpack = 17
 	Quicklist    = 18
-	Stream2      = 19 // of Redis 7.0
-	Stream3      = 21 // of Redis 7.2 to 8.4
-	stream4      = 26 // of Redis 8.6: see [OlderStream]
-	stream5      = 27 // of Redis 8.8
+	Stream2      = 19 // stream format of Redis 7.0
+	Stream3      = 21 // stream format of Redis 7.2 to 8.4
+	stream4      = 26 // stream format of Redis 8.6: see [OlderStream]
+	stream5      = 27 // stream format of Redis 8.8
 	Function     = 0xf5
 )
 
-// The containers of an element of a [Quicklist].
+// The container types of a [Quicklist] node.
 const (
 	Plain  = 1 // a single element
 	Packed = 2 // a listpack
 )
 
-// crcJones is the table for the polynomial of Redis's CRC64 with reversed bits.
+// crcJones is the table for Redis's CRC64 (the Jones polynomial, bit-reversed).
 var crcJones = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
 // checksum returns the CRC64 of Redis, which starts with 0 and does not invert the result, unlike Go's.
 func checksum(b []byte) uint64 { return ^crc64.Update(math.MaxUint64, crcJones, b) }
 
-// Seal returns what was written, with the trailer.
+// Seal returns the encoded value followed by the DUMP trailer: version and checksum.
 func (w *Writer) Seal(version uint16) []byte {
 	w.B = binary.LittleEndian.AppendUint16(w.B, version)
 	return binary.LittleEndian.AppendUint64(w.B, checksum(w.B))
 }
 
-// Sealed reports whether b ends with a trailer of [Version] or an earlier one.
+// Sealed reports whether b ends with a valid DUMP trailer of at most [Version].
 func Sealed(b []byte) bool {
 	n := len(b) - TrailerLen
 	return n >= 0 && binary.LittleEndian.Uint16(b[n:]) <= Version && binary.LittleEndian.Uint64(b[n+2:]) == checksum(b[:n+2])

@@ -7,7 +7,7 @@ import (
 
 // Reader decodes a value. Errors are sticky: once Bad is set, it returns zero values.
 type Reader struct {
-	B   []byte // what is not yet read
+	B   []byte // unread input
 	Bad bool
 }
 
@@ -22,15 +22,15 @@ func (r *Reader) Bytes(n uint64) []byte {
 	return b
 }
 
-// Uint reads n bytes, at most 8, as a number with the low byte first.
+// Uint reads a little-endian number of n bytes, at most 8.
 func (r *Reader) Uint(n int) uint64 {
 	var b [8]byte
 	copy(b[:], r.Bytes(uint64(n)))
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Length reads a length of 6, 14, 32 or 64 bits with the high byte first. If encoded is set, n is
-// the number of an encoding instead.
+// Length reads a big-endian length of 6, 14, 32 or 64 bits. If encoded is set, n identifies a special string
+// encoding instead.
 func (r *Reader) Length() (n uint64, encoded bool) {
 	first := byte(r.Uint(1))
 	switch low := uint64(first & 0x3f); first >> 6 {
@@ -84,11 +84,10 @@ func (r *Reader) Text() string {
 	return ""
 }
 
-// maxLZF is the highest ratio of a string's length to its compressed length: a reference takes
-// three bytes and stands for 264.
+// maxLZF is the maximum compression ratio of LZF: a three-byte back reference expands to 264 bytes.
 const maxLZF = 88
 
-// lzf returns the n bytes that LibLZF has compressed to b.
+// lzf decompresses the LZF data b, which must expand to n bytes.
 func (r *Reader) lzf(b []byte, n uint64) []byte {
 	if n > uint64(len(b))*maxLZF {
 		r.Bad = true

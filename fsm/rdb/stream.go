@@ -14,7 +14,7 @@ func OlderStream(dump []byte) []byte {
 	}
 	s := streamCopier{Reader: Reader{B: value[1:]}, Writer: Writer{B: []byte{Stream3}}}
 	s.repeat(func() { s.texts(2) })
-	s.lengths(8) // the number of entries, three ids, and how many entries were ever added
+	s.lengths(8) // copy the entry count, three ids, and the count of entries ever added
 	s.repeat(func() { s.group(value[0] == stream5) })
 	if s.Bad {
 		return value
@@ -22,7 +22,7 @@ func OlderStream(dump []byte) []byte {
 	return s.Writer.B
 }
 
-// streamCopier copies parts of a value.
+// streamCopier copies parts of an RDB-encoded stream from its input to its output.
 type streamCopier struct {
 	Reader
 	Writer
@@ -60,19 +60,19 @@ func (s *streamCopier) lengths(n int) {
 	})
 }
 
-const rawID = 16 // bytes
+const rawID = 16 // size of a binary stream id, in bytes
 
 // streamConsumer is a consumer of a group with the ids of its entries.
 type streamConsumer struct {
 	name         string
-	seen, active uint64 // Unix ms
+	seen, active uint64 // seen time and active time, Unix ms
 	ids          []byte
 }
 
-// group copies a group of consumers. If nacks is true, the entries without a consumer follow it.
+// group copies a consumer group. If nacks is true, the input also lists pending entries without a consumer.
 func (s *streamCopier) group(nacks bool) {
 	s.texts(1)
-	s.lengths(3) // the last id, and how many entries were read
+	s.lengths(3) // copy the last delivered id and the entries-read counter
 	s.repeat(func() {
 		s.copy(func() { s.Bytes(rawID + 8) })
 		s.lengths(1)

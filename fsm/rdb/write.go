@@ -29,7 +29,7 @@ func (w *Writer) Text(s string) {
 // ListpackWriter writes a listpack: see [Reader.Listpack].
 type ListpackWriter struct {
 	b []byte
-	N int // elements so far
+	N int // number of elements written so far
 }
 
 const listpackHeader = 6

@@ -15,7 +15,7 @@ type Library struct {
 // Function is a function that FCALL can call, as its library has registered it.
 type Function struct {
 	Name        string   `json:"name"`
-	Description []byte   `json:"description"` // nil if there is none
+	Description []byte   `json:"description"` // nil if the function has no description
 	Flags       []string `json:"flags"`
 }
 

@@ -29,7 +29,7 @@ type Rollback struct {
 // RollbackStep is the progress of a rollback.
 type RollbackStep string
 
-// The steps, in order.
+// The steps of a rollback, in order.
 const (
 	RollbackHalt   RollbackStep = "halt"   // groups stop the migration, and report which slots they have opened
 	RollbackSettle RollbackStep = "settle" // keys in transit revert to their source group, and duplicate copies are deleted

@@ -41,7 +41,7 @@ const (
 type State struct {
 	Features  int      `json:"features"`
 	Name      string   `json:"name"`
-	ID        string   `json:"id"` // 32 hexadecimal digits
+	ID        string   `json:"id"` // cluster id: 32 hexadecimal digits
 	Epoch     uint64   `json:"epoch"`
 	Goal      string   `json:"goal"`
 	Regions   []Region `json:"regions"`
@@ -84,13 +84,13 @@ type Numbers struct {
 // Identity identifies a cluster member: a node id together with one data directory.
 type Identity struct {
 	Node  string `json:"node"`
-	DirID string `json:"mark"` // see [Node.Identity]
+	DirID string `json:"mark"` // random id of the data directory: see [Node.Identity]
 }
 
 // Region is a region that owns keys. They are stored in the group of the same name.
 type Region struct {
 	Name  string `json:"name"`
-	Epoch uint64 `json:"epoch"` // to be raised when the region's group is restored from a backup
+	Epoch uint64 `json:"epoch"` // fencing token epoch, to be raised when the region's group is restored from a backup
 	// Removed is set if the region was removed or became a witness. Its keys stay in the group of the same
 	// name, which then has another home.
 	Removed bool `json:"removed,omitempty"`
@@ -175,12 +175,12 @@ func (s *State) Region(name string) *Region {
 	return find(s.Regions, func(r *Region) bool { return r.Name == name })
 }
 
-// Node returns the node with an id, or nil.
+// Node returns the node with the given id, or nil.
 func (s *State) Node(id string) *Node {
 	return find(s.Nodes, func(n *Node) bool { return n.ID == id })
 }
 
-// Group returns the group with a name, or nil.
+// Group returns the group with the given name, or nil.
 func (s *State) Group(name string) *Group {
 	return find(s.Groups, func(g *Group) bool { return g.Name == name })
 }
@@ -200,7 +200,7 @@ func (s *State) Newer(other *State) bool { return !other.Version().After(s.Versi
 
 // Version orders states: by recovery generation, then by epoch.
 type Version struct {
-	RecoveryGen uint64 `json:"life,omitempty"` // see [State.RecoveryGen]
+	RecoveryGen uint64 `json:"life,omitempty"` // recovery generation of the system group: see [State.RecoveryGen]
 	Epoch       uint64 `json:"epoch,omitempty"`
 }
 
@@ -256,7 +256,7 @@ func Decode(text string) (*State, error) {
 func (s *State) Encode() string {
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic(err) // every field can be encoded
+		panic(err) // cannot happen: every field can be encoded
 	}
 	return string(text)
 }
@@ -318,7 +318,7 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	case n.Incarnation < old.Incarnation:
 		return resp.Err("ERR node " + n.ID + " has been started again since")
 	}
-	n.Leaving = old.Leaving // set by the cluster, not by the node
+	n.Leaving = old.Leaving // Leaving is set by the cluster, so the node cannot overwrite it
 	if n == *old {
 		return resp.OK
 	}

@@ -117,7 +117,7 @@ func TestDecodeRejectsInconsistentState(t *testing.T) {
 	}
 }
 
-// group is a machine of the system group.
+// group is a state machine with the system group's commands.
 type group struct {
 	t *testing.T
 	m *fsm.Machine
@@ -198,7 +198,7 @@ func TestSysInitKeepsExistingState(t *testing.T) {
 func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
 	for what, c := range map[string]struct {
 		description string
-		want        string // the beginning of the reply
+		want        string // expected prefix of the reply
 	}{
 		"an address":         {`{"id":"e1","region":"east","seat":"s1","incarnation":2,"resp_addr":"a:1"}`, "OK"},
 		"nothing new":        {`{"id":"w1","region":"west","seat":"s2"}`, "OK"},

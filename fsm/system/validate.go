@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// slots is the number of slots. The ranges of the regions cover all of them.
+// slots is the number of hash slots. The regions' slot ranges must cover them all.
 const slots = 16384
 
 const (
@@ -18,7 +18,7 @@ const (
 	maxRegionEpoch = 1<<16 - 1
 )
 
-// validate checks that the state is consistent, so that its users need not.
+// validate checks that the state is consistent, so that code that reads it can rely on that.
 func (s *State) validate() error {
 	if id, err := hex.DecodeString(s.ID); err != nil || len(id) != 16 {
 		return fmt.Errorf("cluster id %q is not 32 hex digits", s.ID)

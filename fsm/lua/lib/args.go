@@ -5,7 +5,7 @@ package lib
 
 import "phonond/fsm/lua/vm"
 
-// Settings are the data that the libraries keep during a run.
+// Settings holds the libraries' mutable state during a script run.
 type Settings struct {
 	Rand  Rand48 // state of math.random
 	cjson cjsonSettings
@@ -14,7 +14,7 @@ type Settings struct {
 // Reset restores the settings with which every script begins. It does not change Rand.
 func (s *Settings) Reset() { s.cjson = cjsonDefaults }
 
-// Holder has to be implemented by [vm.State.Host].
+// Holder gives the libraries their [Settings]. [vm.State.Host] must implement it.
 type Holder interface{ Settings() *Settings }
 
 func settings(st *vm.State) *Settings { return st.Host.(Holder).Settings() }
@@ -45,7 +45,7 @@ func number(st *vm.State, args []vm.Value, n int) float64 {
 
 func integer(st *vm.State, args []vm.Value, n int) int64 { return vm.ToInt64(number(st, args, n)) }
 
-// cint returns the argument as a C int of 32 bits.
+// cint returns argument n as a 32-bit C int.
 func cint(st *vm.State, args []vm.Value, n int) int { return int(int32(integer(st, args, n))) }
 
 func optInteger(st *vm.State, args []vm.Value, n int, otherwise int64) int64 {

@@ -78,7 +78,7 @@ func baseError(st *vm.State, args []vm.Value) []vm.Value {
 	return nil
 }
 
-// collectGarbage returns plausible values. There is no collector that a script could control.
+// collectGarbage is a stub that returns plausible values, because scripts cannot control the collector.
 func collectGarbage(st *vm.State, args []vm.Value) []vm.Value {
 	switch option := optText(st, args, 1, "collect"); option {
 	case "count":
@@ -149,7 +149,7 @@ func load(st *vm.State, s, name string) []vm.Value {
 	if strings.HasPrefix(s, "\x1b") {
 		return st.Return(vm.Nil, st.NewString("attempt to load chunk with wrong mode"))
 	}
-	name, _, _ = strings.Cut(name, "\x00") // the reference implementation reads it as a C string
+	name, _, _ = strings.Cut(name, "\x00") // C Lua stops at a NUL byte
 	f, err := st.Load(name, s)
 	if err != nil {
 		return st.Return(vm.Nil, st.NewString(err.Error()))
@@ -183,7 +183,7 @@ func xpcall(st *vm.State, args []vm.Value) []vm.Value {
 	if err == nil {
 		return prepend(st, vm.Bool(true), rets)
 	}
-	if args[1].IsFunction() { // a table with the metamethod __call does not count
+	if args[1].IsFunction() { // the error handler must be a real function, not a table with __call
 		rets, failed := st.PCall(args[1], []vm.Value{err.Value})
 		switch {
 		case failed != nil:
@@ -321,7 +321,7 @@ func digitOf(c byte) int {
 	return 99
 }
 
-// maxUnpacked is the maximum number of results of a function in the reference implementation.
+// maxUnpacked is the maximum number of values that unpack returns, as in C Lua.
 const maxUnpacked = 8000
 
 func unpack(st *vm.State, args []vm.Value) []vm.Value {

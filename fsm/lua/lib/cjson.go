@@ -24,7 +24,7 @@ var cjsonDefaults = cjsonSettings{
 	encodeInvalid: "off", decodeInvalid: true, keepBuffer: true,
 }
 
-// null stands for null in JSON.
+// null is cjson.null, the Lua value of JSON's null.
 var null = &vm.Userdata{Name: "null"}
 
 // CJSON returns the "cjson" library.
@@ -84,7 +84,7 @@ func boolOption(field func(*cjsonSettings) *bool) native {
 	}
 }
 
-// switchArg returns argument n, which is a boolean or one of the words.
+// switchArg returns argument n: a boolean, "on", "off" or one of words. The default is otherwise.
 func switchArg(st *vm.State, args []vm.Value, n int, otherwise string, words ...string) string {
 	v := arg(args, n)
 	if b, ok := v.Bool(); ok {
@@ -126,7 +126,7 @@ func sparseOption(st *vm.State, args []vm.Value) []vm.Value {
 	return st.Return(vm.Bool(s.convert), vm.Int(s.ratio), vm.Int(s.safe))
 }
 
-// maxJSONDepth limits the recursion, even if a script allows more.
+// maxJSONDepth limits the nesting of JSON values, even if a script configures a higher limit.
 const maxJSONDepth = 8000
 
 // jsonEncoder writes JSON.

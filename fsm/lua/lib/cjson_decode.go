@@ -7,7 +7,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// jsonToken is a token. Its kind has the name that error texts use.
+// jsonToken is a JSON token. Its kind is the name that cjson's error texts use.
 type jsonToken struct {
 	kind    string
 	at      int
@@ -240,9 +240,8 @@ func (d *jsonDecoder) array() vm.Value {
 	})
 }
 
-// table reads an array or an object up to the token end. element reads one element, whose first
-// token is the current one. comma and more are the texts for errors: the tokens that are expected
-// instead of a missing comma, and after a comma.
+// table parses an array or an object up to the token end. element parses one element, starting at the current
+// token. comma and more name the expected tokens in syntax errors: where a comma is missing, and after a comma.
 func (d *jsonDecoder) table(end, comma, more string, element func(t *vm.Table, i int)) vm.Value {
 	if d.depth++; d.depth > min(d.decodeDepth, maxJSONDepth) {
 		d.st.Errorf("Found too many nested data structures (%d) at character %d", d.depth, d.at)

@@ -47,7 +47,7 @@ func msgpackPack(st *vm.State, args []vm.Value) []vm.Value {
 	return st.Return(e.value())
 }
 
-// put appends a first byte, and n as a big-endian number of size bytes.
+// put appends the type byte lead, and then n as a big-endian number of size bytes.
 func (e *msgpackEncoder) put(lead byte, n uint64, size int) {
 	e.grow(1 + size)
 	e.b = append(e.b, lead)

@@ -9,7 +9,7 @@ import (
 	"phonond/fsm/lua/vm"
 )
 
-// spec is a conversion in a format of string.format.
+// spec is a conversion specifier of string.format, such as %5.2f.
 type spec struct {
 	flags     string
 	width     int
@@ -49,7 +49,7 @@ func stringFormat(st *vm.State, args []vm.Value) []vm.Value {
 	return st.Return(b.value())
 }
 
-// parseSpec reads a conversion after its percent sign.
+// parseSpec parses the conversion specifier that follows a percent sign.
 func parseSpec(st *vm.State, f string, i int) (spec, int) {
 	sp := spec{precision: -1}
 	start := i
@@ -86,7 +86,7 @@ func (sp *spec) append(st *vm.State, b *buffer, args []vm.Value, n int) {
 	switch sp.verb {
 	case 'c':
 		s := string([]byte{byte(vm.ToInt64(number(st, args, n)))})
-		if s == "\x00" { // the reference implementation reads its buffer as a C string
+		if s == "\x00" { // C Lua treats the result as a C string, which drops the NUL byte
 			s = strings.Repeat(" ", max(sp.width-1, 0))
 			if sp.has('-') {
 				s = ""

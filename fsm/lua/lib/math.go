@@ -25,7 +25,7 @@ func Math() *vm.Table {
 		"atan2": math.Atan2, "fmod": fmod, "mod": fmod, "pow": math.Pow,
 	} {
 		t.Define(name, vm.NativeValue(func(st *vm.State, args []vm.Value) []vm.Value {
-			b := number(st, args, 2) // checked first, so that errors match Redis's
+			b := number(st, args, 2) // check argument 2 before argument 1, so that errors match Redis's
 			return st.Return(vm.Num(f(number(st, args, 1), b)))
 		}))
 	}
@@ -60,7 +60,7 @@ func Math() *vm.Table {
 	return t
 }
 
-// sqrt returns the same NaN as amd64: a negative one.
+// sqrt is math.Sqrt, but its NaN result is negative on every CPU, as on amd64.
 func sqrt(f float64) float64 {
 	if f < 0 {
 		return math.Copysign(math.NaN(), -1)
@@ -92,7 +92,7 @@ func extreme(st *vm.State, args []vm.Value, better func(a, b float64) bool) []vm
 	return st.Return(vm.Num(best))
 }
 
-// Rand48 is the random number generator drand48. With it Redis gives every script the same numbers.
+// Rand48 is the drand48 random number generator, which Redis uses for math.random.
 type Rand48 struct{ x uint64 }
 
 // Rand48Start is the state of a generator without a seed.

@@ -8,7 +8,7 @@ import (
 
 const (
 	maxCaptures = 32
-	// maxMatchDepth limits the recursion of a match. Long patterns need more of it.
+	// maxMatchDepth limits the matcher's recursion depth, which grows with the pattern's length.
 	maxMatchDepth = 5000
 
 	captureOpen     = -1
@@ -460,7 +460,7 @@ func (m *matcher) replace(b *buffer, repl vm.Value, start, end int) {
 	b.add(s)
 }
 
-// fill appends a template after replacing the captures in it.
+// fill appends a gsub replacement string, with %0 to %9 replaced by the captures.
 func (m *matcher) fill(b *buffer, template string, start, end int) {
 	for i := 0; i < len(template); i++ {
 		c := template[i]
@@ -471,7 +471,7 @@ func (m *matcher) fill(b *buffer, template string, start, end int) {
 		i++
 		switch {
 		case i >= len(template):
-			b.addByte(0) // the reference implementation reads the zero byte after the end
+			b.addByte(0) // after a trailing %, C Lua copies the terminating NUL byte
 		case !isDigit(template[i]):
 			b.addByte(template[i])
 		case template[i] == '0':

@@ -25,8 +25,7 @@ func String() *vm.Table {
 	return t
 }
 
-// position converts a position that may be negative, to count from the end, to one that counts from
-// the start.
+// position converts a negative string position, which counts from the end, to one that counts from the start.
 func position(at int64, size int) int64 {
 	if at < 0 {
 		at += int64(size) + 1

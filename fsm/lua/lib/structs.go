@@ -21,7 +21,7 @@ const (
 	structAlign = 8 // largest alignment of C on 64-bit machines
 )
 
-// layout reads a format one option after the other. It keeps the current byte order and alignment.
+// layout iterates over the options of a struct format string, and tracks the byte order and alignment.
 type layout struct {
 	st    *vm.State
 	f     string
@@ -31,11 +31,11 @@ type layout struct {
 }
 
 func newLayout(st *vm.State, f string) *layout {
-	f, _, _ = strings.Cut(f, "\x00") // the reference implementation reads it as a C string
+	f, _, _ = strings.Cut(f, "\x00") // Redis's struct library stops at a NUL byte
 	return &layout{st: st, f: f, order: binary.LittleEndian, align: 1}
 }
 
-// number reads a number in the format, or returns otherwise if there is none.
+// number parses a number in the format string. If there is none, it returns the argument otherwise.
 func (l *layout) number(otherwise int) int {
 	if l.at >= len(l.f) || !isDigit(l.f[l.at]) {
 		return otherwise
@@ -52,8 +52,7 @@ func (l *layout) number(otherwise int) int {
 	return n
 }
 
-// next returns the next option with its size, and the padding before it. total is the number of
-// bytes before that.
+// next returns the next format option, its size, and the padding before it. total is the offset so far.
 func (l *layout) next(total int) (opt byte, size, padding int) {
 	l.st.Spend(1)
 	opt = l.f[l.at]
@@ -106,7 +105,7 @@ func structPack(st *vm.State, args []vm.Value) []vm.Value {
 	l := newLayout(st, text(st, args, 1))
 	b := buffer{st: st}
 	n := 1
-	args = append(args, vm.Nil) // as in the reference implementation, which shows in error texts
+	args = append(args, vm.Nil) // Redis's struct.pack appends a nil too, which changes its error texts
 	for l.at < len(l.f) {
 		opt, size, padding := l.next(len(b.b))
 		for range padding {
@@ -136,7 +135,7 @@ func structPack(st *vm.State, args []vm.Value) []vm.Value {
 				size = len(s)
 			}
 			if len(s) < size {
-				st.ArgError(n+1, "string too short") // the text of the reference implementation
+				st.ArgError(n+1, "string too short") // same argument number and text as in Redis
 			}
 			b.add(s[:size])
 			if opt == 's' {
@@ -161,7 +160,7 @@ func (l *layout) putInt(b *buffer, v uint64, size int) {
 	}
 }
 
-// float64Bits returns the bits of a number. All NaN with the same sign have the same bits.
+// float64Bits is math.Float64bits, but maps all NaNs of the same sign to the same bits.
 func float64Bits(f float64) uint64 {
 	if f != f {
 		return math.Float64bits(f)&(1<<63) | 0x7ff8<<48
@@ -176,7 +175,7 @@ func structUnpack(st *vm.State, args []vm.Value) []vm.Value {
 	if pos == 0 {
 		st.ArgError(3, "offset must be 1 or greater")
 	}
-	pos-- // unsigned in the reference implementation: a negative position is far beyond the end
+	pos-- // Redis's position is unsigned, so a negative one lies far beyond the end
 	var vs []vm.Value
 	for l.at < len(l.f) {
 		opt, size, padding := l.next(pos)
@@ -273,7 +272,7 @@ func structSize(st *vm.State, args []vm.Value) []vm.Value {
 			st.ArgError(1, "option 's' has no fixed size")
 		case opt == 'c' && size == 0:
 			st.ArgError(1, "option 'c0' has no fixed size")
-		case !isAlpha(opt) && !isDigit(opt): // size ignores unknown letters and digits, pack refuses them
+		case !isAlpha(opt) && !isDigit(opt): // as in Redis, struct.size ignores unknown letters and digits
 			l.control(opt)
 		}
 		pos += size

@@ -133,9 +133,8 @@ func tableSort(st *vm.State, args []vm.Value) []vm.Value {
 	return st.Return()
 }
 
-// sorter is the quicksort of the reference implementation (auxsort). The order of equal elements
-// depends on the algorithm, and so does the result of a comparison function that contradicts
-// itself.
+// sorter is C Lua's quicksort (auxsort). The exact algorithm determines the order of equal elements, and the
+// result for an inconsistent comparison function.
 type sorter struct {
 	st   *vm.State
 	t    *vm.Table

@@ -7,7 +7,7 @@ type variable struct {
 	captured bool // a closure uses the variable, so it lives in a cell
 }
 
-// Expressions.
+// Expression nodes of the syntax tree.
 type (
 	expression interface{}
 
@@ -28,7 +28,7 @@ type (
 	}
 	callExpr struct {
 		fn     expression
-		method string // "" if this is not a method call
+		method string // method name; "" if this is not a method call
 		args   []expression
 
 		line, depth int
@@ -43,15 +43,15 @@ type (
 		operand     expression
 		line, depth int
 	}
-	parenExpr struct { // keeps only the first value
+	parenExpr struct { // parentheses truncate an expression to its first value
 		inner expression
 		depth int
 	}
 	tableExpr struct {
-		items  []expression // t[1], t[2], ...
+		items  []expression // positional fields: t[1], t[2], ...
 		keys   []expression
 		values []expression
-		order  []bool // for each field in source order, whether it is an item
+		order  []bool // for each field in source order, whether it is positional
 
 		line, depth int
 	}
@@ -71,13 +71,13 @@ type function struct {
 	slots    int // total number of registers
 	upvalues []upvalue
 	body     []statement
-	hasDots  bool // the body uses ...
+	hasDots  bool // the body uses the vararg expression "..."
 	active   []*variable
 	loops    int
 	line     int
 }
 
-// Statements.
+// Statement nodes of the syntax tree.
 type (
 	statement interface{}
 
@@ -113,7 +113,7 @@ type (
 		line               int
 	}
 	genericFor struct {
-		base   int // three hidden registers: function, state, control
+		base   int // first of three hidden registers: function, state, control
 		vars   []*variable
 		values []expression
 		body   []statement

@@ -1,6 +1,6 @@
 package vm
 
-// Closure is a function of a script.
+// Closure is a Lua function with its upvalues.
 type Closure struct {
 	proto *Proto
 	up    []*cell
@@ -35,15 +35,15 @@ type Proto struct {
 	weight   int
 }
 
-// upvalue says where a new closure finds a variable: in the registers of the function that creates
-// the closure, or among the upvalues of that function.
+// upvalue locates a variable that a new closure captures: in the registers of the enclosing function, or among
+// that function's upvalues.
 type upvalue struct {
 	name  string
 	local bool
 	index int
 }
 
-// signal says how a statement has ended.
+// signal is the control flow that follows a statement, such as break or return.
 type signal int
 
 const (
@@ -55,7 +55,7 @@ const (
 
 const nativeWeight = 6
 
-// Call calls a function for a library. The results are valid until the next call.
+// Call calls f on behalf of a library function. The results are valid until the next call.
 func (st *State) Call(f Value, args ...Value) []Value {
 	m := st.stack.mark()
 	a := st.alloc(len(args) + 1)
@@ -66,7 +66,7 @@ func (st *State) Call(f Value, args ...Value) []Value {
 	return rets
 }
 
-// call calls any value. Calls through Go functions use more of Go's stack, so they count more.
+// call calls any callable value. Calls through Go functions count more toward the Go stack limit.
 func (st *State) call(f Value, args []Value, at *site) []Value {
 	switch fn := f.ref.(type) {
 	case *Native:
@@ -90,7 +90,7 @@ func (st *State) call(f Value, args []Value, at *site) []Value {
 	return st.call(meta, all, at)
 }
 
-// nest counts a call from a library to a script.
+// nest counts a call from a library function back into Lua code, and enforces maxNested.
 func (st *State) nest() {
 	if st.nested >= maxNested {
 		st.fail("C stack overflow")

@@ -12,8 +12,7 @@ type (
 	exec      func(fr *frame) signal
 )
 
-// block is a list of statements with the number of steps that they cost, without the costs of
-// nested blocks.
+// block is a compiled list of statements, with their cost in steps, excluding nested blocks.
 type block struct {
 	stmts []exec
 	cost  int64
@@ -63,7 +62,7 @@ const compiledBytes = 24
 
 type compiler struct {
 	source string
-	cost   int64 // number of nodes since the beginning of the block
+	cost   int64 // number of nodes compiled so far in the current block
 	depth  int
 	most   int
 }
@@ -87,7 +86,7 @@ func compile(source string, f *function) *Proto {
 	return p
 }
 
-// down enters a level of the tree, counting its cost and the maximum depth.
+// down descends one level in the syntax tree, and updates the block's cost and the maximum depth.
 func (c *compiler) down() {
 	c.cost++
 	if c.depth++; c.depth > c.most {
@@ -157,7 +156,7 @@ func (c *compiler) statement(s statement) exec {
 	panic("vm: unknown statement")
 }
 
-// declare returns a function that sets the first value of a new variable.
+// declare returns a function that initializes a new local variable.
 func declare(v *variable) func(fr *frame, val Value) {
 	slot := v.slot
 	if v.captured {
@@ -200,7 +199,8 @@ func (c *compiler) local(s *localStmt) exec {
 	}
 }
 
-// split compiles a list. last is not nil if the last expression may have several values, and is then not among evals.
+// split compiles an expression list. If the last expression may have several values, it is returned as last
+// instead of in evals.
 func (c *compiler) split(list []expression) (evals []eval, last evalMulti) {
 	if len(list) > 0 {
 		if last = c.multi(list[len(list)-1]); last != nil {
@@ -210,7 +210,7 @@ func (c *compiler) split(list []expression) (evals []eval, last evalMulti) {
 	return c.exprs(list), last
 }
 
-// adjusted compiles a list so that exactly n values are pushed on the stack.
+// adjusted compiles an expression list so that it pushes exactly n values on the stack.
 func (c *compiler) adjusted(list []expression, n int) evalMulti {
 	evals, last := c.split(list)
 	return func(fr *frame) []Value {
@@ -227,7 +227,7 @@ func (c *compiler) adjusted(list []expression, n int) evalMulti {
 	}
 }
 
-// open compiles a list so that all of its values are pushed on the stack.
+// open compiles an expression list so that it pushes all of its values on the stack.
 func (c *compiler) open(list []expression) evalMulti {
 	evals, last := c.split(list)
 	return func(fr *frame) []Value {

@@ -113,8 +113,8 @@ func (c *compiler) setVariable(e expression, line int) func(fr *frame, v Value) 
 	panic("vm: cannot assign")
 }
 
-// plain reports whether evaluating an expression runs no other code. Then the values that are
-// needed after it need no place on the stack.
+// plain reports whether evaluating an expression runs no other code, so that values computed before it need not
+// be kept on the stack.
 func plain(e expression) bool {
 	switch e.(type) {
 	case *constExpr, *localExpr, *upvalExpr:
@@ -123,7 +123,7 @@ func plain(e expression) bool {
 	return false
 }
 
-// describe returns how error texts refer to the value of an expression.
+// describe returns the name by which error texts refer to an expression, such as "global 'x'".
 func describe(e expression, line int) *site {
 	at := &site{line: line}
 	for {

@@ -111,8 +111,8 @@ func (c *compiler) index(e *indexExpr) eval {
 	}
 }
 
-// callee returns a function that stores the called function, and the object of a method, in the
-// first places of the call's part of the stack.
+// callee compiles the function expression of a call. The result stores the function, and a method's receiver,
+// in the first stack slots of the call.
 func (c *compiler) callee(e *callExpr) (callee func(fr *frame, places []Value), places int, at *site) {
 	if e.method == "" {
 		fn := c.expr(e.fn)
@@ -168,7 +168,7 @@ func (c *compiler) tailCall(e *callExpr) exec {
 // arguments evaluates the function and the arguments of a call and puts them on the stack.
 type arguments struct {
 	callee func(fr *frame, places []Value)
-	first  int // number of places before the arguments
+	first  int // number of stack slots before the arguments: function and receiver
 	single []eval
 	rest   evalMulti
 	at     *site
@@ -225,8 +225,8 @@ func (c *compiler) closure(e *functionExpr) eval {
 	}
 }
 
-// itemsPerFlush is the number of items that the reference implementation collects in a constructor
-// before it stores them in the table.
+// itemsPerFlush is the number of items that C Lua collects in a table constructor before it stores them in the
+// table.
 const itemsPerFlush = 50
 
 func (c *compiler) table(e *tableExpr) eval {
@@ -295,8 +295,8 @@ func (c *compiler) table(e *tableExpr) eval {
 	}
 }
 
-// sizeHint rounds the size of a constructor up, like the encoding in the reference implementation:
-// a mantissa of three bits and an exponent (luaO_int2fb).
+// sizeHint rounds up the size of a table constructor as C Lua's luaO_int2fb does: to a three-bit mantissa and
+// an exponent.
 func sizeHint(n int) int {
 	e := 0
 	for n >= 16 {

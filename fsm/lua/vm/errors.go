@@ -46,12 +46,12 @@ func Aborted(err error) bool {
 // site describes an expression that calls a function or may fail, for error texts.
 type site struct {
 	line int
-	kind string // global, local, field, ...; "" if the expression has no name
+	kind string // kind of variable, such as "global" or "local"; "" if the expression has no name
 	name string
 }
 
-// where returns the position of the function at a level. Level 1 is the caller of the running
-// library function.
+// where returns the source position at a call stack level. Level 1 is the caller of the running library
+// function.
 func (st *State) where(level int) Position {
 	for i := st.depth - 1; i >= 0; i-- {
 		fr := st.frames[i]
@@ -79,7 +79,7 @@ func (st *State) raised() Position {
 	return st.where(1)
 }
 
-// prefix returns the position of a level in the form in which error texts begin with it.
+// prefix returns the "chunk:line: " prefix of error texts for a call stack level.
 func (st *State) prefix(level int) string {
 	at := st.where(level)
 	if at.Line == 0 {
@@ -91,8 +91,8 @@ func (st *State) prefix(level int) string {
 // Throw raises v as an error, without a position.
 func (st *State) Throw(v Value) { panic(&Error{v, st.raised()}) }
 
-// ThrowAt raises v as an error like the function error does: a string is prefixed with the position
-// of the function at the level.
+// ThrowAt raises v like Lua's error(v, level): a string is prefixed with the source position at that call stack
+// level.
 func (st *State) ThrowAt(v Value, level int) {
 	if s, ok := v.ToText(); ok && level > 0 {
 		v = st.NewString(st.prefix(level) + s)
@@ -100,10 +100,10 @@ func (st *State) ThrowAt(v Value, level int) {
 	st.Throw(v)
 }
 
-// Errorf raises a text, with the position of the running library function's caller.
+// Errorf raises an error message, prefixed with the position of the running library function's caller.
 func (st *State) Errorf(format string, args ...any) { st.errorf(1, format, args...) }
 
-// fail raises a text, with the position of the running function if it is in a script.
+// fail raises an error message, prefixed with the current position if a Lua function is running.
 func (st *State) fail(format string, args ...any) { st.errorf(0, format, args...) }
 
 func (st *State) errorf(level int, format string, args ...any) {

@@ -46,7 +46,7 @@ type unsupported struct{}
 // analyzer computes the normal form of a script.
 type analyzer struct{ steps, work int }
 
-// spend stops the analysis if it takes too much work.
+// spend counts n units of work, and aborts the analysis if they exceed the limit.
 func (f *analyzer) spend(n int) {
 	if f.work += n; f.work > formWork {
 		panic(unsupported{})
@@ -60,8 +60,8 @@ func (f *analyzer) step(what string, next, no *step) *step {
 	return &step{what, next, no}
 }
 
-// The analysis follows every path through a script, in continuation-passing style. A then continues after a
-// statement, and a with continues after an expression with its value.
+// The analysis follows every path through a script, in continuation-passing style. Type then is the
+// continuation of a statement, and type with that of an expression, whose value it receives.
 type (
 	then func(p *path) *step
 	with func(p *path, v string) *step
@@ -114,7 +114,7 @@ func reply(values []string) string {
 	return values[0]
 }
 
-// store assigns values to variables.
+// store analyses an assignment of values to variables.
 func (f *analyzer) store(vars []*variable, values []expression, p *path, rest then) *step {
 	if len(values) > len(vars) {
 		panic(unsupported{})
@@ -193,8 +193,8 @@ func constText(v Value) string {
 	return "nil"
 }
 
-// element returns KEYS[n], ARGV[n], or the function for redis.call and redis.pcall. Those two are
-// the same as long as no command fails.
+// element returns the symbolic value of KEYS[n], ARGV[n], redis.call or redis.pcall. The last two are
+// equivalent as long as no command fails.
 func element(e *indexExpr) string {
 	table, ok := e.object.(*globalExpr)
 	key, constant := e.key.(*constExpr)
@@ -275,7 +275,7 @@ func (f *analyzer) test(v string, p *path, yes, no then) *step {
 		return no(p)
 	}
 	s := f.decide(v, p, yes, no)
-	// If a result is tested and then compared with a string, keep only the comparison: it includes
+	// If a result is tested for truth and then compared with a string, keep only the comparison, which implies
 	// the test.
 	if t := s.next; s.no != nil && s.what == v && t.no != nil && strings.HasPrefix(t.what, v+" == ") && isText(t.what[len(v+" == "):]) {
 		return f.choose(t.what, t.next, f.choose(v, t.no, s.no))
@@ -341,7 +341,7 @@ func (f *analyzer) call(e *callExpr, p *path, after with) *step {
 	})
 }
 
-// setOptions sorts the options of SET.
+// setOptions sorts the options of a SET call into canonical order.
 func setOptions(args []string) []string {
 	if len(args) < 3 {
 		return args

@@ -24,9 +24,9 @@ func (s *step) String() string {
 
 // path is the symbolic state at one point of one execution path. Clone it before modifying it.
 type path struct {
-	vars    map[*variable]string // what variables hold
+	vars    map[*variable]string // symbolic value of each variable
 	decided map[string]bool      // outcomes of conditions on this path
-	from    map[string]string    // for each result, the command and its key
+	from    map[string]string    // for each command result, the command and key that produced it
 	there   map[string]bool      // keys that certainly exist
 }
 
@@ -43,23 +43,22 @@ func copied[K comparable, V any](m map[K]V) map[K]V {
 	return maps.Clone(m)
 }
 
-// Values are strings. A value is a constant, KEYS[1], ARGV[1], a sum, or the result of a command:
-// %1 is the result of the first command on the path.
+// Symbolic values are strings: a constant, KEYS[1], ARGV[1], a sum, or the result of a command. %1 is the
+// result of the first command on the path.
 
 func isResult(v string) bool { return v[0] == '%' }
 
-// isText reports whether a value is a string. ARGV[n] and KEYS[n] may also be nil, if there are
-// fewer.
+// isText reports whether a symbolic value is a string. ARGV[n] and KEYS[n] count, although they may be nil.
 func isText(v string) bool { return v[0] == '"' || v[0] == 'K' || v[0] == 'A' }
 
-// truth returns the value as a condition, if it is known.
+// truth returns the truth value of v, and whether it is known on this path.
 func (p *path) truth(v string) (truth, known bool) {
 	switch {
 	case v == "nil", v == "false":
 		return false, true
 	case isResult(v):
 		switch command, _, _ := strings.Cut(p.from[v], " "); command {
-		case "del", "exists", "expire", "pexpire", "pttl", "setnx", "ttl": // these return numbers, which are true
+		case "del", "exists", "expire", "pexpire", "pttl", "setnx", "ttl": // integer replies are true in Lua
 			return true, true
 		}
 	case !isText(v) || v[0] == '"':

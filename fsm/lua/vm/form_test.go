@@ -59,7 +59,7 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 	}
 }
 
-// Each script is short, but its values or paths double with every statement.
+// The analysis must give up on short scripts whose values or paths double with every statement.
 func TestNormalFormBoundsExponentialScripts(t *testing.T) {
 	for name, text := range map[string]string{
 		"a sum":           "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",

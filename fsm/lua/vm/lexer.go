@@ -125,7 +125,7 @@ func (l *lexer) symbol() token {
 	raw := text
 	switch c := text[0]; {
 	case c == 0:
-		raw = "" // Lua 5.1 uses this number for "no token"
+		raw = "" // Lua 5.1 uses token 0 for "no token", so errors do not quote a NUL byte
 	case n == 1 && (c < ' ' || c == 127):
 		raw = fmt.Sprintf("char(%d)", c)
 	}

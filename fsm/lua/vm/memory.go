@@ -2,8 +2,8 @@ package vm
 
 import "strconv"
 
-// memory counts the memory that a run has allocated. When it reaches the limit, it measures how
-// much of that is still reachable. Freeing memory is left to Go's garbage collector.
+// memory accounts for the memory that a run has allocated. When the total reaches the limit, the VM measures
+// how much is still reachable. Freeing memory is left to Go's garbage collector.
 type memory struct {
 	limit  int
 	used   int // reachable bytes at the last measurement, plus all allocated since
@@ -43,8 +43,8 @@ func (st *State) outOfMemory() {
 	st.abort("script ran out of memory: it exceeded its limit of " + strconv.Itoa(st.limit) + " bytes")
 }
 
-// Pin counts n bytes that a library holds while it runs. Call it with -n when the library no longer
-// needs them. They count as reachable.
+// Pin counts n bytes that a library function holds as reachable. Call it with -n when the function no longer
+// needs them.
 func (st *State) Pin(n int) {
 	st.pinned += n
 	if n > 0 {

@@ -90,7 +90,7 @@ func Strtod(s string) (f float64, used int) {
 	}
 }
 
-// numeral returns the length of digits with a point and an exponent, 0 if there is no digit.
+// numeral returns the length of the number at the start of s: digits, with optional point and exponent, or 0.
 func numeral(s string, digit func(byte) bool, exponent byte) int {
 	i, digits := 0, 0
 	for point := false; i < len(s); i++ {
@@ -120,7 +120,7 @@ func numeral(s string, digit func(byte) bool, exponent byte) int {
 	return i
 }
 
-// nanTail returns the length of "(characters)" after nan.
+// nanTail returns the length of the optional "(...)" suffix that C accepts after "nan".
 func nanTail(s string) int {
 	if s == "" || s[0] != '(' {
 		return 0

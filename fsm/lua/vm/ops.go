@@ -140,10 +140,10 @@ func (st *State) SetMetatable(t, meta *Table) {
 	t.meta = meta
 }
 
-// SetInt sets t[i]. t has to be a table that a library has created.
+// SetInt sets t[i] without checks. t must have been created by a library function.
 func (st *State) SetInt(t *Table, i int, v Value) { t.put(st, Int(i), v) }
 
-// SetField sets a field of a table that a library has created. The name has to be a constant.
+// SetField sets a field, unchecked, of a table that a library function created. name must be a constant.
 func (st *State) SetField(t *Table, name, v Value) { t.put(st, name, v) }
 
 type arithOp struct {
@@ -160,7 +160,7 @@ var (
 	opPow = &arithOp{constant("__pow"), math.Pow}
 )
 
-// divide returns a negative NaN for 0/0, like amd64 does.
+// divide returns a / b. 0/0 yields a negative NaN on every CPU, as on amd64.
 func divide(a, b float64) float64 {
 	if r := a / b; r == r || a != a || b != b {
 		return r
@@ -357,8 +357,7 @@ func (st *State) ToString(v Value) Value {
 	return Const("function: builtin")
 }
 
-// address returns a text that looks like a memory address. Each value of a run has another address,
-// but it is the same in every run.
+// address returns the fake memory address that tostring prints. It is unique within a run, and deterministic.
 func address(kind string, id uint32) string {
 	return fmt.Sprintf("%s: 0x%x", kind, 0x7f0000000000+uint64(id)*64)
 }

@@ -1,10 +1,9 @@
 package vm
 
-// Limits of the reference implementation. They also limit the recursion of the parser and the
-// compiler.
+// Limits of the reference Lua implementation. They also bound the recursion of the parser and the compiler.
 const (
 	maxLevels   = 200
-	maxChain    = 1000 // operators in a row; the reference implementation has no such limit
+	maxChain    = 1000 // maximum number of chained operators; C Lua has no such limit
 	maxLocals   = 200
 	maxUpvalues = 60
 )
@@ -170,7 +169,7 @@ func (p *parser) upvalue(f *function, name string) int {
 	return len(f.upvalues) - 1
 }
 
-// scope parses a block that is a scope of its own.
+// scope parses a block in a new scope.
 func (p *parser) scope() []statement {
 	end := p.open()
 	body := p.block()

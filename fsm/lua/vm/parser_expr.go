@@ -54,8 +54,8 @@ func (p *parser) unary(op string, operand expression) expression {
 	return &unaryExpr{op, operand, p.lastLine, p.deeper(operand)}
 }
 
-// binary returns a binary expression. If both operands are constants, it computes the result, like
-// the reference compiler. It does not do so for a division by 0, or if the result is NaN.
+// binary builds a binary expression, folding constant operands like C Lua's compiler. It does not fold a
+// division by 0, or a NaN result.
 func (p *parser) binary(op string, left, right expression) expression {
 	l, okl := left.(*constExpr)
 	r, okr := right.(*constExpr)

@@ -8,27 +8,27 @@ import (
 
 // Limits are the limits of one run.
 type Limits struct {
-	Steps  int64         // evaluated nodes of the program, plus the work of libraries
-	Memory int           // bytes that are reachable at any time
-	Time   time.Duration // real time
+	Steps  int64         // syntax tree nodes evaluated, plus the work of library functions
+	Memory int           // maximum reachable memory, in bytes
+	Time   time.Duration // maximum running time
 }
 
 // State runs scripts, one after the other. Only one goroutine may use it.
 type State struct {
 	Globals *Table
 	Strings *Table // the metatable of strings
-	Host    any    // for the libraries
+	Host    any    // embedder's data, which library functions use
 
 	limits   Limits
 	ctx      context.Context
 	deadline time.Time
 	fuel     int64 // steps until ctx and deadline are checked again
-	left     int64 // steps that are left after fuel
+	left     int64 // remaining step budget, not counting fuel
 
 	stack  stack
 	frames []*frame
 	depth  int // frames in use
-	weight int // use of Go's stack, in nested evaluations
+	weight int // estimated use of the Go stack, in nested evaluations
 	nested int // number of nested calls from libraries to scripts
 
 	ret      []Value
@@ -46,7 +46,7 @@ type frame struct {
 	regs    []Value
 	varargs []Value
 	site    *site // the expression that is being evaluated, for errors
-	tails   int   // number of calls that this tail call has replaced
+	tails   int   // number of frames that tail calls have replaced by this one
 }
 
 const (
@@ -66,8 +66,7 @@ func NewState() *State {
 	return st
 }
 
-// Begin starts a run with these limits. When ctx ends, the run ends with the context's cause as its
-// reason.
+// Begin starts a run with these limits. When ctx is done, the run is aborted with the context's cause.
 func (st *State) Begin(ctx context.Context, limits Limits) {
 	st.limits, st.ctx = limits, ctx
 	st.deadline = time.Now().Add(limits.Time)
@@ -75,8 +74,8 @@ func (st *State) Begin(ctx context.Context, limits Limits) {
 	st.memory.reset(limits.Memory)
 }
 
-// Protect calls f. If f does not return, err is what has ended it: an [*Error] that the script has
-// raised, or an [*Abort].
+// Protect calls f, and recovers from an [*Error] that the script raises or an [*Abort], which it returns as
+// err.
 func (st *State) Protect(f func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -96,7 +95,7 @@ func (st *State) Protect(f func()) (err error) {
 // Execute calls a function that [Compile] has returned.
 func (st *State) Execute(p *Proto) []Value { return st.callLua(&Closure{proto: p}, nil) }
 
-// Reset removes everything of the last run except global variables.
+// Reset clears all state of the last run except global variables.
 func (st *State) Reset() {
 	st.stack.reset()
 	for i := range st.frames {
@@ -166,7 +165,7 @@ func (st *State) NewTable(array, hash int) *Table {
 	return t
 }
 
-// NewString returns a string that the script is charged for.
+// NewString returns a Lua string, and charges its memory to the run.
 func (st *State) NewString(s string) Value {
 	st.Charge(stringBytes + len(s))
 	return Value{ref: &String{s: s}}
@@ -178,11 +177,11 @@ func (st *State) Return(vs ...Value) []Value {
 	return st.ret
 }
 
-// Mark is a height of the stack.
+// Mark is a saved stack height.
 type Mark = mark
 
-// Hold keeps a value reachable until [State.Release], or until the library function returns.
-// Libraries need it for a value that is nowhere else while they allocate memory.
+// Hold keeps a value reachable until [State.Release], or until the library function returns. Libraries use it
+// so that memory accounting sees a value that only Go code references.
 func (st *State) Hold(v Value) Mark {
 	m := st.stack.mark()
 	st.alloc(1)[0] = v
@@ -214,13 +213,12 @@ func (st *State) pop(weight int) {
 	st.weight -= weight
 }
 
-// stack has the registers and arguments of all calls, and the intermediate values of expressions.
-// So it contains everything that a run can reach only through Go's own stack. It consists of
-// segments that never move.
+// stack holds the registers and arguments of all calls, and the intermediate values of expressions, so that
+// memory accounting finds every value that Go code is using. It consists of segments that never move.
 type stack struct {
 	segments [][]Value
 	at       int // index of the current segment
-	top      int // index of the first free value in it
+	top      int // index of the first free slot in the current segment
 }
 
 type mark struct{ at, top int }

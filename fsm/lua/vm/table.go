@@ -10,18 +10,18 @@ import (
 // (ltable.c), because the order of iteration and the length of a table with holes depend on them.
 type Table struct {
 	array  []Value
-	nodes  []node // the length is a power of two, or 0
+	nodes  []node // hash part; its length is a power of two, or 0
 	free   int    // all nodes from this index on are in use
 	meta   *Table
-	id     uint32 // for the text that looks like an address
+	id     uint32 // fake address that tostring prints
 	mark   uint32
-	locked bool // scripts cannot change it
-	shared bool // many states use the table: it is locked, and no state is charged for it
+	locked bool // the table is read-only for scripts
+	shared bool // shared by all interpreter states: read-only, and charged to none
 }
 
 type node struct {
 	key, val Value
-	next     int32 // index of the next node in the chain plus one
+	next     int32 // 1 + index of the next node in the collision chain; 0 at the end
 }
 
 const (
@@ -178,7 +178,7 @@ func (t *Table) put(st *State, key, val Value) {
 	t.insert(st, key, val)
 }
 
-// insert creates a place for a new key (luaH_newkey).
+// insert adds a new key to the hash part, like luaH_newkey.
 func (t *Table) insert(st *State, key, val Value) {
 	if len(t.nodes) == 0 {
 		t.rehash(st, key)
@@ -218,11 +218,10 @@ func (t *Table) insert(st *State, key, val Value) {
 	t.nodes[at].key, t.nodes[at].val = key, val
 }
 
-// maxArrayBits is the logarithm of the maximum length of the array.
+// maxArrayBits is log2 of the maximum length of the array part.
 const maxArrayBits = 26
 
-// arrayBin returns the logarithm, rounded up, of a key that could be in the array, or -1 for other
-// keys.
+// arrayBin returns ceil(log2(key)) for a key that could be in the array part, or -1 for other keys.
 func arrayBin(key Value) int {
 	if _, ok := key.ref.(number); !ok {
 		return -1
@@ -234,8 +233,8 @@ func arrayBin(key Value) int {
 	return bits.Len(uint(i - 1))
 }
 
-// rehash computes the largest array that would be more than half full, including the new key. The
-// hash table gets the smallest size for the other keys.
+// rehash resizes the table for one more key. The array part gets the largest size that is more than half full,
+// and the hash part the smallest size that holds the other keys.
 func (t *Table) rehash(st *State, extra Value) {
 	var bins [maxArrayBits + 1]int
 	total := 1

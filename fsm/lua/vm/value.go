@@ -19,7 +19,7 @@ type (
 	boolean bool
 )
 
-// String is a string of bytes.
+// String is a Lua string.
 type String struct {
 	s      string
 	hash   uint32
@@ -31,16 +31,16 @@ type String struct {
 // Userdata is a value of the host. Scripts can only compare it and pass it on.
 type Userdata struct{ Name string }
 
-// Nil is nil.
+// Nil is Lua's nil.
 var Nil Value
 
-// Num returns a number.
+// Num returns f as a Lua number.
 func Num(f float64) Value { return Value{number{}, f} }
 
-// Int returns a number.
+// Int returns n as a Lua number.
 func Int(n int) Value { return Value{number{}, float64(n)} }
 
-// Bool returns a boolean.
+// Bool returns b as a Lua boolean.
 func Bool(b bool) Value { return Value{ref: boolean(b)} }
 
 // Const returns a string that several states may share. No state is charged for it. Use it in
@@ -58,7 +58,7 @@ func TableValue(t *Table) Value { return Value{ref: t} }
 // NativeValue returns a Go function as a value.
 func NativeValue(f func(*State, []Value) []Value) Value { return Value{ref: &Native{fn: f}} }
 
-// NativeClosure returns a Go function that keeps the values held alive.
+// NativeClosure returns a Go function as a value. The values in held count as reachable for as long as it is.
 func (st *State) NativeClosure(f func(*State, []Value) []Value, held ...Value) Value {
 	st.Charge(closureBytes + len(held)*valueBytes)
 	return Value{ref: &Native{fn: f, held: held}}
@@ -174,8 +174,7 @@ func (s *String) hashing() uint32 {
 	return s.hash
 }
 
-// hashOf is the hash function for strings in Redis's Lua. The order of keys in a table depends on
-// it.
+// hashOf is the string hash function of Redis's Lua. It determines the iteration order of tables.
 func hashOf(s string) uint32 {
 	h := uint32(len(s))
 	for i := len(s) - 1; i >= 0; i-- {
