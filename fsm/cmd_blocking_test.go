@@ -39,7 +39,7 @@ func TestBlockTimeoutParsesSeconds(t *testing.T) {
 	}
 }
 
-func TestUndoRestoresPoppedElements(t *testing.T) {
+func TestUndoOfBlockingPopRestoresElements(t *testing.T) {
 	for _, tt := range []struct{ make, call, undo string }{
 		{"RPUSH k a b c", "BLPOP x k 0", "LPUSH k a"},
 		{"RPUSH k a b c", "BRPOP x k 0", "RPUSH k c"},
@@ -138,7 +138,7 @@ func TestSortPatternsListsByAndGetPatterns(t *testing.T) {
 	}
 }
 
-func TestSortDestinationIsAKey(t *testing.T) {
+func TestSortKeysIncludeStoreDestination(t *testing.T) {
 	table := DataCommands()
 	for call, want := range map[string]string{
 		"SORT k BY a STORE d":         "k d",

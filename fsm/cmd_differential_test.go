@@ -287,9 +287,9 @@ XINFO GROUPS stream
 XINFO CONSUMERS stream cg
 `), "\n")
 
-// freeOrder lists the commands whose reply order is unspecified, with the number of consecutive elements that
+// unorderedReplies lists the commands whose reply order is unspecified, with the number of consecutive elements that
 // form one result.
-var freeOrder = map[string]int{
+var unorderedReplies = map[string]int{
 	"keys": 1, "smembers": 1, "sunion": 1, "sinter": 1, "sdiff": 1, "hkeys": 1, "hvals": 1, "hgetall": 2, "spop": 1,
 	"srandmember": 1, "hrandfield": 1, "zrandmember": 1, "scan": 1, "sscan": 1, "hscan": 2, "zscan": 2,
 }
@@ -402,7 +402,7 @@ func equivalent(args []string, got, want resp.Value) bool {
 			return got.Kind == want.Kind
 		}
 	}
-	if group, ok := freeOrder[name]; ok {
+	if group, ok := unorderedReplies[name]; ok {
 		if nondeterministic[name] && len(args) == 2 {
 			return got.Kind == want.Kind
 		}

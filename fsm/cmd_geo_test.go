@@ -12,13 +12,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// earth generates random points, areas and search options.
-type earth struct {
+// geoGenerator generates random points, areas and search options.
+type geoGenerator struct {
 	*rand.Rand
 	lon, lat, size float64 // the center, and the approximate radius in meters
 }
 
-func (e *earth) move() {
+func (e *geoGenerator) move() {
 	e.lon, e.lat = e.Float64()*360-180, (e.Float64()*2-1)*85
 	if e.IntN(5) == 0 {
 		e.lon = pick(e, -180, 180, 0, 179.9999999)
@@ -32,7 +32,7 @@ func (e *earth) move() {
 func digits(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // points returns the arguments of GEOADD for points, most of which are near the center.
-func (e *earth) points(n int) (args []string) {
+func (e *geoGenerator) points(n int) (args []string) {
 	for i := range n {
 		far := e.size * 3 / 111_000 // maximum offset from the center, in degrees of latitude
 		lon, lat := e.lon+far*(e.Float64()*2-1)/math.Cos(radians(e.lat)), e.lat+far*(e.Float64()*2-1)
@@ -46,7 +46,7 @@ func (e *earth) points(n int) (args []string) {
 
 func radians(degrees float64) float64 { return degrees / 180 * math.Pi }
 
-func (e *earth) area() []string {
+func (e *geoGenerator) area() []string {
 	unit := pick(e, "m", "km", "ft", "mi")
 	meters, _ := parseUnit([]byte(unit))
 	length := func() string { return digits(e.size * (0.3 + e.Float64()) / meters) }
@@ -60,7 +60,7 @@ func (e *earth) area() []string {
 	return append(from, by...)
 }
 
-func (e *earth) options() []string {
+func (e *geoGenerator) options() []string {
 	options := strings.Fields(pick(e, "", "ASC", "DESC", "COUNT 7 ANY", "COUNT 5 ANY ASC", "WITHHASH WITHCOORD", "COUNT 1"))
 	if e.size < 1000 && slices.Contains(options, "1") {
 		return nil // Redis may break ties between equidistant points differently
@@ -71,7 +71,7 @@ func (e *earth) options() []string {
 // The test searches areas of all sizes across the globe, and expects results in Redis's order. Stored distances
 // may differ in their last digits, because Redis's sine is not always correctly rounded.
 func TestGeoSearchMatchesRedis(t *testing.T) {
-	r, redis, e := newHarness(t), connect(t, proctest.RunRedis(t), 2), earth{Rand: rand.New(rand.NewPCG(1, 2))}
+	r, redis, e := newHarness(t), connect(t, proctest.RunRedis(t), 2), geoGenerator{Rand: rand.New(rand.NewPCG(1, 2))}
 	all, differ := 0, 0
 	for range 3000 {
 		e.move()

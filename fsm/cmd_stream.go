@@ -116,7 +116,7 @@ func (s stream) edit() stream {
 // addEntry appends an entry. elems alternates field names and values.
 func addEntry[T string | []byte](s stream, id streamID, elems []T) {
 	tail, some := s.blocks.Max()
-	if some && takesEntry(tail, elems) {
+	if some && entryFits(tail, elems) {
 		s.replace(tail, withEntry(tail, id, elems))
 	} else {
 		if some && tail.used != nil {

@@ -47,8 +47,8 @@ func newStreamBlock[T string | []byte](id streamID, elems []T) *streamBlock {
 	return withEntry(&streamBlock{first: id, last: id, data: data}, id, elems)
 }
 
-// takesEntry reports whether an entry with these fields still fits in the block.
-func takesEntry[T string | []byte](b *streamBlock, elems []T) bool {
+// entryFits reports whether an entry with these fields still fits in the block.
+func entryFits[T string | []byte](b *streamBlock, elems []T) bool {
 	size := len(b.data)
 	for _, e := range elems {
 		size += len(e)

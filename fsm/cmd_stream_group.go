@@ -125,7 +125,7 @@ func (g *streamGroup) deleteConsumer(name string) (pending int) {
 func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 	p.consumer = to.name
 	if old, replaced := g.pending.Set(p); replaced && old.consumer != to.name {
-		g.takeFrom(old)
+		g.removeFromConsumer(old)
 	}
 	to.ids.Set(p.id)
 }
@@ -134,13 +134,13 @@ func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 func (g *streamGroup) ack(id streamID) bool {
 	old, found := g.pending.Delete(pendingEntry{id: id})
 	if found {
-		g.takeFrom(old)
+		g.removeFromConsumer(old)
 	}
 	return found
 }
 
-// takeFrom removes a pending entry from its consumer's pending list.
-func (g *streamGroup) takeFrom(p pendingEntry) {
+// removeFromConsumer removes a pending entry from its consumer's pending list.
+func (g *streamGroup) removeFromConsumer(p pendingEntry) {
 	g.editConsumer(p.consumer).ids.Delete(p.id)
 }
 
@@ -150,8 +150,8 @@ func (s stream) hasGaps(from streamID) bool {
 	return s.n > 0 && s.maxDeleted != streamID{} && !s.maxDeleted.before(s.first()) && !s.maxDeleted.before(from)
 }
 
-// readUntil returns the number of entries ever added to the stream up to id, or unknownRead.
-func (s stream) readUntil(id streamID) int64 {
+// entriesAddedUpTo returns the number of entries ever added to the stream up to id, or unknownRead.
+func (s stream) entriesAddedUpTo(id streamID) int64 {
 	first := s.first()
 	switch {
 	case s.added == 0:
@@ -175,7 +175,7 @@ func (s stream) lag(g *streamGroup) (n int64, ok bool) {
 	case s.added == 0:
 		return 0, true
 	case read == unknownRead || s.hasGaps(g.last):
-		read = s.readUntil(g.last)
+		read = s.entriesAddedUpTo(g.last)
 	}
 	return int64(s.added) - read, read != unknownRead
 }
@@ -188,7 +188,7 @@ func (g *streamGroup) advance(s stream, id streamID) {
 	if g.read != unknownRead && !s.hasGaps(id) {
 		g.read++
 	} else if s.added > 0 {
-		g.read = s.readUntil(id)
+		g.read = s.entriesAddedUpTo(id)
 	}
 	g.last = id
 }

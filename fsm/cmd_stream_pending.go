@@ -57,7 +57,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 				errReply = errStreamID
 			}
 		default:
-			errReply = resp.Err("ERR Unrecognized XCLAIM option '" + inError(arg) + "'")
+			errReply = resp.Err("ERR Unrecognized XCLAIM option '" + sanitizeForError(arg) + "'")
 		}
 		if errReply.IsError() {
 			return c, errReply

@@ -170,7 +170,7 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 }
 
 // A client that follows the cursor of XAUTOCLAIM must reach the end, even at the maximum id.
-func TestAutoclaimEndsAtTheHighestID(t *testing.T) {
+func TestXAutoClaimCursorEndsAtMaxStreamID(t *testing.T) {
 	r := newHarness(t)
 	r.do("XADD", "s", maxStreamID.String(), "a", "b")
 	r.do("XGROUP", "CREATE", "s", "g", "0")

@@ -16,17 +16,17 @@ func errSubcommandSyntax(container string, args [][]byte) resp.Value {
 }
 
 func errNoGroup(key, group []byte) resp.Value {
-	return resp.Err("NOGROUP No such key '" + inError(key) + "' or consumer group '" + inError(group) + "'")
+	return resp.Err("NOGROUP No such key '" + sanitizeForError(key) + "' or consumer group '" + sanitizeForError(group) + "'")
 }
 
 // errNoGroupIn is the reply of XGROUP and XINFO if the stream has no such group.
 func errNoGroupIn(key, group []byte) resp.Value {
-	return resp.Err("NOGROUP No such consumer group '" + inError(group) + "' for key name '" + inError(key) + "'")
+	return resp.Err("NOGROUP No such consumer group '" + sanitizeForError(group) + "' for key name '" + sanitizeForError(key) + "'")
 }
 
-// inError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line
+// sanitizeForError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line
 // breaks with spaces.
-func inError(arg []byte) string {
+func sanitizeForError(arg []byte) string {
 	arg, _, _ = bytes.Cut(arg, []byte{0})
 	return strings.NewReplacer("\r", " ", "\n", " ").Replace(string(arg))
 }

@@ -10,9 +10,9 @@ var stringCommands = group("string",
 		flags(command.Fast).since("1.0.0").complexity("O(1)"),
 	write("set", -3, 1, setCmd, "key value [NX|XX|IFEQ comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 		"Sets the string value of a key, whatever its previous type.").
-		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setSigned).accessBy(setAccess).complexity("O(1)"),
+		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setLogsClient).accessBy(setAccess).complexity("O(1)"),
 	write("setnx", 3, 1, setnxCmd, "key value", "Sets a string if the key does not exist.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").noOp(setnxNoOp).signed(alwaysSigned).access("OW insert").complexity("O(1)"),
+		flags(command.DenyOOM|command.Fast).since("1.0.0").noOp(setnxNoOp).signed(alwaysLogsClient).access("OW insert").complexity("O(1)"),
 	write("setex", 4, 1, setexCmd, "key seconds value", "Sets a string with a time to live in seconds.").
 		flags(command.DenyOOM).since("2.0.0").access("OW update").complexity("O(1)"),
 	write("psetex", 4, 1, psetexCmd, "key milliseconds value", "Sets a string with a time to live in milliseconds.").
@@ -29,7 +29,7 @@ var stringCommands = group("string",
 	write("mset", -3, 1, msetCmd, "key value [key value ...]", "Sets several strings.").
 		lastKey(-1, 2).flags(command.DenyOOM).scatter(command.SplitKeys).since("1.0.1").access("OW update").complexity("O(M)"),
 	write("msetnx", -3, 1, msetnxCmd, "key value [key value ...]", "Sets several strings if none of the keys exist.").
-		lastKey(-1, 2).flags(command.DenyOOM).since("1.0.1").signed(alwaysSigned).access("OW insert").complexity("O(M)"),
+		lastKey(-1, 2).flags(command.DenyOOM).since("1.0.1").signed(alwaysLogsClient).access("OW insert").complexity("O(M)"),
 	write("incr", 2, 1, incrCmd, "key", "Increments an integer by one.").
 		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
 	write("decr", 2, 1, decrCmd, "key", "Decrements an integer by one.").

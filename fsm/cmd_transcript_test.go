@@ -73,7 +73,7 @@ func readTranscript(t testing.TB, path string) []step {
 	return steps
 }
 
-func TestMachineMatchesTranscripts(t *testing.T) {
+func TestCommandRepliesMatchRecordedTranscripts(t *testing.T) {
 	for _, path := range transcripts(t) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			r := newHarness(t)
@@ -85,7 +85,7 @@ func TestMachineMatchesTranscripts(t *testing.T) {
 	}
 }
 
-func TestRedisMatchesTranscripts(t *testing.T) {
+func TestRealRedisMatchesRecordedTranscripts(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	for _, path := range transcripts(t) {
 		t.Run(filepath.Base(path), func(t *testing.T) {

@@ -135,8 +135,8 @@ func strictRelease(mayRead bool) string {
 	return lockUnlock
 }
 
-// isData reports whether a key holds an ordinary string that is not used as a lock.
-func (v *View) isData(key []byte) bool {
+// isOrdinaryString reports whether a key holds an ordinary string that is not used as a lock.
+func (v *View) isOrdinaryString(key []byte) bool {
 	e := v.plainString(key)
 	return e != nil && !usedAsLock(string(key), e.str(), e.plain() != nil)
 }
@@ -167,7 +167,7 @@ func revokeCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func revokeNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if v.isData(args[1]) {
+	if v.isOrdinaryString(args[1]) {
 		return errNoLock, true
 	}
 	return forceNoOp(v, args)
@@ -187,13 +187,13 @@ func extendNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), v.plainString(args[1]) != nil
 }
 
-// withoutData returns the arguments of LOCK.RELEASE, minus any additional keys that hold ordinary strings.
-func (v *View) withoutData(args [][]byte) [][]byte {
-	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isData))
+// withoutOrdinaryStrings returns the arguments of LOCK.RELEASE, minus any additional keys that hold ordinary strings.
+func (v *View) withoutOrdinaryStrings(args [][]byte) [][]byte {
+	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isOrdinaryString))
 }
 
 func unlockCmd(t *Tx, args [][]byte) resp.Value {
-	if args = t.withoutData(args); !t.isData(args[1]) {
+	if args = t.withoutOrdinaryStrings(args); !t.isOrdinaryString(args[1]) {
 		return releaseCmd(t, args)
 	}
 	if len(args) > 3 { // the first key is not a lock, but the additional keys are still released
@@ -205,7 +205,7 @@ func unlockCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func unlockNoOp(v *View, args [][]byte) (resp.Value, bool) {
-	if args = v.withoutData(args); v.isData(args[1]) {
+	if args = v.withoutOrdinaryStrings(args); v.isOrdinaryString(args[1]) {
 		return resp.Null, len(args) == 3
 	}
 	return releaseNoOp(v, args)

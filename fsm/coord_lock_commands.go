@@ -13,10 +13,10 @@ import (
 var lockCommands = group("lock",
 	write(lockAcquire, -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Acquires a lock, or waits for it. Returns the fencing token, the remaining time to live and the hold count, or nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
 	write(lockMulti, -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Acquires several locks atomically. Replies like LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(M*log(N))"),
+		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of a held lock. Returns 1, or 0 if the lock was lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]", "Releases one or more locks with the same token. Returns the remaining hold count of the first, or nil if it was lost.").
@@ -33,9 +33,9 @@ var lockCommands = group("lock",
 		"Iterates over locks and semaphores with a cursor.").
 		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).showsOwners().complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]", "Revokes the grant with the given token, and writes an audit record.").
-		flags(command.NoScript|command.Admin).noOp(forceNoOp).signed(alwaysSigned).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
+		flags(command.NoScript|command.Admin).noOp(forceNoOp).signed(alwaysLogsClient).strict(strictForce).tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
 	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]", "Replaces LOCK.FORCE in the log. Rejects an ordinary string, and records no value.").
-		flags(command.Internal).noOp(revokeNoOp).signed(alwaysSigned),
+		flags(command.Internal).noOp(revokeNoOp).signed(alwaysLogsClient),
 	write(lockExtend, 4, 1, extendCmd, "key token milliseconds", "Replaces LOCK.RENEW and SEM.RENEW in the log if the user may not read the key. Renews only keys with a lock record.").
 		flags(command.Internal|command.Clock).noOp(extendNoOp),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "Returns the locks revoked by LOCK.FORCE, newest first.").
@@ -48,7 +48,7 @@ const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [MET
 var semCommands = group("lock",
 	write(semAcquire, -4, 1, claimCmd, "key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Acquires permits of a semaphore, or waits for them. Returns the fencing token, the remaining time to live and the number of permits, or nil if too few are free.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysSigned).tooLong(claimTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.Clock|command.Blocking|command.SessionAware).noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds", "Resets the time to live of held permits. Returns 1, or 0 if they were lost.").
 		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token", "Releases the permits of a token. Returns 0, or nil if they were lost.").

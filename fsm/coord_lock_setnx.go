@@ -14,8 +14,8 @@ type plainLock struct {
 // plainLockBytes is the memory of a plainLock.
 const plainLockBytes = 24
 
-// setSigned reports whether a SET call has NX, and is therefore logged with the client's address and name.
-func setSigned(args [][]byte) bool {
+// setLogsClient reports whether a SET call has NX, and is therefore logged with the client's address and name.
+func setLogsClient(args [][]byte) bool {
 	for _, a := range args[min(len(args), 3):] {
 		if is(a, "NX") {
 			return true
@@ -24,8 +24,8 @@ func setSigned(args [][]byte) bool {
 	return false
 }
 
-// alwaysSigned makes every call of a command carry the client's address and name into the log.
-func alwaysSigned([][]byte) bool { return true }
+// alwaysLogsClient makes every call of a command carry the client's address and name into the log.
+func alwaysLogsClient([][]byte) bool { return true }
 
 // setPlainLock stores a string under a key that does not exist, and records which client has sent
 // the call.

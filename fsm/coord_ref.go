@@ -151,8 +151,8 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 	return h.len(), t.find(key).token, errReply
 }
 
-// dereferenced is the result of releasing a reference.
-type dereferenced struct {
+// releaseResult is the result of releasing a reference.
+type releaseResult struct {
 	count         int    // number of references that remain
 	last          bool   // releasing this reference ended the generation
 	modifications int64  // number of modifications of the resource in the generation
@@ -177,7 +177,7 @@ const (
 // belong to the next generation.
 //
 // If the reference that ends the generation belongs to a session, a completion is created.
-func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d dereferenced, held bool) {
+func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d releaseResult, held bool) {
 	key := r.nodelist()
 	h, ok := get[hash](&t.View, key)
 	if !ok {

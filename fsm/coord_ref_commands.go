@@ -18,21 +18,21 @@ const refAcquire = "ref.acquire"
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(log(N))"),
+		flags(command.DenyOOM|command.NoScript|command.SessionAware).moreKeys(refKeys).noOp(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
 		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).noOp(refTouchNoOp).complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
-		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+		flags(command.NoScript).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient).level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
-		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysSigned),
+		flags(command.Internal).moreKeys(refKeys).noOp(refReleaseNoOp).signed(alwaysLogsClient),
 	write("ref.merge", -5, 1, refMergeCmd, "resource process digest payload [TYPE name] [COMPLETE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysSigned).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
+		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).level(func([][]byte) int { return command.LevelMerge }).complexity("O(log(N)+C)"),
 	write(refWaitLast, -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysSigned).tooLong(processTooLong).complexity("O(C)"),
+		flags(command.DenyOOM|command.NoScript|command.Blocking|command.SessionAware).moreKeys(refKeys).noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token", "Marks a completion as done. Returns 1, or 0 if the token no longer holds it.").
 		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).noOp(refDoneNoOp).complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token", "Gives up a completion, so that another process can execute it.").
@@ -184,7 +184,7 @@ func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
 
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that ends the
 // generation and no older completion is pending, the process becomes the executor.
-func (t *Tx) releaseReference(r resource, process string, how releaseMode) (dereferenced, resp.Value) {
+func (t *Tx) releaseReference(r resource, process string, how releaseMode) (releaseResult, resp.Value) {
 	if waiting, _ := get[hash](&t.View, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
 		how = releasePlain
 	}

@@ -29,7 +29,7 @@ const deferredTTL = 10 * 60 * 1000
 
 // complete creates the completion of a generation, without an executor. A string payload is moved from the
 // resource's key into the completion.
-func (t *Tx) complete(r resource, process string, d dereferenced) {
+func (t *Tx) complete(r resource, process string, d releaseResult) {
 	t.undefer(r) // only the latest completion may be deferred, and the hash must not expire
 	key := r.completions()
 	h, ok := get[hash](&t.View, key)

@@ -245,7 +245,7 @@ func TestMergeReceiptsMigrateWithResource(t *testing.T) {
 	}
 }
 
-func TestReceiptChunksIsEmptyWithoutReceipts(t *testing.T) {
+func TestMigrationSendsNoChunksWithoutMergeReceipts(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
@@ -273,7 +273,7 @@ func TestDeferredCompletionsDoNotAccumulate(t *testing.T) {
 }
 
 // An older node forwards REF.RELEASE with DEFER unchecked, and older replicas apply it as a syntax error.
-func TestDeferOptionInTheLogIsASyntaxError(t *testing.T) {
+func TestLoggedRefReleaseRejectsDeferOption(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	wantReply(t, r.do("REF.RELEASE", "doc", "a", "DEFER"), resp.ErrSyntax)
@@ -320,7 +320,7 @@ func TestResumedCompletionKeepsTypeAndNewerPayload(t *testing.T) {
 	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
 }
 
-func TestBackupOmitsFeatureLevel5Fields(t *testing.T) {
+func TestBackupOmitsPayloadTypesAndDeferredMarks(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	for _, name := range []string{"open", "deferred"} {
 		from.join(name, "a")

@@ -90,7 +90,7 @@ func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
 	}
 }
 
-func TestEndedSessionsDrainRoundRobin(t *testing.T) {
+func TestEndedSessionsReleaseGrantsRoundRobin(t *testing.T) {
 	r := newHarness(t)
 	for s := range 3 {
 		id := fmt.Sprintf("s%d@eu", s)

@@ -196,7 +196,7 @@ func TestLockMultiIsAllOrNothing(t *testing.T) {
 
 // LOCK.UNDO and REF.UNDO release a grant whose client disconnected before the reply, unless another call has
 // returned the same grant meanwhile.
-func TestUndoReleasesGrantUnlessReacquired(t *testing.T) {
+func TestLockAndRefUndoReleaseGrantUnlessReacquired(t *testing.T) {
 	runSteps(t, []any{
 		open, "+OK", "LOCK.ACQUIRE k me 1000", "*3 :#1 :1000 :1", "LOCK.UNDO k #1", ":0", "EXISTS k", ":0", "LOCK.UNDO k #1", "_",
 		"LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.ACQUIRE k me 1000", "*3 :#2 :1000 :1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":1", "LOCK.UNDO k #2", ":0", "LOCK.CHECK k #2", ":0",

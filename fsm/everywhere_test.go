@@ -110,7 +110,7 @@ func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 	}
 }
 
-func TestLocalReadRecordsEveryLookup(t *testing.T) {
+func TestLocalReadFootprintIncludesEveryKeyLookedUp(t *testing.T) {
 	r := guardedHarness(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
 	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
 	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) || f.Deadline != r.clock+5000 {

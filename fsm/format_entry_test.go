@@ -61,7 +61,7 @@ func TestEntryEncodingRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDecodeRequestAndCallsReturnTrailingBytes(t *testing.T) {
+func TestRequestAndCallDecodersReturnTrailingBytes(t *testing.T) {
 	want := sampleEntry().Requests[1]
 	got, rest, err := DecodeRequest(append(want.Append(nil), "rest"...))
 	if err != nil || string(rest) != "rest" || !reflect.DeepEqual(got, want) {
@@ -73,7 +73,7 @@ func TestDecodeRequestAndCallsReturnTrailingBytes(t *testing.T) {
 	}
 }
 
-func TestAppendEncodedMatchesAppend(t *testing.T) {
+func TestEntryOfPreEncodedRequestsHasSameBytes(t *testing.T) {
 	e := sampleEntry()
 	var encoded [][]byte
 	for i := range e.Requests {
@@ -145,12 +145,14 @@ func FuzzDecodeEntry(f *testing.F) {
 
 // oversizedCountEntries returns entries in which one count (of requests, reads, calls or arguments) is as large
 // as the remaining length permits, followed by garbage.
-func oversizedCountEntries(bytesBehind int) map[string][]byte {
-	behind := bytes.Repeat([]byte{0xff}, bytesBehind)
+func oversizedCountEntries(trailingBytes int) map[string][]byte {
+	behind := bytes.Repeat([]byte{0xff}, trailingBytes)
 	head := (&Entry{Epoch: 1}).appendHeader(nil, 1)
 	run := (&Request{Kind: Run}).Append(head)
 	run = run[:len(run)-2] // strip the counts of reads and calls
-	lie := func(least int) []byte { return append(binary.AppendUvarint(nil, uint64(bytesBehind/least)), behind...) }
+	lie := func(least int) []byte {
+		return append(binary.AppendUvarint(nil, uint64(trailingBytes/least)), behind...)
+	}
 	return map[string][]byte{
 		"requests":  slices.Concat(head[:len(head)-1], lie(minRequest)),
 		"reads":     slices.Concat(run, lie(minReadVersion)),

@@ -220,7 +220,7 @@ func (r *listpackReader) int() int64 {
 func (r streamReader) streamGroup(s stream, rdbType byte) *streamGroup {
 	g := newStreamGroup(r.Text(), r.streamID(), 0)
 	if rdbType == rdb.Stream1 {
-		g.read = s.readUntil(g.last)
+		g.read = s.entriesAddedUpTo(g.last)
 	} else {
 		read, _ := r.Length()
 		g.read = int64(read)

@@ -33,7 +33,7 @@ func restored(t testing.TB, m *Machine) *Machine {
 }
 
 // A lagging replica must not need memory for two full states while it installs a snapshot.
-func TestCatchUpSharesUnchangedKeys(t *testing.T) {
+func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "kept", "v")
 	r.do("HSET", "kept-hash", "f", "v")
@@ -130,7 +130,7 @@ func applyBytes(t testing.TB, m *Machine, b []byte) []Outcome {
 	return out
 }
 
-func TestSameLogYieldsSameState(t *testing.T) {
+func TestMachinesApplyingSameLogReachSameState(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			log := randomLog(rand.New(rand.NewPCG(seed, 1)), 600)
@@ -263,7 +263,7 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestWriteToReportsTheWritersError(t *testing.T) {
+func TestSnapshotWriteToReturnsWriterError(t *testing.T) {
 	s := filled(t, 10_000).m.Snapshot()
 	for _, capacity := range []int{0, snapshotBuffer, 3 * snapshotBuffer} {
 		if _, err := s.WriteTo(&failingWriter{capacity}); !errors.Is(err, errDisk) {

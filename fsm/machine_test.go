@@ -54,7 +54,7 @@ func TestRequestsOutOfOrderAreAllExecuted(t *testing.T) {
 	}
 }
 
-func TestAcknowledgedRequestIsStale(t *testing.T) {
+func TestRetryOfAcknowledgedRequestIsRejectedAsStale(t *testing.T) {
 	r := newHarness(t)
 	r.apply(r.request(1, 1, "INCR", "n"), r.request(2, 2, "INCR", "n"))
 	wantStatus(t, r.apply(r.request(1, 1, "INCR", "n"))[0], Stale)
@@ -109,7 +109,7 @@ func TestEntryFromOtherTermOrEpochIsIgnored(t *testing.T) {
 	wantStatus(t, r.apply(r.request(1, 1, "INCR", "n"))[0], Applied)
 }
 
-func TestChangedReadVersionIsAConflict(t *testing.T) {
+func TestRequestConflictsIfKeyItReadHasChanged(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	read := command.KeyVersion{DB: 0, Key: []byte("k"), Version: r.m.version}
@@ -168,7 +168,7 @@ func TestKeyExpiryDependsOnlyOnEntryTimestamps(t *testing.T) {
 	}
 }
 
-func TestClockNeverGoesBack(t *testing.T) {
+func TestClusterClockNeverGoesBack(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v", "PX", "100")
 	before := r.m.Clock()

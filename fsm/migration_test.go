@@ -197,7 +197,7 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 }
 
 // A group that is out of memory must still admit the session of a lock that a migration has already loaded.
-func TestFullGroupAdmitsSessionOfMigratedLock(t *testing.T) {
+func TestOutOfMemoryGroupAdmitsSessionOfMigratedLock(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	put := []string{"SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0"}
 	from.do(put...)

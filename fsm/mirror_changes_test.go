@@ -118,8 +118,8 @@ func (c *copier) write() {
 	c.changes.KeepOldValues(true)
 }
 
-// giveUp requeues the taken changes, as after a failed write.
-func (c *copier) giveUp() {
+// requeue requeues the taken changes, as after a failed write.
+func (c *copier) requeue() {
 	if c.busy {
 		c.changes.Return(c.taken)
 		c.busy, c.steps = false, nil
@@ -199,7 +199,7 @@ func FuzzChanges(f *testing.F) {
 			case 2, 3:
 				c.write()
 			case 4:
-				c.giveUp()
+				c.requeue()
 			}
 		}
 		c.write()
@@ -229,7 +229,7 @@ func listed(c *Changes) string {
 	return strings.Join(text, " ")
 }
 
-func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
+func TestChangeFeedListsEachKeyOnceByLastWrite(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(_ int, key string) bool { return key != "unwanted" }, 4)
 	r.m.cfg.Changes = c
@@ -275,7 +275,7 @@ func TestChangesListsEachKeyOnceByLastWrite(t *testing.T) {
 }
 
 // One call of Done must remove a bounded number of changes, because it blocks Apply.
-func TestChangesDoneRemovesBoundedBatches(t *testing.T) {
+func TestChangeFeedDiscardsCopiedChangesInBoundedBatches(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 3*maxDoneBatch)
 	r.m.cfg.Changes = c
@@ -293,7 +293,7 @@ func TestChangesDoneRemovesBoundedBatches(t *testing.T) {
 	}
 }
 
-func TestChangesKeepsOldValuesForPatching(t *testing.T) {
+func TestChangeFeedKeepsOldValuesForMirrorPatches(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
@@ -343,7 +343,7 @@ func TestChangesKeepsOldValuesForPatching(t *testing.T) {
 }
 
 // A patch is valid only until the old value expires in the target.
-func TestPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
+func TestMirrorPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c

@@ -24,7 +24,7 @@ var rareEdits = []string{"XTRIM s MINID {n}", "XTRIM s MAXLEN 0", "XGROUP DESTRO
 
 // The test runs the commands from Build and Patch on a real redis-server, which must have the machine's
 // entries, groups and pending entries after each change.
-func TestBuildAndPatchReproduceStreamsInRedis(t *testing.T) {
+func TestMirrorCommandsReproduceStreamsInRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 2))
 	changes := NewChanges(func(int, string) bool { return true }, 10)

@@ -42,7 +42,7 @@ func edit(rnd *rand.Rand, key, form string) []string {
 
 // The test runs the commands from Build and Patch on a real redis-server, which must match the machine after
 // each of many changes to large values.
-func TestBuildAndPatchReproduceValuesInRedis(t *testing.T) {
+func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	groups := map[string]int{"hash": 2, "set": 1} // reply elements per member, for unordered types
 	for key, forms := range edits {
@@ -119,7 +119,7 @@ func texts(t *testing.T, command []any) (args []string) {
 	return args
 }
 
-func TestBuildSplitsLongStringIntoAppends(t *testing.T) {
+func TestMirrorSplitsLongStringIntoAppends(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 2*buildString+1))
 	i, _ := r.m.Image(0, "k")
@@ -158,7 +158,7 @@ func BenchmarkPatch(b *testing.B) {
 }
 
 // Images are read after releasing the lock under which they were taken. The test relies on the race detector.
-func TestImagesAreReadableDuringApply(t *testing.T) {
+func TestCapturedKeyValuesAreReadableDuringApply(t *testing.T) {
 	r := newHarness(t)
 	changes := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = changes

@@ -193,7 +193,7 @@ func (t *Tx) completeRestored(r resource, nodelist *record, modifications int64)
 	if h := nodelist.lock().holders.first(); h != nil {
 		last = h.owner
 	}
-	t.complete(r, last, dereferenced{generation: nodelist.token, modifications: modifications})
+	t.complete(r, last, releaseResult{generation: nodelist.token, modifications: modifications})
 }
 
 // restoreReferencesCmd loads node lists into an empty cluster, where references are restored too. They continue

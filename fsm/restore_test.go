@@ -54,7 +54,7 @@ func (r *harness) applyRestore() {
 	}
 }
 
-func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
+func TestInPlaceRestoreReplacesKeysMatchingPrefix(t *testing.T) {
 	r := newHarness(t)
 	long := strings.Repeat("x", 3*BackupBlock)
 	r.must("SET p:long "+long, "RPUSH p:list a b c", "SET p:held "+long, "SET other old", "LOCK.ACQUIRE p:released me 60000")
@@ -74,7 +74,7 @@ func TestRestoreReplacesKeysWithThePrefix(t *testing.T) {
 	}
 }
 
-func TestRestoreDeletesNothingBeforeItIsPrepared(t *testing.T) {
+func TestInPlaceRestoreDeletesNothingUntilFullyStaged(t *testing.T) {
 	r := newHarness(t)
 	r.must("SET k old")
 	blocks := blocksOf(t, r.m, BackupBlock)

@@ -11,22 +11,22 @@ import (
 
 var scriptCommands = group("scripting",
 	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a Lua script, and adds it to the script cache.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(evalGrows).signed(alwaysSigned).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(evalGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
 		scripting(command.RunText).complexity("depends on the script"),
 	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysSigned).calls(lockScriptCalls).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(evalshaGrows).signed(alwaysLogsClient).calls(lockScriptCalls).
 		scripting(command.RunSHA).complexity("depends on the script"),
 	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]", "Runs a read-only Lua script.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
 		scripting(command.RunText).complexity("depends on the script"),
 	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]", "Runs a cached read-only Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
 		scripting(command.RunSHA).complexity("depends on the script"),
 	write("fcall", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysSigned).
+		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysLogsClient).
 		scripting(command.RunFunction).complexity("depends on the script"),
 	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a read-only function.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysSigned).
+		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").access("RO access").signed(alwaysLogsClient).
 		scripting(command.RunFunction).complexity("depends on the script"),
 	container("script", "Manages the script cache.",
 		write("script|load", 3, 0, scriptLoadCmd, "script", "Adds a script to the script cache, and returns its SHA1.").

@@ -11,8 +11,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// spoil edits many elements of a collection, and then fails, panics or returns without storing it.
-func spoil(t *Tx, args [][]byte) resp.Value {
+// editWithoutStoring edits many elements of a collection, and then fails, panics or returns without storing it.
+func editWithoutStoring(t *Tx, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
 		return resp.Null
@@ -147,7 +147,7 @@ type editHarness struct {
 func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg := testConfig()
 	cfg.Table = NewTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
-		[]Command{write("spoil", 3, 1, spoil, "", "")})
+		[]Command{write("spoil", 3, 1, editWithoutStoring, "", "")})
 	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: New(cfg)}
 	r.m = New(cfg)
 	for _, m := range []*Machine{r.m, r.copies} {

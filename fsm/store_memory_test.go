@@ -139,7 +139,7 @@ func TestMemoryUsageReportsSizeOfKey(t *testing.T) {
 	wantReply(t, r.do("MEMORY", "USAGE", "nosuch"), resp.Null)
 }
 
-func TestKeyspaceCountsEachDatabase(t *testing.T) {
+func TestKeyspaceCommandCountsKeysPerDatabase(t *testing.T) {
 	r := newHarness(t)
 	r.run(callOf(0, "SET", "a", "v"), callOf(0, "SET", "b", "v", "PX", "100"), callOf(0, "SET", "c", "v", "PX", "300"),
 		callOf(9, "SET", "a", "v"), callOf(9, "PEXPIRE", "a", "1"))
