@@ -135,7 +135,7 @@ func (c counter) Call(args [][]byte) resp.Value {
 }
 
 // Cancelling the context aborts a script even if it catches all errors.
-func TestKillCannotBeCaught(t *testing.T) {
+func TestScriptCannotCatchItsCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	killed := errors.New("Script killed by user with SCRIPT KILL...")
 	host := hook{call: func() { cancel(killed) }}
@@ -260,7 +260,7 @@ func FuzzCmsgpack(f *testing.F) {
 }
 
 // Run reports an abort, which makes the host roll back, only if a limit was hit.
-func TestRunReportsAbortByLimit(t *testing.T) {
+func TestScriptIsReportedAbortedOnlyIfLimitIsHit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use fake time: on a busy machine, 50 ms can pass before a script starts
 		e := New(Limits{Steps: 100_000, Memory: 1 << 20, Time: 50 * time.Millisecond})
 		for script, want := range map[string]bool{
@@ -299,7 +299,7 @@ func (m manyKeys) Call(args [][]byte) resp.Value {
 	return resp.Strs(names...)
 }
 
-func TestDefaultLimitsAllowDeletingManyKeys(t *testing.T) {
+func TestDefaultScriptLimitsAllowDeletingManyKeys(t *testing.T) {
 	deleted := 0
 	script := `for _, k in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', k) end`
 	if reply := runScript(New(Limits{}), manyKeys{deleted: &deleted}, script); reply.IsError() || deleted != 400_000 {
@@ -307,7 +307,7 @@ func TestDefaultLimitsAllowDeletingManyKeys(t *testing.T) {
 	}
 }
 
-func TestDefaultLimitsAllowEncodingMegabytes(t *testing.T) {
+func TestDefaultScriptLimitsAllowEncodingMegabytes(t *testing.T) {
 	e := New(Limits{})
 	for _, script := range []string{
 		`local t = {} for i = 1, 12 do t[i] = string.rep('x', 1e6) end return #cmsgpack.pack(t) > 12e6`,
