@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSelfTestPasses(t *testing.T) {
+func TestHyperLogLogSelfTestPasses(t *testing.T) {
 	if err := SelfTest(); err != nil {
 		t.Fatal(err)
 	}
