@@ -131,8 +131,8 @@ func (b backend) Track(ctx context.Context) resp.Value {
 var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
 	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
-// Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that every
-// acknowledged write is on at least that many.
+// Replicas returns the lowest number of followers that any data group needs for a quorum. Raft guarantees that
+// every acknowledged write is on at least that many.
 func (b backend) Replicas() int {
 	state := b.n.state.Load()
 	if state == nil {
@@ -150,8 +150,8 @@ func (b backend) Replicas() int {
 	return fewest
 }
 
-// Undo returns a popped element whose client has disconnected. It writes through the log, so without a leader
-// the element is lost.
+// Undo pushes back an element that a blocking command popped for a client that has disconnected. The push goes
+// through the Raft log, so without a leader the element is lost.
 func (b backend) Undo(call command.Call, reply resp.Value) {
 	b.n.restoreGate.Enter()
 	defer b.n.restoreGate.Exit()

@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// openGroup completes the configuration that package replica has begun, and opens the group.
+// openGroup adds the node's services to the Raft group configuration from package replica, and opens the group.
 func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
 	events := n.broker.Notifier(n.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
@@ -48,7 +48,7 @@ func (n *Node) limits(groups int) group.Limits {
 	limits.SnapshotInterval = snapshot.Interval
 	limits.SnapshotEntries = int64(snapshot.Entries)
 	limits.SnapshotBytes = int64(snapshot.Bytes)
-	if share := n.disk.LogShare(groups); share > 0 { // matters only on small disks
+	if share := n.disk.LogShare(groups); share > 0 { // the log's share of the disk is a real limit only on small disks
 		limits.TrailingBytes, limits.SnapshotBytes = min(limits.TrailingBytes, share), min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
 	}

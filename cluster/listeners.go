@@ -20,7 +20,7 @@ import (
 	"phonond/redisproto"
 )
 
-// openMux opens the cluster port and starts serving hellos.
+// openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
 func (n *Node) openMux() (err error) {
 	conf := n.cfg.Config
 	n.mux, err = transport.New(transport.Config{

@@ -49,7 +49,7 @@ import (
 // Config configures a [Node].
 type Config struct {
 	Config  *config.Config // the settings; never modified
-	Version string         // of the binary
+	Version string         // version of the phonond binary
 	Log     *slog.Logger
 	// LogLevel is the minimum level of Log, which CONFIG SET loglevel changes. If nil, that parameter has no
 	// effect.
@@ -98,9 +98,9 @@ type Node struct {
 	disk     *storage.SpaceMonitor
 	memory   health.Memory
 	replicas *replica.Manager
-	self     system.Node // its Incarnation may be stale: see [Node.me]
-	// incarnation overrides self.Incarnation once the cluster has admitted this node with an empty data
-	// directory. It is 0 otherwise.
+	self     system.Node // this node's record; its Incarnation (start count) may be stale: see [Node.me]
+	// incarnation overrides self.Incarnation, the count of this node's starts, once the cluster has admitted
+	// the node with an empty data directory. It is 0 otherwise.
 	incarnation atomic.Uint64
 	started     time.Time
 
@@ -110,8 +110,8 @@ type Node struct {
 	mux        *transport.Mux
 	gossip     *gossip.Gossip
 	resp       *redisproto.Server
-	localConns *transport.PipeListener // for connections from within the process
-	http       *httpserver.Server      // nil without http.listen
+	localConns *transport.PipeListener // listener for client connections from within the process
+	http       *httpserver.Server      // nil if http.listen is off
 	console    *console.Console
 
 	metrics    *metrics.Metrics
@@ -129,7 +129,7 @@ type Node struct {
 	fencing      metrics.FencingRejects
 	localReads   *localread.Reads
 	portsOpen    atomic.Bool    // set once the cluster port is open
-	mirrorTarget *mirror.Target // this region's Redis; nil without a mirror
+	mirrorTarget *mirror.Target // the Redis that mirrors keys in this region; nil without a mirror
 	broker       *pubsub.Broker
 	scripts      scripting.Scripts
 	libraries    scripting.Commands
@@ -159,7 +159,7 @@ var (
 	systemCommands = system.Commands()
 )
 
-// me returns this node's current record.
+// me returns this node's metadata record, with its current incarnation.
 func (n *Node) me() system.Node {
 	self := n.self
 	self.Incarnation = cmp.Or(n.incarnation.Load(), self.Incarnation)

@@ -22,7 +22,7 @@ func (n *Node) Alive() error {
 		return err
 	}
 	defer client.Close()
-	go io.WriteString(client, "PING\r\n") // concurrently, because the server does not read from a client that it rejects
+	go io.WriteString(client, "PING\r\n") // write in a goroutine, because the server does not read from a client that it rejects
 	// Any reply proves that the server works, even NOAUTH or a max-clients error.
 	if _, err := bufio.NewReader(client).ReadString('\n'); err != nil {
 		return err
@@ -42,8 +42,8 @@ func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.probe
 func (n *Node) rejectsClients() error { return cmp.Or(n.resp.Paused(), n.resp.Saturated()) }
 
 // essentialGroups returns the groups without which this node is useless to clients: the default owner of keys,
-// and the group for new sessions. If keys are spread, only the latter counts; otherwise losing one region would
-// take every node out of service.
+// and the group for new sessions. If keys are spread across regions, only the latter counts, or losing one
+// region would take every node out of service.
 func (n *Node) essentialGroups() []string {
 	home := n.homeGroup()
 	return slices.Compact([]string{cmp.Or(n.table.Load().Primary(), home), home})

@@ -168,7 +168,7 @@ func (n *Node) openPorts() error {
 	if n.resp == nil {
 		steps = append(steps, n.openResp)
 	}
-	steps = append(steps, n.openMux) // after openResp, which loads the initial users that hellos carry
+	steps = append(steps, n.openMux) // must follow openResp, which loads the initial ACL users that the peer handshake needs
 	if membership.InCluster(n.cfg.Config.DataDir) {
 		steps = append(steps, n.openGossip)
 	}
@@ -212,7 +212,7 @@ func (n *Node) findAndJoin() error {
 	if err := n.adoptIncarnation(g); err != nil {
 		return err
 	}
-	if n.gossip == nil { // deferred until here, because gossip advertises the incarnation
+	if n.gossip == nil { // gossip starts only now, because it advertises the incarnation (start count), which joining may raise
 		if err := n.openGossip(); err != nil {
 			return err
 		}
@@ -229,9 +229,9 @@ func (n *Node) findAndJoin() error {
 	return nil
 }
 
-// adoptIncarnation raises this node's incarnation to the one in the cluster metadata. An empty data directory
-// counts from 1, so other nodes would otherwise prefer the addresses that they learned before the old directory
-// was lost.
+// adoptIncarnation raises this node's incarnation (start count) to the one in the cluster metadata. An empty
+// data directory counts from 1, and peers trust the addresses with the higher incarnation, so they would keep
+// those from before the old directory was lost.
 func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 	member := g.State.Node(n.self.ID)
 	if member.Incarnation <= n.me().Incarnation {
@@ -247,7 +247,7 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 // run starts serving clients and peers, and starts the background tasks.
 func (n *Node) run(r *route.Router) {
 	n.router.Store(r)
-	n.replicas.RetireOutdated(n.state.Load()) // before anything uses a replica that predates its group's recovery
+	n.replicas.RetireOutdated(n.state.Load()) // retire the replicas that predate their group's recovery before anything uses them
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){

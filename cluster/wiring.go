@@ -59,9 +59,9 @@ func (n *Node) wireServices() {
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
 	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }
-	// Whatever follows a metadata change, such as the FLUSHALL of a cancelled restore, must wait for in-flight
-	// requests that the change forbids: loads of a stopped restore, and client requests after the restore gate
-	// has closed.
+	// A node confirms a metadata change only after the in-flight requests that it forbids have finished: loads
+	// of a stopped restore, and client requests once the restore gate is closed. Otherwise they could race with
+	// the next step, such as a FLUSHALL.
 	n.state.Busy = func(s *system.State) bool {
 		return n.backup.HasStaleLoads(s) || s.Settings[backup.RestoreSetting] != "" && !n.restoreGate.Drained()
 	}

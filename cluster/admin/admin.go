@@ -27,8 +27,8 @@ import (
 // Commands implements the PHONON.* commands. They are called only while the node is running.
 type Commands struct {
 	Config  *config.Config
-	Region  string // of this node
-	Version string // of the binary
+	Region  string // this node's region
+	Version string // version of the phonond binary
 	Started time.Time
 	Log     *slog.Logger
 
@@ -44,7 +44,7 @@ type Commands struct {
 	Router     func() *route.Router
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
 	LocalReads func() (calls int64, ages time.Duration)
-	// EverywhereReads returns how many reads of everywhere keys the local replicas have served.
+	// EverywhereReads counts the reads under read-everywhere prefixes that local replicas have served.
 	EverywhereReads func() int64
 	Mirror          func() *mirror.Mirror // nil if this region has no mirror
 
@@ -118,17 +118,17 @@ func (c *Commands) All() []redisproto.Command {
 // Handlers returns the RPC handlers that these commands call on other nodes.
 func (c *Commands) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the local certificates that are due for replacement
+		// returns warnings about local certificates that are due for replacement
 		"certificates": rpc.JSON(func(struct{}) ([]string, error) { return c.CertWarnings(), nil }),
-		// why this node would not start with its current files
+		// returns why this node would not start with its current configuration files
 		"config": rpc.JSON(func(struct{}) (string, error) { return c.configProblem(), nil }),
-		// this node's client traffic, by group and key prefix
+		// returns this node's client traffic, by group and key prefix
 		"usage": rpc.JSON(func(struct{}) (usage, error) { return c.usage(), nil }),
-		// this node's history since a Unix time, for at most the last hour
+		// returns this node's metrics and events since a Unix time, for at most the last hour
 		"history": rpc.JSON(func(since int64) (metrics.History, error) { return c.History.Since(since), nil }),
-		// the round-trip times to the listed nodes in other regions
+		// returns the round-trip times to the listed nodes in other regions
 		"trips": rpc.JSON(func(nodes []string) (map[string]time.Duration, error) { return c.roundTripsTo(nodes), nil }),
-		// the status of this region's mirror, optionally after starting a resync or verification
+		// returns the status of this region's mirror, optionally after starting a resync or verification
 		"mirror": rpc.JSON(func(q mirrorRequest) (mirrorReply, error) { return c.handleMirror(q), nil }),
 	}
 }

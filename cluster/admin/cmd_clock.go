@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.CLOCK [SET [DRYRUN]]
+// clock implements PHONON.CLOCK [SET [DRYRUN]].
 //
 // SET replies with the groups whose wall time needed correcting.
 func (c *Commands) clock(args [][]byte) resp.Value {
@@ -90,7 +90,7 @@ func (c *Commands) expiring(group string) resp.Value {
 		return reply
 	}
 	total := int64(0)
-	for _, db := range reply.Elems { // database, keys, keys with a TTL, mean TTL
+	for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 		total += db.Elems[2].Int
 	}
 	return resp.Int64(total)

@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.TRANSFER-LEADER group [node]
+// transferLeader implements PHONON.TRANSFER-LEADER group [node].
 func (c *Commands) transferLeader(args [][]byte) resp.Value {
 	name, to := string(args[1]), ""
 	switch {
@@ -27,7 +27,7 @@ func (c *Commands) transferLeader(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// PHONON.RECOVER group [FROM replica]
+// recover implements PHONON.RECOVER group [FROM replica].
 func (c *Commands) recover(args [][]byte) resp.Value {
 	name := string(args[1])
 	switch {
@@ -49,7 +49,7 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	for _, s := range list {
 		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
 	}
-	// The clock of the leader that wrote the last entry may have been ahead by up to clock.Limit.
+	// The clock of the leader that wrote the last entry may have been ahead by up to clock.MaxSkew.
 	since := max(0, list[0].Wall-clock.MaxSkew.Milliseconds())
 	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(unreachable...), "first", first,
 		"shortage", c.shortage(name, list[0].Replica, unreachable))

@@ -23,7 +23,7 @@ import (
 // phononctl import.
 const importSetting = "import:"
 
-// These limits leave space for the other settings.
+// These limits on the import records leave space for the other settings in the cluster metadata.
 const (
 	maxImports    = 16
 	maxImportArgs = 2048
@@ -39,7 +39,7 @@ func imports(s *system.State) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Settings)), func(name string) bool { return !strings.HasPrefix(name, importSetting) })
 }
 
-// PHONON.IMPORT CHECK [key bytes ...]
+// checkImport implements PHONON.IMPORT CHECK [key bytes ...].
 func (c *Commands) checkImport(args [][]byte) resp.Value {
 	if len(args)%2 != 0 {
 		return resp.ErrSyntax
@@ -59,7 +59,7 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// PHONON.IMPORT BEGIN source arguments
+// beginImport implements PHONON.IMPORT BEGIN source arguments.
 func (c *Commands) beginImport(args [][]byte) resp.Value {
 	name, line := importName(args[2]), string(args[3])
 	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
@@ -77,7 +77,7 @@ func (c *Commands) beginImport(args [][]byte) resp.Value {
 	})
 }
 
-// PHONON.IMPORT END [source]
+// endImport implements PHONON.IMPORT END [source].
 func (c *Commands) endImport(args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax

@@ -17,14 +17,14 @@ import (
 
 // This file holds the read-only listing commands other than PHONON.STATUS.
 
-// PHONON.MEMBERS
+// members implements PHONON.MEMBERS.
 func (c *Commands) members([][]byte) resp.Value {
 	alive := map[string]bool{c.Peers.Self: true}
 	known := map[string]bool{c.Peers.Self: true}
 	for _, m := range c.Gossip() {
 		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
 	}
-	replies := c.Survey.Nodes() // gossip may take minutes to detect that a node is down
+	replies := c.Survey.Nodes() // query the nodes directly: gossip may take minutes to detect that a node is down
 	var list []resp.Value
 	for _, node := range c.Membership.Nodes() {
 		status := "unknown"
@@ -44,7 +44,7 @@ func (c *Commands) members([][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// PHONON.REGIONS
+// regions implements PHONON.REGIONS.
 func (c *Commands) regions([][]byte) resp.Value {
 	state := c.State.Load()
 	var (
@@ -92,7 +92,7 @@ func slotsOf(state *system.State, region string) string {
 	return strings.Join(slots, ",")
 }
 
-// PHONON.GROUPS
+// groups implements PHONON.GROUPS.
 func (c *Commands) groups([][]byte) resp.Value {
 	state := c.State.Load()
 	var list []resp.Value
@@ -129,7 +129,7 @@ func showReplica(g *health.GroupView, r *health.Report) resp.Value {
 		"last_log", r.LastLog, "applied", r.Commit, "lag", lag, "last_contact_ms", contact)
 }
 
-// PHONON.DIGEST [group]
+// digests implements PHONON.DIGEST [group].
 func (c *Commands) digests(args [][]byte) resp.Value {
 	if len(args) > 2 {
 		return resp.ErrArity("phonon.digest")
@@ -151,7 +151,7 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// PHONON.HISTORY [SINCE unix-time]
+// history implements PHONON.HISTORY [SINCE unix-time].
 func (c *Commands) history(args [][]byte) resp.Value {
 	since := int64(0)
 	if len(args) > 1 {
@@ -166,7 +166,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 	for _, node := range c.Membership.Nodes() {
 		h, answered := replies[node.ID]
 		if !answered {
-			continue // it is down, or runs an older release
+			continue // the node is down, or runs an older release
 		}
 		var series, events []resp.Value
 		for _, s := range h.Series {

@@ -18,8 +18,8 @@ import (
 type mirrorRequest struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" for status only
 	Region string `json:"region"` // the region whose nodes act; "" for all
-	// Moved marks the resync at the end of a migration. Current nodes skip that resync. Release b77a793 and
-	// older need it, and perform it because they ignore this field.
+	// Moved marks the mirror resync that is requested after a key migration. Current nodes skip it. Release
+	// b77a793 and older need it, and perform it because they ignore this field.
 	Moved bool `json:"moved,omitempty"`
 }
 
@@ -132,7 +132,7 @@ func (c *Commands) mirrored(replies map[string]mirrorReply) (regions []string) {
 	return regions
 }
 
-// PHONON.MIRROR STATUS [region]
+// showMirrors implements PHONON.MIRROR STATUS [region].
 func (c *Commands) showMirrors(args [][]byte) resp.Value {
 	replies, regions, errReply := c.queryMirroredRegions("", args)
 	if errReply.IsError() {
@@ -173,10 +173,10 @@ func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Val
 	return rows
 }
 
-// PHONON.MIRROR RESYNC [region]
+// resyncMirrors implements PHONON.MIRROR RESYNC [region].
 func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.startOnMirrors("resync", args) }
 
-// PHONON.MIRROR VERIFY [region]
+// verifyMirrors implements PHONON.MIRROR VERIFY [region].
 func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.startOnMirrors("verify", args) }
 
 // startOnMirrors starts a resync or verification on each region's mirror writer, or on all nodes of a region
@@ -204,7 +204,7 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// PHONON.MIRROR VERIFIED [region]
+// showVerified implements PHONON.MIRROR VERIFIED [region].
 func (c *Commands) showVerified(args [][]byte) resp.Value {
 	replies, regions, errReply := c.queryReplicatedRegions("", args)
 	if errReply.IsError() {
@@ -272,7 +272,7 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		default:
 			continue
 		}
-		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in those two states, Error is left over from an earlier failure
+		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
 			text += ": " + worst.Error
 		}
 		list = append(list, text)

@@ -12,7 +12,7 @@ func TestMirrorWarningsReportWorstProblemPerNode(t *testing.T) {
 	got := mirrorWarnings(map[string]mirrorReply{
 		"none": {},
 		"well": says(mirror.Status{State: mirror.OK, LagMs: 59_000, Error: "an old one"}),
-		"gone": says(mirror.Status{State: mirror.OK}, mirror.Status{State: mirror.Unreachable, Error: "EOF"}), // reported even without a backlog
+		"gone": says(mirror.Status{State: mirror.OK}, mirror.Status{State: mirror.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
 		"late": says(mirror.Status{State: mirror.Unreachable, LagMs: 61_000, Error: "EOF"}, mirror.Status{State: mirror.OK, LagMs: 3000}),
 		"slow": says(mirror.Status{State: mirror.OK, LagMs: 90_000, Error: "an old one"}),
 		"sent": says(mirror.Status{State: mirror.Resync, LagMs: 70_000, Error: "an old one"}),

@@ -14,7 +14,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.NODE LEAVE node [FORCE] [DRYRUN]
+// leaveNode implements PHONON.NODE LEAVE node [FORCE] [DRYRUN].
 func (c *Commands) leaveNode(args [][]byte) resp.Value {
 	return c.changeNodes(args, forced(args), func(s *system.State, id string) error {
 		if s.Node(id) != nil {
@@ -34,9 +34,9 @@ func (c *Commands) requireReachable(id string) error {
 	return nil
 }
 
-// PHONON.NODE STAY node
+// cancelLeave implements PHONON.NODE STAY node.
 //
-// It implies FORCE, because undoing a leave must never be rejected.
+// It implies FORCE, because undoing a node's leave must never be rejected.
 func (c *Commands) cancelLeave(args [][]byte) resp.Value {
 	return c.changeNodes(args, true, func(s *system.State, id string) error { return metadata.CancelLeave(s, id, c.HasMirror) })
 }
@@ -63,14 +63,14 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 	return members
 }
 
-// PHONON.NODE REMOVE node [FORCE] [DRYRUN]
+// removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // possibly only because of the node being removed
+	if c.State.Load().Features < system.FeatureMembers { // the node being removed may be the only one that holds the feature level back
 		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
 	node := c.State.Load().Node(string(args[2]))
-	leaving := node != nil && node.Leaving // the operator has already accepted losing it
+	leaving := node != nil && node.Leaving // implies FORCE: the operator has already accepted losing a leaving node
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
 			return fmt.Errorf("%w: node %s is up; let it leave instead, so that its replicas move first: phononctl node leave %s", metadata.ErrRejected, id, id)
@@ -92,8 +92,8 @@ func forced(args [][]byte) bool {
 	return slices.ContainsFunc(args[3:], func(a []byte) bool { return strings.EqualFold(string(a), "FORCE") })
 }
 
-// parseChangeOptions reports whether the options include DRYRUN. ok is false if any option is neither that nor
-// FORCE.
+// parseChangeOptions reports whether the options include DRYRUN. ok is false if any option is neither DRYRUN
+// nor FORCE.
 func parseChangeOptions(options [][]byte) (dry, ok bool) {
 	for _, o := range options {
 		switch strings.ToUpper(string(o)) {

@@ -18,7 +18,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.PLACE PREFIX prefix region|spread|default|everywhere|home [DRYRUN]
+// placePrefix implements PHONON.PLACE PREFIX prefix region|spread|default|everywhere|home [DRYRUN].
 func (c *Commands) placePrefix(args [][]byte) resp.Value {
 	prefix, where := string(args[2]), string(args[3])
 	if trap := config.TrapIn(prefix); trap != "" {
@@ -43,7 +43,7 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 	})
 }
 
-// PHONON.PLACE DEFAULT primary|spread [DRYRUN]
+// placeDefault implements PHONON.PLACE DEFAULT primary|spread [DRYRUN].
 func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	where := placement.Default(strings.ToLower(string(args[2])))
 	if where != placement.DefaultPrimary && where != placement.DefaultSpread {
@@ -52,7 +52,7 @@ func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.HasMirror) })
 }
 
-// setReadScope turns reading a prefix everywhere on or off, and replies with the effect on write latency.
+// setReadScope turns read-everywhere on or off for a key prefix, and replies with the effect on write latency.
 func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Value {
 	dry, ok := dryRun(options)
 	if !ok {
@@ -87,7 +87,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
-		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not support the commands that the check sends
+		if err := metadata.CheckFeatureLevel(s, system.FeatureMembers); err != nil { // older nodes do not support the commands that the migration's pre-check sends
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -124,7 +124,7 @@ func multiKeyNote(after *system.State) string {
 	return "afterwards, a transaction or script can combine the migrated keys only with keys in the same region"
 }
 
-// PHONON.PLACE LIST
+// listPlaces implements PHONON.PLACE LIST.
 func (c *Commands) listPlaces([][]byte) resp.Value {
 	s := c.latest() // backups rely on fresh metadata: a node unaware of a migration would report no keys in transit
 	paused := s.Settings[metadata.MigrationPaused] != ""
@@ -132,7 +132,7 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 	if s.Migration != nil {
 		at = c.Migrator.Progress(s.Migration.Number)
 		places, percent, at.Idle = s.Migration.KeyPlacement, min(99, 100*at.Least/fsm.AllSlots), at.Idle && paused
-		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // a pause does not stop these steps
+		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // pausing the migration does not stop these rollback steps
 			percent, at.Idle = 0, false
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.PLACE CANCEL [DRYRUN]
+// cancelMigration implements PHONON.PLACE CANCEL [DRYRUN].
 func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	dry, ok := dryRun(args[2:])
 	if !ok {

@@ -34,16 +34,16 @@ func (c *Commands) regionRoleCommand(change func(s *system.State, name string, m
 	}
 }
 
-// PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN]
+// survive implements PHONON.REGION SURVIVE node|region [FORCE] [DRYRUN].
 func (c *Commands) survive(args [][]byte) resp.Value {
 	return c.changeNodes(args, forced(args), func(s *system.State, goal string) error { return metadata.SetSurvivalGoal(s, goal, c.HasMirror) })
 }
 
-// PHONON.REGION ADD region [DRYRUN]
+// addRegion implements PHONON.REGION ADD region [DRYRUN].
 func (c *Commands) addRegion(args [][]byte) resp.Value {
 	up := slices.Collect(maps.Keys(c.Survey.Nodes()))
 	added := ""
-	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // forced, because a new region has no nodes and always adds a warning
+	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // implies FORCE: a new region has no nodes, so it always adds a fault tolerance warning
 		if metadata.IsReservedName(name) {
 			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRejected, strings.ToLower(name))
 		}
@@ -56,7 +56,7 @@ func (c *Commands) addRegion(args [][]byte) resp.Value {
 	return reply
 }
 
-// PHONON.REGION REMOVE region [FORCE] [DRYRUN]
+// removeRegion implements PHONON.REGION REMOVE region [FORCE] [DRYRUN].
 func (c *Commands) removeRegion(args [][]byte) resp.Value {
 	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool { return strings.EqualFold(node.Region, string(args[2])) })
 	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // removing an empty region cannot reduce fault tolerance

@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.UPGRADE STATUS
+// upgradeStatus implements PHONON.UPGRADE STATUS.
 func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	s := c.State.Load()
 	var behind []string
@@ -19,7 +19,7 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	return resp.Fields("features", s.Features, "newest", system.Features, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
 }
 
-// PHONON.UPGRADE HOLD
+// holdUpgrade implements PHONON.UPGRADE HOLD.
 func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
@@ -36,7 +36,7 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 		_, err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
 	}
 	if err == nil {
-		if err = check(); err != nil { // the feature level was raised meanwhile; the leftover setting would hold the next upgrade
+		if err = check(); err != nil { // the feature level was raised meanwhile: clear the hold, or it would block the next upgrade
 			_, undone := c.State.Share(ctx, metadata.UpgradeHeldSetting, "")
 			err = errors.Join(err, undone)
 		}
@@ -47,10 +47,10 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	return c.upgradeStatus(nil)
 }
 
-// PHONON.UPGRADE FINISH
+// finishUpgrade implements PHONON.UPGRADE FINISH.
 //
-// If some nodes are not upgraded yet, it still lifts the hold, and the cluster waits for them as usual.
-// Otherwise a node that has lost its disk, and cannot rejoin during a hold, would block the upgrade forever.
+// It lifts the operator's hold even if some nodes are not upgraded yet; the cluster then waits for them.
+// Otherwise a node that lost its disk, and cannot rejoin during a hold, would block the upgrade forever.
 func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()

@@ -24,7 +24,7 @@ import (
 // section is a section of INFO.
 type section struct {
 	name   string
-	extra  bool // only in "all" and "everything"
+	extra  bool // the section appears only in INFO all and INFO everything
 	fields func(c *InfoCommands) []redisproto.Field
 }
 
@@ -48,7 +48,7 @@ var infoSections = []section{
 	{"keyspace", false, (*InfoCommands).infoKeyspace},
 }
 
-// INFO [section [section ...]]
+// info implements INFO [section [section ...]].
 func (c *InfoCommands) info(args [][]byte) resp.Value {
 	wanted := map[string]bool{}
 	for _, a := range args[1:] {
@@ -100,7 +100,7 @@ func (c *InfoCommands) infoServer() []redisproto.Field {
 
 // processUsage holds the process's memory and CPU usage.
 type processUsage struct {
-	resident, machine int64 // bytes; 0 if unknown
+	resident, machine int64 // the process's resident memory and the machine's total, in bytes; 0 if unknown
 	system, user      time.Duration
 }
 
@@ -221,7 +221,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 	defer cancel()
 	var sizes [fsm.Databases]struct{ keys, expires, ttls int64 }
 	for _, reply := range tasks.Map(c.owners(), func(name string) resp.Value { return router.RunOne(ctx, 0, name, "KEYSPACE") }) {
-		for _, db := range reply.Elems { // database, keys, keys with a TTL, mean TTL
+		for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 			size := &sizes[db.Elems[0].Int]
 			size.keys += db.Elems[1].Int
 			size.expires += db.Elems[2].Int
@@ -240,7 +240,7 @@ func (c *InfoCommands) infoKeyspace() []redisproto.Field {
 // infoTimeout is how long INFO waits for the groups.
 const infoTimeout = 500 * time.Millisecond
 
-// infoMirror returns aggregate values for the worst-off group, followed by one field per mirrored group.
+// infoMirror returns INFO's mirror section: the worst values of any group, then one field per group.
 func (c *InfoCommands) infoMirror() []redisproto.Field {
 	list := c.Mirrors()
 	if list == nil {

@@ -22,7 +22,7 @@ var errNoCluster = resp.Err("ERR This instance has cluster support disabled")
 // server, treat one that replies as a Redis Cluster, and then panic on cross-slot commands.
 var autoDetecting = map[string]bool{"rueidis": true, "valkey": true}
 
-// hideFromAutoDetect makes a CLUSTER subcommand reply to those libraries like a standalone Redis, unless
+// hideFromAutoDetect makes a CLUSTER subcommand reply to rueidis and valkey-go like a standalone Redis, unless
 // resp.cluster_enabled is set.
 func (c *InfoCommands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
@@ -94,13 +94,13 @@ func (c *InfoCommands) endpoint(id string) (host string, port int) {
 	return host, port
 }
 
-// CLUSTER MYID
+// clusterMyID implements CLUSTER MYID.
 func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(redisID(c.Peers.Self)) }
 
-// CLUSTER KEYSLOT key
+// clusterKeySlot implements CLUSTER KEYSLOT key.
 func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
 
-// CLUSTER INFO
+// clusterInfo implements CLUSTER INFO.
 func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return fieldLines(c.infoCluster())
@@ -140,7 +140,7 @@ func fieldLines(fields []redisproto.Field) resp.Value {
 	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
 }
 
-// CLUSTER NODES
+// clusterNodes implements CLUSTER NODES.
 func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return errNoCluster
@@ -177,7 +177,7 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
 }
 
-// CLUSTER SLOTS
+// clusterSlots implements CLUSTER SLOTS.
 func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
@@ -196,7 +196,7 @@ func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 	return list
 }
 
-// CLUSTER SHARDS
+// clusterShards implements CLUSTER SHARDS.
 func (c *InfoCommands) clusterShards([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {

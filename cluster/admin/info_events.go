@@ -19,7 +19,7 @@ type eventsQuery struct {
 	pattern string
 	cursor  map[string]string // by group: the index of the last event read, or "$" for the newest
 	count   int
-	block   time.Duration // -1: do not wait; 0: no limit
+	block   time.Duration // how long to wait for events; -1 for no wait, 0 for no limit
 	events  []resp.Value
 }
 
@@ -100,7 +100,7 @@ func (q *eventsQuery) String() string {
 	return strings.Join(parts, ",")
 }
 
-// EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms]
+// readEvents implements EVENTS key|prefix* FROM cursor [COUNT n] [BLOCK ms].
 func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp.Value {
 	q, errReply := c.parseEvents(client.DB(), args)
 	if errReply.IsError() {

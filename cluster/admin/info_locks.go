@@ -15,7 +15,7 @@ import (
 // defaultTop is how many keys LOCK.TOP returns without COUNT.
 const defaultTop = 10
 
-// LOCK.TOP [COUNT n] [BY HELD|WAITED|WANTED [CLIENT text]]
+// topLocks implements LOCK.TOP [COUNT n] [BY HELD|WAITED|WANTED [CLIENT text]].
 func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	count, by, of := defaultTop, "", ""
 	for i := 1; i < len(args); i += 2 {

@@ -19,7 +19,7 @@ import (
 
 const (
 	probeNodes    = 2 // nodes per region that take measurements
-	probeAttempts = 3 // per measurement; the fastest counts, because the first may include connecting
+	probeAttempts = 3 // round trips per measurement; the fastest counts, because the first may include connecting
 )
 
 // roundTrips maps pairs of regions to their round-trip time.
@@ -31,7 +31,7 @@ func regionPair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} 
 // that cannot reach each other are omitted.
 func (c *Commands) measureRoundTrips() roundTrips {
 	state := c.State.Load()
-	wg := map[string][]string{} // by region
+	wg := map[string][]string{} // ids of the nodes that take measurements, by region
 	var nodes []string
 	for _, node := range state.Nodes {
 		if len(wg[node.Region]) < probeNodes {
@@ -136,8 +136,8 @@ func (t roundTrips) farthest(s *system.State, g *system.Group) (longest time.Dur
 	return longest, true
 }
 
-// everywhereLatency describes, with one line per owning group, how the write latency of a prefix changes when
-// reading it everywhere is turned on or off.
+// everywhereLatency describes, with one line per owning group, how turning read-everywhere on or off for a
+// prefix changes its write latency.
 func (c *Commands) everywhereLatency(s *system.State, prefix string, everywhere bool) (list []string) {
 	owners := map[string]bool{}
 	for i := range placement.MaxRegions * 4 { // sample several keys, because a spread prefix spans many groups

@@ -15,19 +15,19 @@ import (
 // locality records which regions use which keys.
 type locality struct {
 	state *system.State
-	// calls counts commands by owning group, and samples by key prefix. Both are then keyed by the client's
-	// region.
+	// calls counts commands by owning group, and samples counts sampled commands by key prefix. The inner maps
+	// are keyed by the client's region.
 	calls, samples map[string]map[string]int64
-	written        map[string]map[string]int64 // the samples that were writes
-	localReads     map[string]usage            // local reads, by region
+	written        map[string]map[string]int64 // like samples, but counts only writes
+	localReads     map[string]usage            // counters of the reads served by local replicas, by region
 }
 
 // usage holds the traffic counters of one node's clients.
 type usage struct {
 	route.Usage
 	NearReads int64         `json:"near_reads,omitempty"`
-	NearAges  time.Duration `json:"near_ages,omitempty"` // total staleness of those reads
-	// Everywhere counts local reads of everywhere keys.
+	NearAges  time.Duration `json:"near_ages,omitempty"` // total staleness of the local reads counted in NearReads
+	// Everywhere counts local reads of keys under read-everywhere prefixes.
 	Everywhere int64 `json:"everywhere,omitempty"`
 }
 
@@ -90,7 +90,7 @@ const (
 	// minLocalPercent came from one region.
 	minSamples      = 20
 	minLocalPercent = 80
-	maxSuggestions  = 10 // prefixes per region
+	maxSuggestions  = 10 // most prefixes suggested per region
 	// Reading a prefix everywhere is suggested if its reads from other regions outnumber all its writes by this
 	// factor.
 	readsPerWrite = 20

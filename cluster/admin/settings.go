@@ -73,7 +73,7 @@ func (s *SharedSettings) Packing() *fsm.EncodingLimits {
 // encodingLimits holds the sizes up to which Redis would use a compact encoding. They affect only OBJECT ENCODING.
 type encodingLimits struct {
 	hashEntries, hashValue, setEntries, zsetEntries, zsetValue atomic.Int64
-	listSize, listDepth                                        atomic.Int64 // no effect: Redis 7.0 has one list encoding
+	listSize, listDepth                                        atomic.Int64 // stored but without effect: Redis 7.0 has only one list encoding
 }
 
 // encodingParam is one of the encoding limits. Its Set affects only this node.
@@ -124,7 +124,7 @@ func (p ConfigParams) Settings() []redisproto.Setting {
 		redisproto.Fixed("cluster-enabled", clusterEnabled),
 		redisproto.Fixed("port", port),
 		redisproto.Fixed("dir", p.Config.DataDir),
-		// StackExchange.Redis reads these on every connection. They apply to Redis replicas, which nodes are not.
+		// StackExchange.Redis reads the replica parameters on every connection. They have no effect here.
 		redisproto.Fixed("replica-read-only", "yes"),
 		redisproto.Fixed("slave-read-only", "yes"),
 		p.logLevel(),
@@ -194,7 +194,7 @@ func (p ConfigParams) logLevel() redisproto.Setting {
 	level := p.LogLevel
 	if level == nil {
 		level = new(slog.LevelVar)
-		_ = level.UnmarshalText([]byte(p.Config.Log.Level)) // already validated
+		_ = level.UnmarshalText([]byte(p.Config.Log.Level)) // cannot fail: the log level was validated at startup
 	}
 	return redisproto.Setting{
 		Name: "loglevel",

@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// PHONON.STATUS
+// status implements PHONON.STATUS.
 func (c *Commands) status([][]byte) resp.Value {
 	var (
 		wg         sync.WaitGroup
@@ -30,7 +30,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	wg.Wait()
-	for _, bad := range badConfigs { // listing the node under any one group marks it as unsafe to stop
+	for _, bad := range badConfigs { // a node that may fail to restart is unsafe to stop; listing it as needed by any one group says so
 		files = append(files, bad.Why)
 		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
 	}

@@ -12,9 +12,9 @@ import (
 	"phonond/fsm/system"
 )
 
-// Any command that a warning suggests is complete and in double quotes. It is printed only if the cluster would
-// accept it, or together with the condition under which it would. phononctl's operation table test runs these
-// commands.
+// Any command that a status warning suggests is complete and in double quotes. It is printed only if the
+// cluster would accept it, or together with the condition under which it would. phononctl's fault matrix test
+// runs these commands.
 
 func allHaveLeaders(groups []health.GroupView) bool {
 	return !slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Leader == "" })

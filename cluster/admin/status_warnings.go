@@ -101,7 +101,7 @@ func healthWarnings(groups []health.GroupView) (list []string) {
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
-		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // smaller groups are covered by metadata.ResilienceWarnings
+		if g.Leader != "" && g.Planned > 2 && g.Health.Spare == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {
 				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {
@@ -129,11 +129,11 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 	}
 	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
 		what := fmt.Sprintf("node %s does not answer (it has replicas of %s)", id, strings.Join(unreachable[id], ", "))
-		if len(unreachable[id]) == 0 { // its groups were recovered without it
+		if len(unreachable[id]) == 0 { // the node has no replicas: its groups were recovered without it
 			what = fmt.Sprintf("node %s does not answer (it will get new replicas when it is back)", id)
 		}
 		switch node := state.Node(id); {
-		case node == nil: // just removed, and about to leave its groups
+		case node == nil: // the node was just removed, and is about to leave its groups
 		case node.Leaving && allHaveLeaders(groups):
 			list = append(list, fmt.Sprintf("node %s is leaving and does not answer: it has probably left; if this warning persists, %s", id, c.removeAdvice(state, groups, node)))
 		case slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Health.LeaderReaches(id) }):
@@ -198,7 +198,7 @@ func (c *Commands) clockWarnings() (list []string) {
 
 // upgradeWarnings reports the nodes that an upgrade is waiting for.
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Features < system.Features && systemHasLeader(groups) { // without a leader, the upgrade cannot be finished anyway
+	if state.Features < system.Features && systemHasLeader(groups) { // without a leader in the system group, the upgrade cannot be finished anyway
 		if text := c.Membership.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}

@@ -29,7 +29,7 @@ func findConfusables(data []byte) (found Problems) {
 			found = append(found, Problem{line: number, Text: "the line is a Markdown code fence: remove it"})
 			continue
 		case secretLine(start):
-			text = text[:strings.Index(text, start)] // only its indentation may be reported
+			text = text[:strings.Index(text, start)] // check only the indentation of a line that may hold a secret
 		}
 		column, indented := 0, true
 		for _, r := range text {

@@ -70,7 +70,7 @@ func (c *Config) checkFiles() (problems Problems) {
 	if conf, err := c.RESPTLS(); err != nil {
 		problems = append(problems, Problem{Text: err.Error()})
 	} else if conf != nil && time.Now().After(conf.Certificates[0].Leaf.NotAfter) {
-		// This does not stop a node from starting, because some clients do not check expiry.
+		// A node starts even with an expired certificate, because some clients do not check expiry.
 		problems = append(problems, Problem{Key: "resp.tls.cert", Text: "it " + EndsSoon(conf.Certificates[0].Leaf, time.Now())})
 	}
 	if _, _, err := c.OwnMirror(); err != nil {

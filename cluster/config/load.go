@@ -178,7 +178,7 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 		text = input.Variable(text)
 		key, known := keys[variable]
 		switch {
-		case known && text == "" && !l.settings[key].optional(): // treated as unset
+		case known && text == "" && !l.settings[key].optional(): // an empty variable counts as unset, unless the setting may be empty
 		case known:
 			found = append(found, given{key, variable, text})
 		case variable == envPrefix+"CONFIG":

@@ -327,7 +327,7 @@ func (v databases) check() error {
 		switch {
 		case from < 0 || from >= fsm.Databases:
 			return fmt.Errorf("there is no database %d in the cluster, only 0 to %d", from, fsm.Databases-1)
-		case to < 0: // the upper bound depends on the Redis's configuration
+		case to < 0: // only negative numbers are rejected: the upper bound depends on the Redis's configuration
 			return fmt.Errorf("there is no database %d in a Redis", to)
 		case twice:
 			return fmt.Errorf("%d and %d both map to %d: keys with the same name would overwrite each other", other, from, to)

@@ -13,7 +13,7 @@ import (
 // Region is a region with the peer addresses of its bootstrap nodes.
 type Region struct {
 	Name  string
-	Hosts []string // host:port
+	Hosts []string // peer addresses, as host:port
 }
 
 // Regions lists the regions in configured order. The order determines which regions count as neighbors, and

@@ -142,7 +142,7 @@ func (c *Config) Normalize() {
 			r.Region = ""
 		}
 	}
-	// Release 0.1.0 had no HTTP port, so its configurations may use that address for another listener.
+	// Release 0.1.0 had no HTTP port, so its configurations may give the default one to another listener.
 	for _, addr := range []string{c.RESP.Listen, c.Cluster.Listen, c.Gossip.Listen} {
 		if c.HTTP.Listen == httpDefault && overlap(addr, httpDefault) {
 			c.HTTP.Listen = Off

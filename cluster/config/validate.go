@@ -115,7 +115,7 @@ func (c *Config) plan() (placement.Placement, error) {
 
 // listeners checks that the ports do not conflict, and that other nodes can reach this one.
 func (v *validator) listeners() {
-	listen := []struct{ key, addr string }{ // an empty address, or Off, overlaps with none
+	listen := []struct{ key, addr string }{ // an empty address, or Off, conflicts with no other listener
 		{"resp.listen", v.RESP.Listen}, {"cluster.listen", v.Cluster.Listen}, {"gossip.listen", v.Gossip.Listen},
 		{"resp.replica_listen", v.RESP.ReplicaListen}, {"http.listen", v.HTTP.Listen},
 	}
@@ -190,7 +190,7 @@ func (c *Config) GossipKeys() ([][]byte, error) {
 func gossipKey(s string) ([]byte, error) {
 	k, err := base64.StdEncoding.DecodeString(s)
 	switch {
-	case err != nil: // err would leak part of the key
+	case err != nil: // do not return the decoder's error, which would leak part of the key
 		return nil, errors.New("is not base64")
 	case len(k) != 16 && len(k) != 24 && len(k) != 32:
 		return nil, fmt.Errorf("has %d bytes, not 16, 24 or 32", len(k))
@@ -241,7 +241,7 @@ func (c *Config) Warnings() []string {
 func (c *Config) topologyWarnings() (warnings []string) {
 	p, err := c.plan()
 	if err != nil {
-		return nil // Validate has reported it
+		return nil // Validate has already reported the error
 	}
 	for _, w := range p.Warnings() {
 		warnings = append(warnings, "assuming that regions lists every node: "+w)

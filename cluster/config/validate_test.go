@@ -22,7 +22,7 @@ func TestValidateRejectsInconsistentSettings(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Config)
-		want   string // "" for valid
+		want   string // the expected error; "" if the configuration is valid
 	}{
 		{"as it is", func(*Config) {}, ""},
 		{"a region that is not listed", func(c *Config) { c.Region = "west" }, "region: west is not in regions: [east]"},

@@ -19,9 +19,9 @@ import (
 // value gets and sets a Config field as text, the form used by flags, variables and most values in the file.
 type value interface {
 	Set(string) error
-	String() string // in the form that Set parses; secrets are hidden
+	String() string // returns the value in the form that Set parses; secrets are hidden
 	check() error   // validates the value, however it was set
-	kind() string   // for docs/configuration.md
+	kind() string   // describes the valid values, for docs/configuration.md
 }
 
 // scalar is a value that is a YAML scalar in the file.

@@ -42,7 +42,7 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	switch err := dec.Decode(&root); {
 	case errors.Is(err, io.EOF):
 		return nil, nil
-	case err != nil && strings.Contains(err.Error(), "anchor"): // the error quotes the text, which may be a password
+	case err != nil && strings.Contains(err.Error(), "anchor"): // hide the YAML library's error: it quotes the text, which may be a password
 		return nil, &lineError{aliasLine(data), errors.New("anchors are not supported: quote a value that starts with * or &")}
 	case err != nil:
 		return nil, err
@@ -77,7 +77,7 @@ func (l *loader) file(path string, data []byte) bool {
 		found = l.settings.read(root, "")
 	}
 	odd := findConfusables(data)
-	if err != nil && len(odd) > 0 { // the library's error about such characters is unhelpful
+	if err != nil && len(odd) > 0 { // the YAML library's error about look-alike characters is unhelpful
 		found = nil
 	}
 	l.confusables = inFile(path, odd)
@@ -135,9 +135,9 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 			wrong = append(wrong, problemsOf(key, setYAML(s.value, v))...)
 		case t.isSection(key):
 			wrong = append(wrong, t.read(v, key+".")...)
-		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // k may be the rest of the password
+		case i > 0 && v.Tag == "!!null" && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password": // the key k may be the rest of a password with an unquoted comma, so do not print it
 			fail(k.Line, prefix+"password", "quote a password that contains a comma")
-		case glued: // the text after the colon may be a password
+		case glued: // do not print the text after the colon, which may be a password
 			fail(k.Line, name, "write a space between the colon and the value")
 		default:
 			fail(k.Line, key, "there is no such setting%s", t.suggest(key))

@@ -63,8 +63,8 @@ type Console struct {
 	mux  http.ServeMux
 
 	mu    sync.Mutex
-	users map[string]*user      // by name
-	cache map[string]cachedPage // by user and URL
+	users map[string]*user      // connections to the node, by user name
+	cache map[string]cachedPage // rendered pages, by user and URL
 }
 
 // cachedPage is a rendered page, shared by requests for the same user and URL until it expires. Rendering

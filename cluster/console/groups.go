@@ -31,8 +31,8 @@ func transferLeader(ctx context.Context, admin *user, f url.Values) (string, err
 // node is the data of the node page.
 type node struct {
 	Member client.Member
-	Needed []string // reasons why it must not be restarted
-	Leads  []string // the groups that it leads
+	Needed []string // reasons why the node must not be restarted
+	Leads  []string // the groups that the node leads
 	Slow   []slowNode
 	Hint   string // advice to follow before a restart
 	Events eventLog

@@ -15,7 +15,7 @@ import (
 
 // hour is the data of the "Last hour" page.
 type hour struct {
-	Node     string // "" for all nodes
+	Node     string // the node to show; "" for all nodes
 	Slow     []slowNode
 	Events   eventLog
 	Measures []metricRow

@@ -66,7 +66,7 @@ func (l *locks) truncate() {
 // lock is the data of the lock page.
 type lock struct {
 	client.LockInfo
-	Audits []client.Audit // forced releases
+	Audits []client.Audit // the forced releases of this lock
 }
 
 // Taken returns how many permits of a semaphore are taken.
@@ -93,7 +93,7 @@ func readLock(ctx context.Context, admin *user, q url.Values) (any, error) {
 		return nil, errNoLock
 	}
 	if errors.Is(err, redis.Nil) {
-		info, err = client.LockInfo{Key: key}, nil // nobody holds it
+		info, err = client.LockInfo{Key: key}, nil // nobody holds the lock
 	}
 	l := lock{LockInfo: info}
 	audits, _ := admin.Audits(ctx) // ignore errors: the user may lack permission

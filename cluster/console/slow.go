@@ -31,9 +31,9 @@ var latencyMetrics = []struct {
 // slowPeriod is a period in which one latency metric of a node was high.
 type slowPeriod struct {
 	node, counts   string
-	from, to       int64 // Unix time in seconds
+	from, to       int64 // start and end of the period, in Unix seconds
 	ongoing        bool
-	most, baseline int64 // µs
+	most, baseline int64 // peak and normal latency, in µs
 }
 
 // slowPeriods returns the slow periods of all nodes in the last hour.
@@ -120,7 +120,7 @@ type run struct {
 // runs returns the ranges of samples above limit. Missing samples are ignored.
 func runs(values []int64, limit int64) (list []run) {
 	var r run
-	above, below := 0, 0 // samples of r above the limit, and consecutive samples below it since
+	above, below := 0, 0 // samples of the current run above the limit, and consecutive samples below it at the run's end
 	for i, v := range values {
 		switch {
 		case v > limit:

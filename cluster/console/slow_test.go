@@ -59,7 +59,7 @@ func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 	}
 }
 
-// A run needs several samples to start and to end.
+// A slow period needs several samples to start and to end.
 func TestSingleOutlierDoesNotStartOrEndSlowPeriod(t *testing.T) {
 	values := []int64{1, 9, 1, 1, 9, 8, -1, 1, 9, 1, -1, 1, 9, 9, 9}
 	want := []run{{first: 4, last: 8, most: 9}, {first: 12, last: 14, most: 9, ongoing: true}}

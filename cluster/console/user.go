@@ -37,7 +37,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 	for name, u := range s.users {
 		if len(s.users) >= maxUsers {
 			delete(s.users, name)
-			time.AfterFunc(timeout, func() { u.client.Close() }) // a request may still be using it
+			time.AfterFunc(timeout, func() { u.client.Close() }) // close the client later, because a request may still be using it
 		}
 	}
 	u, err := s.connect(name, "")

@@ -32,7 +32,7 @@ type Report struct {
 	Unreachable  bool // the node did not respond to the evaluating node
 	Reported     bool // the node returned the status of this replica
 	Opening      bool // the node responded, but has not opened the replica yet
-	group.Status      // zero unless Reported
+	group.Status      // the replica's own status; zero unless Reported
 }
 
 // Replica is the health of one replica.
@@ -42,13 +42,13 @@ type Replica struct {
 	Lag   uint64 // entries behind the leader's log
 	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
-	Behind  bool // Trouble is replication lag
+	Behind  bool // the reason in Trouble is replication lag
 	// Risk says why the replica should not be relied on if another one stops. It is set whenever Trouble is.
 	Risk        string
-	down        bool // it cannot even vote
-	unconfirmed bool // it is down, or the evaluating node cannot reach it
-	disk        bool // Trouble or Risk concerns its disk
-	slow        bool // a slow disk is its only Risk
+	down        bool // the replica cannot even vote
+	unconfirmed bool // the replica is down, or the evaluating node cannot reach it
+	disk        bool // Trouble or Risk concerns the replica's disk
+	slow        bool // a slow disk is the replica's only Risk
 }
 
 // Group is the health of one group.
@@ -133,7 +133,7 @@ func evaluateReplica(r *Report, lead *group.Status) Replica {
 		s.Trouble = restarting
 	case s.down:
 		s.Trouble = "does not answer"
-	case disk != storage.SpaceOK: // checked before lag, which it may be causing
+	case disk != storage.SpaceOK: // check the disk before the lag, which a low disk may be causing
 		s.Trouble, s.disk = fmt.Sprintf("has a %s disk", disk), true
 	case filling:
 		s.Trouble, s.Behind = "is receiving a snapshot", true

@@ -20,8 +20,8 @@ type scenario struct {
 	reports []Report
 }
 
-// three returns three healthy voters and a learner. With older, the leader runs a release that does not report
-// its peers.
+// three returns a group of three healthy voters and a learner. With older, the leader runs a release that does
+// not report its peers.
 func three(older bool) *scenario {
 	s := &scenario{leader: "a"}
 	lead := group.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}

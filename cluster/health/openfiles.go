@@ -8,7 +8,7 @@ import (
 	"phonond/cluster/config"
 )
 
-// File descriptors that a node needs besides those of its clients. Measured usage was always lower.
+// File descriptors that a node reserves besides those of its clients. Measured usage was always lower.
 const (
 	filesPerNode  = 128 // listeners, small files, handshakes, HTTP, and the spare descriptors of package atomicfile
 	filesPerGroup = 32  // log segments, one snapshot being written and one being sent

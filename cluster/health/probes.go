@@ -31,7 +31,7 @@ const (
 type Probes struct {
 	Tasks  *tasks.Tasks
 	Survey *Survey
-	// Running reports whether the node has opened its replicas. The functions below are called only afterwards.
+	// Running reports whether the node has opened its replicas. No other callback is called before then.
 	Running func() bool
 	Groups  func() map[string]*group.Group // the local replicas
 	// Complete returns an error while an assigned replica has not joined its group.
@@ -42,7 +42,7 @@ type Probes struct {
 	RejectsClients func() error
 
 	stopping atomic.Bool
-	reset    atomic.Bool // earlier readiness results are void
+	reset    atomic.Bool // set when earlier readiness results must be discarded
 
 	mu        tasks.Mutex // lets concurrent probes and scrapes share one evaluation
 	readiness Readiness
@@ -56,7 +56,7 @@ func (p *Probes) Stop() { p.stopping.Store(true) }
 // Reset makes the node unready, as if it had just started. It is called when a recovery has cost the node a replica.
 func (p *Probes) Reset() { p.reset.Store(true) }
 
-// up returns why the node serves no clients at all, or nil.
+// up returns an error if the node serves no clients at all.
 func (p *Probes) up() error {
 	switch {
 	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
@@ -108,7 +108,7 @@ func (p *Probes) Run() {
 		pending := p.reset.Load() || p.checked.IsZero() || p.result != nil
 		p.mu.Unlock()
 		if pending {
-			_ = p.Ready(p.Tasks.Ctx, "") // cached for the next probe
+			_ = p.Ready(p.Tasks.Ctx, "") // the result is cached for the next probe
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*grou
 	delete(nodes, "")
 	leaders := map[string]*group.Status{}
 	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []group.Status {
-		all, _ := p.Survey.Node(ctx, id) // without a response, readiness is unknown
+		all, _ := p.Survey.Node(ctx, id) // ignore the error: without the leader's response, readiness is Unknown
 		return all
 	})...) {
 		if s.Serving {

@@ -82,7 +82,7 @@ const (
 type Readiness struct {
 	ready bool
 	worst Severity
-	since time.Time // when worst last changed
+	since time.Time // when the worst severity last changed
 }
 
 // Next updates the state from the current problems. If the node is not ready, it returns the worst problem as

@@ -43,7 +43,7 @@ type GroupView struct {
 // Handlers returns the RPC handlers of this package by method name.
 func (s *Survey) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the status of the local replicas
+		// returns the status of the local replicas
 		"status": rpc.JSON(func(struct{}) ([]group.Status, error) { return s.Local(), nil }),
 		// fails if this node does not support the named command
 		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
@@ -230,9 +230,9 @@ func (s *Survey) CheckCommand(command string) error {
 	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
 }
 
-// knows handles the "knows" RPC. It answers no with an error, because that is also what releases without the
-// RPC return. Release b77a793 queries phonon.restore|hold before an in-place restore, whose held phase this
-// node honors: see package backup.
+// knows handles the RPC that asks whether this node supports a command. An error means no, since releases
+// without the RPC also return one. Release b77a793 asks about phonon.restore|hold before an in-place restore,
+// which this node supports: see package backup.
 func knows(command []byte) error {
 	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
 		return errors.New("unsupported command")
@@ -244,7 +244,7 @@ func knows(command []byte) error {
 func (s *Survey) LastToken() (last uint64) {
 	for _, replicas := range s.Nodes() {
 		for _, r := range replicas {
-			if r.Group != placement.System { // it issues no tokens, though it has a token epoch
+			if r.Group != placement.System { // the system group issues no fencing tokens, though it has a token epoch
 				last = max(last, r.Token)
 			}
 		}

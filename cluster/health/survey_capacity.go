@@ -112,7 +112,7 @@ func checkNewReplicas(nodes map[string][]group.Status, before, after *system.Sta
 			case !up && (copied || promoted):
 				unreachable[node] = true
 			case copied && len(replicas) > 0:
-				r := replicas[0] // for the node's memory and disk figures
+				r := replicas[0] // any replica's status has the node's memory and disk figures
 				r.Group = g.Name
 				added[node] = append(added[node], r)
 			}

@@ -15,16 +15,16 @@ import (
 // This file admits nodes that arrive with an empty data directory: new nodes, and nodes that have lost their
 // disk.
 
-// aliveTimeout is how long the holder of an existing member identity has to respond. admitTimeout bounds all of
-// admit's requests to groups, and must be shorter than helloTimeout.
+// aliveTimeout is how long a process that may still use the joining node's id has to respond. admitTimeout
+// bounds all of admit's requests to groups, and must be shorter than helloTimeout.
 const (
 	aliveTimeout = time.Second
 	admitTimeout = 2500 * time.Millisecond
 )
 
-// admit fills in the reply a to the hello of a node with an empty data directory. It rejects the node if
-// another process with its id is running, because the two would keep revoking each other's identity. It returns
-// false if the cluster's feature level does not allow membership changes.
+// admit answers, in a, the hello h of a node with an empty data directory. It rejects the node if another
+// process with its id is running, because the two would keep revoking each other's identity. It returns false
+// if the cluster's feature level does not allow membership changes.
 //
 // If the level is too low but all nodes support a sufficient one, admit raises it. The joining node cannot
 // serve RPCs yet, so its level is taken from its hello. This lets a cluster that lost a disk before an upgrade
@@ -126,7 +126,7 @@ func (m *Membership) newerState() (*system.State, error) {
 	return m.State.Latest(ctx)
 }
 
-// upWith reports whether the node is running with the data directory that has the given mark.
+// upWith reports whether node id is running with the data directory identified by mark.
 func (m *Membership) upWith(id, mark string) (addr string, up bool) {
 	if id == m.Self().ID {
 		return m.Self().ClusterAddr, m.Self().Identity == mark

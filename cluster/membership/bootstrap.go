@@ -27,7 +27,7 @@ const (
 	joinLogInterval   = 10 * time.Second
 )
 
-// Find joins or bootstraps this node's cluster, and returns its genesis and id.
+// Find joins or bootstraps this node's cluster, and returns its bootstrap record and id.
 func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, error) {
 	g, err := m.findCluster(ctx)
 	if err != nil {
@@ -43,7 +43,7 @@ func (m *Membership) Find(ctx context.Context) (*Genesis, transport.ClusterID, e
 	return g, id, nil
 }
 
-// Enter makes this node reply to hellos as a member of the cluster.
+// Enter makes this node answer other nodes' hello handshakes as a member of the cluster.
 func (m *Membership) Enter(g *Genesis) {
 	for _, node := range g.State.Nodes {
 		m.Learn(node)
@@ -145,7 +145,7 @@ func waitReasons(replies []hello) (waits []string) {
 	return waits
 }
 
-// decide returns the genesis that follows from the replies to a round of hellos, or nil if the node must retry.
+// decide returns the [Genesis] to join or bootstrap, given the nodes' hello replies, or nil to retry.
 func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
 	nodes, features := map[string]system.Node{}, cmp.Or(m.Level, system.Features)
 	for _, a := range replies {
@@ -188,6 +188,6 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		m.Log.Warn(w)
 	}
 	m.Log.Info("bootstrapped cluster", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	g.State.Features = max(g.State.Features, features) // otherwise clients would get [resp.ErrVersionGated] for the first few seconds
+	g.State.Features = max(g.State.Features, features) // start at the nodes' common level, or clients would get [resp.ErrVersionGated] for a few seconds
 	return g, nil
 }

@@ -92,7 +92,7 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 	if len(conf.WitnessRegions) > 0 {
 		compare("witness_regions", sorted(conf.WitnessRegions), sorted(intersect(s.Witnesses, conf.Regions.Names())), "use phononctl region to change it")
 	}
-	if conf.SurvivalGoal != config.Default().SurvivalGoal { // the default may just mean that the setting is absent
+	if conf.SurvivalGoal != config.Default().SurvivalGoal { // a default value may just mean that the setting is absent, so do not warn about it
 		compare("survival_goal", string(conf.SurvivalGoal), s.Goal, "use phononctl survive to change it")
 	}
 	if by := conf.DefaultPlacement; by != "" && len(s.Regions) > 1 {

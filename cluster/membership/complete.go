@@ -47,7 +47,7 @@ func (m *Membership) RaiseLevel() {
 	switch {
 	case err != nil:
 		m.Log.Warn("failed to raise the feature level", "error", err)
-	case s.Features >= level: // otherwise an operator has just put the upgrade on hold
+	case s.Features >= level: // the level stays lower if an operator has just put the upgrade on hold
 		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", level)
 	}
 }
@@ -72,7 +72,7 @@ func (m *Membership) Levels(lost string) metadata.FeatureLevels {
 
 // rejoinWatcher tracks which nodes are up during a recovery.
 type rejoinWatcher struct {
-	up      []string // at the previous check
+	up      []string // the nodes that were up at the previous check
 	planned []string // the nodes that were up when the recovered groups were last planned
 }
 
@@ -90,7 +90,7 @@ func (b *rejoinWatcher) check(m *Membership) {
 	if b.up = now; !steady || !slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) }) {
 		return
 	}
-	generations := map[string]uint64{} // of the groups that are serving again
+	generations := map[string]uint64{} // recovery generations of the groups that are serving again
 	for _, r := range slices.Concat(slices.Collect(maps.Values(replies))...) {
 		if spec := s.Group(r.Group); spec != nil && r.Serving {
 			generations[r.Group] = spec.RecoveryGen

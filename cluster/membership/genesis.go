@@ -74,7 +74,7 @@ func placeKeys(s *system.State, conf *config.Config) {
 			s.Spread, s.Features = metadata.SlotRanges(regions), max(s.Features, system.FeatureSpread)
 		}
 	}
-	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older releases reject this configuration
+	if slices.Sort(s.Everywhere); len(s.Everywhere) > 0 { // older releases reject read-everywhere rules in the configuration, so require a higher level
 		s.Features = system.FeatureChunks
 	}
 }
@@ -90,9 +90,8 @@ func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
 }
 
 // forNode returns the genesis to send to another node. A node that joined a running cluster bootstraps no
-// group, so it gets the current metadata and its replica numbers. A node without replica numbers is a founding
-// member and needs the original genesis. If this node joined later, it does not have that, and forNode returns
-// nil.
+// group, so it gets the current metadata and its replica numbers. A founding member, which has no replica
+// numbers, needs the original genesis: forNode returns nil if this node joined later and so lacks it.
 func (g *Genesis) forNode(s *system.State, node string) *Genesis {
 	numbers := map[string]uint64{}
 	for _, group := range s.Groups {

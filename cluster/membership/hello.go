@@ -32,9 +32,9 @@ type hello struct {
 	// which may have missed a recovery.
 	system.Version
 	Latest *system.State `json:"latest,omitempty"`
-	// Positions holds the last known position of each node, by member identity.
+	// Positions holds the last known Raft log positions and votes of each node, by member identity.
 	Positions map[string]nodePosition `json:"positions,omitempty"`
-	// Clock is set in replies. Older releases do not send it.
+	// Clock is the replying node's clock reading, set only in replies. Older releases do not send it.
 	Clock *clock.Report `json:"clock,omitempty"`
 	// Genesis is set in a reply to a member of the cluster.
 	Genesis *Genesis `json:"genesis,omitempty"`
@@ -144,7 +144,7 @@ func (m *Membership) reply(h hello) hello {
 	a := m.hello()
 	g := m.Genesis.Load()
 	if g == nil {
-		// Plan also hashes the order of rules and witnesses, which is irrelevant, so compare the settings too.
+		// The Plan hash also depends on the irrelevant order of rules and witnesses, so compare the settings.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
 			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
 		}

@@ -59,7 +59,7 @@ func testNode(id, region string) system.Node {
 	return system.Node{ID: id, Region: region, Identity: "identity of " + id, Incarnation: 1, ClusterAddr: id + ":7379"}
 }
 
-// three holds the nodes that unstarted configures.
+// three holds the nodes in the configuration that these tests use.
 var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
 
 func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
@@ -240,7 +240,7 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		running   bool
-		replaced  bool // by a node with a different data directory
+		replaced  bool // whether a process with a different data directory has taken over the node's id
 		immediate bool
 	}{
 		{"removed while it runs", true, false, false},

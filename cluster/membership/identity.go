@@ -21,7 +21,7 @@ type Identity struct {
 	Node   string `json:"node"`
 	Region string `json:"region"`
 	// Mark is a random value unique to the data directory. A node with the same id but a different mark has
-	// lost its votes, and must not vote as the same member.
+	// lost its Raft state, and must not vote as the same member.
 	Mark string `json:"seat"`
 	// Incarnation counts the node's starts.
 	Incarnation uint64 `json:"incarnation"`
@@ -63,7 +63,7 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return Identity{}, err
-	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet; it may have been rejected because of a wrong name
+	case len(id.Groups) == 0 && !InCluster(dir): // the node is not a member yet, so adopt the configured name: a wrong one may have got it rejected
 		id.Node, id.Region = cmp.Or(node, id.Node), region
 	default:
 		if err := id.check(path, node, region); err != nil {

@@ -61,11 +61,11 @@ type Membership struct {
 // Handlers returns the RPC handlers of this package by method name.
 func (m *Membership) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the highest feature level that this node supports
+		// returns the highest feature level that this node supports
 		"features": func([]byte) ([]byte, error) { return strconv.AppendInt(nil, system.Features, 10), nil },
-		// the last log position of a local replica
+		// returns the last log position of a local replica
 		"end": m.handleLogEnd,
-		// records the position that the caller reports
+		// records the log positions and votes that the calling node reports
 		"position": rpc.Action(func(s positionReport) error {
 			m.Positions.record(s)
 			m.catchUp(s)

@@ -56,7 +56,7 @@ func OpenPositions(dir, identity string) (*Positions, error) {
 	return p, nil
 }
 
-// all returns a copy of known.
+// all returns a copy of the known positions of all nodes.
 func (p *Positions) all() map[string]nodePosition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,7 +124,7 @@ func (p *Positions) add(identity string, r nodePosition) {
 	}
 }
 
-// advanceLocal must be called before this node reports a position.
+// advanceLocal raises this node's recorded log position. Call it before reporting that position.
 func (p *Positions) advanceLocal(r nodePosition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +163,7 @@ func (p *Positions) hasMet(node string) bool {
 	return p.met[node]
 }
 
-// save writes known to disk if it has changed.
+// save writes the known positions to disk if they have changed.
 func (p *Positions) save() error {
 	p.mu.Lock()
 	all, unsaved := p.copyKnown(), p.unsaved

@@ -14,8 +14,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// exchangeTimeout is how long a starting node waits for the others' positions. A node that misses it is queried
-// again before the two exchange Raft messages.
+// exchangeTimeout is how long a starting node waits for its peers to send the log positions they know. A peer
+// that is late is queried again before any Raft message.
 const exchangeTimeout = time.Second
 
 // onHello processes another node's hello. It exits the process if the hello shows that this data directory is
@@ -43,7 +43,7 @@ func (m *Membership) ExchangeAllPositions(g *Genesis) {
 			addrs[addr] = true
 		}
 	}
-	for _, node := range g.State.Nodes { // their addresses may differ from the configuration
+	for _, node := range g.State.Nodes { // add the members' last known addresses, which may differ from the configured ones
 		if addr, ok := m.Book.Addr(node.ID); ok {
 			addrs[addr] = true
 		}
@@ -169,5 +169,5 @@ func (m *Membership) report(ctx context.Context, confirmed map[string]nodePositi
 type positionReport struct {
 	Identity       string       `json:"seat"`
 	Position       nodePosition `json:"reach"`
-	system.Version              // of the sender's metadata
+	system.Version              // version of the sender's cluster metadata
 }

@@ -25,7 +25,7 @@ import (
 type logEnd struct {
 	Replica  string         `json:"replica"`
 	Position group.Position `json:"position"`
-	Wall     int64          `json:"wall"` // when that entry was created, in Unix ms
+	Wall     int64          `json:"wall"` // when the last entry was created, in Unix ms
 }
 
 // Survivor is a replica that a group could be recovered from.

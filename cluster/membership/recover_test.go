@@ -35,7 +35,7 @@ func TestSystemRecoveryUsesNewestKnownMetadata(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.what, err)
 		}
-		// The epoch must be the replica's, or it would reject the change.
+		// The plan must carry the replica's own metadata epoch, or the replica would reject the change.
 		if got := len(next.Group("a").Voters); got != c.voters || epoch != c.replica.Epoch || next.Epoch != epoch {
 			t.Errorf("%s: got %d voters, epochs %d and %d; want %d voters, epoch %d", c.what, got, epoch, next.Epoch, c.voters, c.replica.Epoch)
 		}

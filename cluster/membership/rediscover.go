@@ -29,7 +29,7 @@ func (m *Membership) Rediscover() {
 					reason = "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
 				}
 				if reason != "" && reason != refused[addr] {
-					m.Log.Error("rejected by another node", "addr", addr, "reason", reason)
+					m.Log.Error("another node rejected this node's handshake", "addr", addr, "reason", reason)
 				}
 				if refused[addr] = reason; reason == "" {
 					delete(refused, addr)

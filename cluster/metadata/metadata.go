@@ -119,7 +119,7 @@ func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(befor
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // otherwise Decode may reject the metadata with an error not meant for operators
+		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // reject the change here, or Decode may reject it with an error not meant for operators
 			return early
 		}
 		if after, err = system.Decode(now.Encode()); dry && err == nil {

@@ -10,8 +10,8 @@ import (
 
 // Placement targets other than a region name.
 const (
-	Spread  = "spread"  // across all regions, by slot
-	Default = "default" // with the keys that match no rule
+	Spread  = "spread"  // keys are spread across all regions, by slot
+	Default = "default" // keys are placed like those that match no rule
 )
 
 // Home is the opposite of [placement.Everywhere]: keys are read only in their home region.
@@ -42,8 +42,8 @@ func SetReadScope(s *system.State, prefix, where string) error {
 	return nil
 }
 
-// errMigrating is checked before the current rules, because during a migration operators see the rules that
-// will apply after it.
+// errMigrating rejects a placement change during a migration. It takes precedence over checks of the current
+// rules, because operators already see the new rules.
 var errMigrating = reject("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
 
 // PlacePrefix changes the placement of the keys with a prefix, and starts migrating them. where is a region,
@@ -71,7 +71,7 @@ func PlacePrefix(s *system.State, prefix, where string, mirrors HasMirror) error
 		s.Everywhere = without(s.Everywhere, prefix)
 		return startMigration(s, to)
 	case Spread:
-		to.Spread = spreadSlots(s) // includes regions added since the last spread
+		to.Spread = spreadSlots(s) // recompute the slot ranges, to include regions added since keys were last spread
 	default:
 		var err error
 		if rule.Region, err = groupAt(s, where, mirrors); err != nil {

@@ -14,8 +14,8 @@ import (
 // HasMirror reports whether a region has a mirror.
 type HasMirror func(region string) bool
 
-// ErrRejected is wrapped by the error for a change that would harm the cluster. That error says why, and what
-// to do. Older nodes strip this text from errors that they receive, so it must not change.
+// ErrRejected is wrapped by errors that reject a change which would harm the cluster, and that say why and what
+// to do. Older nodes strip its text from errors that they receive, so the text must not change.
 var ErrRejected = errors.New("refused")
 
 func reject(format string, args ...any) error {
@@ -60,10 +60,10 @@ func ReplaceNode(s *system.State, n system.Node) error {
 // incarnationBits is the number of low bits of an incarnation that count restarts under one member identity.
 const incarnationBits = 32
 
-// firstIncarnation returns the initial incarnation for a new member identity. Nodes trust the addresses with
-// the higher incarnation, so it must exceed any that a process with an older identity can reach, even if a
-// supervisor keeps restarting it. Its high bits are an unused replica number: the node's replicas with lower
-// numbers belong to an older identity.
+// firstIncarnation returns the initial incarnation (start count) for a new member identity. Nodes trust the
+// addresses with the higher incarnation, so it must exceed any that a process with an older identity can reach,
+// even in a restart loop. Its high bits are an unused replica number: the node's replicas with lower numbers
+// belong to an older identity.
 func firstIncarnation(s *system.State) uint64 {
 	s.LastNumber++
 	return s.LastNumber << incarnationBits
@@ -211,7 +211,7 @@ func planGoal(s *system.State, mirrors HasMirror, afresh ...string) error {
 	return nil
 }
 
-// place assigns a group the replicas that p gives it.
+// place sets the replicas of group g to those in placement p.
 func place(s *system.State, g *system.Group, p placement.Placement) error {
 	next, ok := p.Group(g.Name)
 	switch {
@@ -230,7 +230,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	had := g.Replicas()
 	g.Voters, g.Learners, g.Leaders = next.Voters, next.Learners, next.Leaders
 	if first := placement.ReplicaNode(g.RecoveredFrom); slices.Contains(had, first) && !slices.Contains(g.Replicas(), first) {
-		g.Learners = append(slices.Clone(g.Learners), first) // it may hold the only copy of the data
+		g.Learners = append(slices.Clone(g.Learners), first) // keep the replica that the group was recovered from: it may hold the only copy of the data
 	}
 	now := g.Replicas()
 	g.Numbers = maps.Clone(g.Numbers)
@@ -294,7 +294,7 @@ func DescribeChanges(before, after *system.State) (list []string) {
 		}
 	}
 	for _, region := range after.Witnesses {
-		if !slices.Contains(before.Witnesses, region) && before.Region(region) == nil { // worth pointing out, since the name may be a typo
+		if !slices.Contains(before.Witnesses, region) && before.Region(region) == nil { // report a region that did not exist before, since its name may be a typo
 			list = append(list, "region "+region+" is new: a witness region without nodes, until some join there")
 		}
 	}
@@ -316,7 +316,7 @@ func DescribeChanges(before, after *system.State) (list []string) {
 			switch {
 			case votes && !voted:
 				moves = append(moves, node+" becomes a voter")
-			case learns && !learned && leaving(after, node): // it stays a learner of the system group until it is removed
+			case learns && !learned && leaving(after, node): // a leaving node stays a learner of the system group until it is removed
 				moves = append(moves, node+" leaves")
 			case learns && !learned:
 				moves = append(moves, node+" becomes a learner")

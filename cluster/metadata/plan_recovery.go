@@ -32,7 +32,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	}
 	g.Voters, g.Learners, g.Leaders, g.Numbers = next.Voters, next.Learners, next.Leaders, nil
 	if first := placement.ReplicaNode(from); !slices.Contains(g.Replicas(), first) {
-		g.Learners = append(g.Learners, first) // it holds the data
+		g.Learners = append(g.Learners, first) // keep the replica that the group is recovered from: it holds the data
 	}
 	if name == placement.System {
 		void := system.Numbers{First: s.LastNumber + 1}

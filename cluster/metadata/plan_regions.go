@@ -23,7 +23,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 	s.Witnesses = without(s.Witnesses, name)
 	if r != nil {
 		r.Removed = false
-		if name != DefaultOwner(s) { // the default owner stays in the primary region
+		if name != DefaultOwner(s) { // the group that owns the keys without a rule stays in the primary region
 			s.Group(name).Home = name
 		}
 		return plan(s, mirrors)
@@ -125,7 +125,7 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	s.Groups = slices.Clone(s.Groups)
 	s.Group(placement.System).Home = name
 	to := s.KeyPlacement()
-	if s.Migration != nil { // the keys must end up in the primary region after the migration
+	if s.Migration != nil { // keys without a rule must end up in the new primary region after the migration
 		to = s.Migration.KeyPlacement
 	}
 	if owner := defaultOwner(to); owner != "" {
@@ -174,7 +174,7 @@ func SetSurvivalGoal(s *system.State, goal string, mirrors HasMirror) error {
 	}
 	s.Goal = string(g)
 	if err = planGoal(s, mirrors); errors.Is(err, placement.ErrImpossible) {
-		return reject("%v", err) // without plan's advice to choose the other goal
+		return reject("%v", err) // omit the advice that plan would add, which is to choose the other survival goal
 	}
 	return err
 }

@@ -122,7 +122,7 @@ func TestPlacementRulesFollowRegionChanges(t *testing.T) {
 	for _, tt := range []struct {
 		what   string
 		change func() error
-		want   string // the rules, or the error
+		want   string // the expected placement rules, or the expected error
 	}{
 		{"keys are spread", place("jobs:", Spread), "jobs:= over a,b,c"},
 		{"and spread again", place("jobs:", Spread), "refused: these keys live there already"},

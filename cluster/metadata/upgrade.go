@@ -64,7 +64,7 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
 			releases[system.Features-1])
 	}
-	var unaware []string // they ignore the hold, and raise the level if they lead the system group
+	var unaware []string // nodes too old to honor the hold: they would raise the feature level if they led the system group
 	for _, node := range s.Nodes {
 		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
 			unaware = append(unaware, node.ID)
@@ -79,8 +79,8 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 // ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held.
 var ErrUpgradeHeld = errors.New("this would rule out a rollback, and an operator is holding the upgrade open: end it with phononctl upgrade finish")
 
-// errLevel is also returned for a few seconds after an upgrade, until the nodes have learned each other's
-// levels.
+// errLevel is returned if the cluster's feature level is too low. That includes a few seconds after an upgrade,
+// until the nodes have exchanged their levels.
 var errLevel = errors.New("not all nodes have confirmed that their release supports this: try again in a few seconds; if this persists, phononctl status lists the nodes that run an older release or do not answer")
 
 // CheckFeatureLevel returns an error if the cluster's feature level is below level.

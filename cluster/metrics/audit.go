@@ -22,7 +22,7 @@ type Audit struct {
 	History *Recorder
 
 	mu      sync.Mutex
-	denials map[string]int // in the current interval, by user
+	denials map[string]int // denied commands in the current interval, by user
 }
 
 // Record records an audited command. It is safe for concurrent use.

@@ -90,7 +90,7 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 		s[slot%int64(kept)] = v
 	}
 	maps.DeleteFunc(r.series, func(_ Name, s *[kept]int64) bool {
-		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing }) // such as the series of a replica that has left the node
+		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing }) // drop series without any value, such as those of a replica that has left the node
 	})
 }
 

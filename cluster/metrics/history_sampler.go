@@ -27,7 +27,7 @@ type Sampler struct {
 	Recorder
 
 	mu      sync.Mutex
-	commits map[string]*Percentiles // by group
+	commits map[string]*Percentiles // commit latencies, by group
 	syncs   map[string]*Percentiles
 
 	calls   []int64 // the command latency histogram at the previous sample

@@ -25,7 +25,7 @@ import (
 type Source struct {
 	Node, Region, Version string
 
-	Serves       func() error // Serves and Ready run the probes
+	Serves       func() error // Serves and Ready run the serving probe and the readiness probe
 	Ready        func() error
 	Gated        func() error              // why all groups reject client commands, or nil
 	Server       func() *redisproto.Server // returns nil until the client port is open
@@ -35,7 +35,7 @@ type Source struct {
 	Disk         func() (space storage.Space, watched bool)
 	Memory       func() (used, limit int64)
 	MemoryFull   func() bool
-	Certificates func() map[string]time.Time // expiry times, by use
+	Certificates func() map[string]time.Time // expiry times of the certificates, by use
 	Backup       func() time.Time            // time of the last backup; zero if there is none
 	Clocks       func() *clock.Comparison
 

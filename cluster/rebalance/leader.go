@@ -21,7 +21,7 @@ import (
 
 // Leader manages the leadership and membership of the groups that this node leads.
 type Leader struct {
-	Node, Region string        // of this node
+	Node, Region string        // this node's id and region
 	HomeDelay    time.Duration // how long a home voter must stay healthy before leadership returns to it
 	Log          *slog.Logger
 	Tasks        *tasks.Tasks
@@ -31,7 +31,7 @@ type Leader struct {
 	Writes       *storage.SlowDiskDetector // detects slow writes on this node's disk
 	Slow         SlowDisk
 
-	Space  func() storage.Space           // of this node's disk
+	Space  func() storage.Space           // returns the free space on this node's disk
 	Groups func() map[string]*group.Group // returns the local replicas by group name
 }
 

@@ -42,7 +42,7 @@ func (l *Leader) ShedUnfit() {
 // immediately if this node is the group's first leader since startup, and otherwise once a home voter has been
 // healthy for HomeDelay.
 func (l *Leader) PreferHome() {
-	notBefore := map[string]time.Time{} // by group
+	notBefore := map[string]time.Time{} // earliest time of the next transfer attempt, by group
 	for l.Tasks.Pause(checkInterval, false) {
 		for name, g := range l.Groups() {
 			if !g.IsLeader() || l.Region == l.State.Load().Group(name).Home {
@@ -58,7 +58,7 @@ func (l *Leader) PreferHome() {
 			}
 			l.Log.Info("transferring leadership back to the home region", "group", name, "to", target)
 			l.transferTo(g, target)
-			// Even a failed attempt blocks writes, so do not retry immediately.
+			// Even a failed leadership transfer blocks writes, so do not retry immediately.
 			notBefore[name] = time.Now().Add(l.HomeDelay)
 		}
 	}

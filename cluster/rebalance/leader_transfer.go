@@ -22,7 +22,7 @@ const (
 // transferRequest is the request of the "transfer" RPC.
 type transferRequest struct {
 	Group string `json:"group"`
-	To    string `json:"to"` // "" selects the best voter
+	To    string `json:"to"` // the target node; "" selects the best voter
 }
 
 // TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
@@ -123,7 +123,7 @@ func (l *Leader) transferAndWait(g *group.Group, to string) error {
 		time.Sleep(takeoverPollInterval)
 		err = l.Transfer(ctx, g, to)
 	}
-	if errors.Is(err, group.ErrTransferUnconfirmed) { // clients are still served while waiting
+	if errors.Is(err, group.ErrTransferUnconfirmed) { // the transfer may still succeed; clients are served while this node waits to step down
 		awaitStepDown(ctx, g)
 	}
 	if !g.IsLeader() {

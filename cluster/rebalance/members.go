@@ -40,16 +40,16 @@ func (l *Leader) ChangeMembers() {
 // changer changes the membership of one group while this node leads it.
 type changer struct {
 	busy atomic.Bool
-	// led records whether this node led the group at the previous check, and applied its applied index at that
-	// time. A replica that has reached applied is caught up. applied is ignored unless led is set: a node that
-	// has just started has applied so few entries that even a lagging replica may have them.
+	// led and applied record whether this node led the group at the previous check, and its applied index then.
+	// A replica that has reached that index is caught up. applied is ignored unless led is set: a node that has
+	// just started has applied so few entries that even a lagging replica may have them.
 	led     bool
 	applied uint64
 	waits   string    // what the next step is waiting for
 	retryAt time.Time // earliest time to retry a failed leadership transfer
 }
 
-// check takes the next step if one is due.
+// check takes the next step of a membership change, if one is due.
 func (c *changer) check(l *Leader, g *group.Group) {
 	led, since := c.led, c.applied
 	c.led = g.IsLeader()
@@ -76,13 +76,13 @@ func (c *changer) check(l *Leader, g *group.Group) {
 	if step.TransferLeadership && time.Now().After(c.retryAt) {
 		if err := l.Transfer(l.Tasks.Ctx, g, ""); err != nil {
 			l.Log.Warn("failed to transfer leadership of a group that this node is leaving", "group", g.Name(), "error", err)
-			c.retryAt = time.Now().Add(transferBackoff) // each attempt blocks writes
+			c.retryAt = time.Now().Add(transferBackoff) // back off, because each transfer attempt blocks writes
 		}
 	}
 }
 
-// changeMember takes the next step. It reads the latest metadata, because a stale copy may still list a replica
-// that has been lost.
+// changeMember takes the next step of a membership change. It reads the latest metadata, because a stale copy
+// may still list a replica that has been lost.
 func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step, err error) {
 	s, err := l.State.Latest(l.Tasks.Ctx)
 	if err != nil {

@@ -39,20 +39,20 @@ type migration struct {
 	move   uint64 // the migration's number
 	text   string // the encoded migrationPlan
 	places fsm.MigrationPlan
-	// returning is set during a rollback, which skips the waits for capacity and offsite copies. Otherwise a
-	// migration stuck on one of them could not be cancelled.
+	// returning is set during a rollback, which does not wait for capacity or for copies in other regions.
+	// Otherwise a migration stuck on either could not be cancelled.
 	returning   bool
-	skipOffsite bool // the wait for offsite copies has been abandoned
+	skipOffsite bool // set after giving up the wait for copies in other regions
 
 	mu       sync.Mutex
 	changed  map[int]map[fsm.KeyName]string // keys changed since the last scan, by slot, with their destination groups
-	replaced bool                           // changed is incomplete, because a snapshot has replaced the state since the scan
-	keys     map[int][]leavingKey           // by slot
-	scanned  int                            // keys covers the slots below this one
-	// idle is the shortest observed duration of a chunk's two steps that do no work. It estimates how much of
-	// the other steps is network latency.
+	replaced bool                           // set if changed is incomplete, because a snapshot has replaced the state since the scan
+	keys     map[int][]leavingKey           // the keys that leave the group, by slot
+	scanned  int                            // the first slot that the scan for leaving keys has not covered
+	// idle is the shortest observed duration of the two steps of a chunk that copy no data. It estimates how
+	// much of a chunk's time is network latency.
 	idle time.Duration
-	// waited is the time that the current chunk spent waiting for offsite copies.
+	// waited is the time that the current chunk spent waiting for copies in other regions.
 	waited time.Duration
 }
 
@@ -172,7 +172,7 @@ func (m *migration) snapshot() (b *fsm.Backup) {
 
 // scan collects the names of the keys that leave the group, from the given slot on, up to about maxScannedKeys.
 func (m *migration) scan(from int) {
-	m.resetChanges() // before taking the snapshot, so that no change is missed by both
+	m.resetChanges() // reset before taking the snapshot, so that every change is in the snapshot or recorded afterwards
 	m.keys, m.scanned = map[int][]leavingKey{}, fsm.AllSlots
 	total := 0
 	m.snapshot().EachOutgoing(func(k fsm.KeyName, to string, slot int, size int64) bool {
@@ -191,7 +191,7 @@ func (m *migration) scan(from int) {
 
 // migrateChunk migrates the keys of the next slots.
 func (m *migration) migrateChunk(at fsm.MigrationState) error {
-	resumed := at.Closed > at.Cleared // clients are blocked on the closed slots, so finish those without delay and close no more
+	resumed := at.Closed > at.Cleared // an earlier attempt left slots closed, which blocks clients: finish those first and close no more
 	end, size, to := at.Cleared, int64(0), map[string]int64{}
 	for end < m.scanned && (end < at.Closed || !resumed && size < chunkBytes) {
 		for _, k := range m.keys[end] {
@@ -276,7 +276,7 @@ func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error
 			return err
 		}
 	}
-	for _, id := range state.Sessions(keys) { // after the keys, so that even a full group accepts their sessions
+	for _, id := range state.Sessions(keys) { // open the sessions after loading their keys, so that even a full group accepts them
 		errReply := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
 		if session.Lost(errReply) { // a sub-session opened after its session closed would hold the keys until its TTL expires
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)

@@ -49,11 +49,11 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 // Handlers returns the RPC handlers for migrations by method name.
 func (m *Migrator) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{
-		// the slots that groups have closed, according to the local replicas
+		// returns the slots that are closed for migration, according to the local replicas
 		"move-closed": rpc.JSON(func(struct{}) ([]fsm.WrongGroup, error) { return m.localClosedSlots(), nil }),
-		// why the migration is stalled on this node
+		// returns why the migration is stalled on this node
 		"move-stalls": rpc.JSON(func(move uint64) ([]string, error) { return m.localStalls(move), nil }),
-		// how many bytes would leave a group
+		// returns how many bytes the migration would move out of a group
 		"move-sizes": rpc.JSON(m.localSizes),
 	}
 }

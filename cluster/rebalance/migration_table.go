@@ -75,7 +75,7 @@ func planOf(s *system.State) migrationPlan {
 	t := migrationPlan{Before: s.KeyPlacement(), After: s.Migration.Destination()}
 	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
 		t.Halted, t.Return = map[string]map[string]int{}, r.Step == system.RollbackReturn
-		maps.Copy(t.Halted, r.Moved) // r.Moved is nil if no key had moved, but Halted must not be
+		maps.Copy(t.Halted, r.Moved) // copy instead of assigning: r.Moved is nil if no key had moved, but Halted must not be nil
 	}
 	return t
 }

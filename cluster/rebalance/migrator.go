@@ -129,7 +129,7 @@ func (m *Migrator) send(name string, c command.Call) (resp.Value, error) {
 	replies, err := m.Router().Run(ctx, name, []command.Call{c})
 	switch {
 	case err != nil:
-		return resp.Value{}, err // already names the group
+		return resp.Value{}, err // the error already names the group
 	case replies[0].IsError():
 		return resp.Value{}, fmt.Errorf("group %s: %s", name, strings.TrimPrefix(replies[0].Str, "ERR "))
 	}

@@ -53,7 +53,7 @@ type Manager struct {
 
 	node       string
 	priorGrant time.Duration // longest lease that an earlier process may have granted
-	started    time.Duration // Uptime when the manager was created
+	started    time.Duration // the value of Uptime when the manager was created
 
 	mu       tasks.Mutex // serializes opening, closing and replacing replicas; guards identity
 	identity membership.Identity
@@ -120,7 +120,7 @@ func (m *Manager) Open(g *membership.Genesis, target *mirror.Target, table *atom
 		}
 		spec := *current
 		if number == 0 {
-			spec.Voters, spec.Learners = initial.Voters, initial.Learners // the bootstrap configuration
+			spec.Voters, spec.Learners = initial.Voters, initial.Learners // a founding replica starts with the group's bootstrap configuration
 		}
 		if err := m.open(g, spec, number); err != nil {
 			return err

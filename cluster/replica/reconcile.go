@@ -22,7 +22,7 @@ const reconcileInterval = time.Second
 // Run opens the replicas that the metadata assigns to this node, and deletes those that their groups have removed,
 // until the node stops.
 func (m *Manager) Run() {
-	removedAt := map[string]time.Time{} // by group
+	removedAt := map[string]time.Time{} // when the leader first reported the local replica as removed, by group
 	for m.Tasks.Pause(reconcileInterval, false) {
 		m.RetireOutdated(m.State.Load())
 		if m.matches(m.State.Load()) {
@@ -52,7 +52,7 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 	name := placement.ReplicaName(m.node, spec.Numbers[m.node])
 	old := set.retired[spec.Name]
 	switch local := set.active[spec.Name]; {
-	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()): // s predates the recovery; the next pass reads newer metadata
+	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()): // the metadata s predates the group's recovery; the next pass reads newer metadata
 	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
 		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:

@@ -38,7 +38,7 @@ func (m *Manager) retire(g *group.Group) {
 	})
 	if active {
 		m.OnRetire()
-		g.Isolate() // or an old leader that is unaware of the recovery could still reach quorum
+		g.Isolate() // disconnect the replica, or an old leader that is unaware of the recovery could still reach quorum
 		m.stopMirroring(g)
 	}
 }
@@ -63,7 +63,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if text == "" { // the replica started without a leader and has not applied its log yet
 		text = m.State.Load().Encode()
 	}
-	if _, _, err := q.Plan(text, m.State.Load(), m.Settings.Mirror.Has); err != nil { // fail before the replica is closed
+	if _, _, err := q.Plan(text, m.State.Load(), m.Settings.Mirror.Has); err != nil { // dry run, so that a bad plan fails before the replica is closed
 		return err
 	}
 	m.retire(old)
@@ -110,7 +110,7 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(*fsm.Machine) (*system
 	}
 	if err != nil {
 		err = fmt.Errorf("recover group %s from replica %s: %w", old.Name(), old.Replica(), err)
-		m.Fatal(err) // the next start retries
+		m.Fatal(err) // the node retries the recovery at its next start
 	}
 	return err
 }

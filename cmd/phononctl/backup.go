@@ -59,7 +59,7 @@ func (a *app) job() (j *backup.Job, done func()) {
 }
 
 func openBackup(name string) (*os.File, error) {
-	info, err := os.Stat(name) // before Open, which blocks on a FIFO until it has a writer
+	info, err := os.Stat(name) // stat before Open, which blocks on a FIFO until it has a writer
 	switch {
 	case name == "-" && err != nil:
 		return nil, errors.New("cannot read a backup from standard input, because it is read twice: store it in a file first")
@@ -121,7 +121,7 @@ func replaceFile(name string, write func(io.Writer) error) (err error) {
 	switch info, err := os.Stat(name); {
 	case name == "":
 		return errors.New("the file name is empty")
-	case err != nil: // most likely it does not exist
+	case err != nil: // the file most likely does not exist
 	case info.IsDir():
 		return fmt.Errorf("%s is a directory, not a file", name)
 	case !info.Mode().IsRegular(): // the rename would replace a device such as /dev/null
@@ -132,7 +132,7 @@ func replaceFile(name string, write func(io.Writer) error) (err error) {
 		}
 	}
 	dir := filepath.Dir(name)
-	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // mode 0600
+	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // CreateTemp uses mode 0600
 	if err != nil {
 		return fmt.Errorf("cannot create a file in the directory %s: %w", dir, errors.Unwrap(err))
 	}
@@ -170,7 +170,7 @@ func (a *app) restore() *cobra.Command {
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
-		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // probably an unset shell variable
+		if c.Flags().Changed("prefix") && inPlace.prefix == "" { // an empty --prefix is probably an unset shell variable
 			return usageError{errors.New("--prefix is empty, so nothing was done: omit it to restore all keys")}
 		}
 		if cancel != (len(args) == 0) || cancel && inPlace.wanted || !inPlace.wanted && inPlace != (replaceFlags{}) {
@@ -204,7 +204,7 @@ func (a *app) restoreBackup(ctx context.Context, name string) error {
 		case errors.Is(err, backup.ErrFile) || errors.Is(err, backup.ErrVersion):
 			err = fileError(name, err)
 		}
-		if begun { // no %w: report would add advice such as "Nothing was done", which is wrong here
+		if begun { // do not wrap err, or app.report would add advice such as "Nothing was done", which is wrong here
 			return fmt.Errorf("%v\nThe cluster rejects clients until the restore completes. Run the same command again to start over, or run \"phononctl restore --cancel\"", err)
 		}
 		return err

@@ -44,7 +44,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		if o.save == "none" {
 			return nil
 		}
-		err := o.unused() // check again: the first check may have been long ago
+		err := o.unused() // check again that the --save file does not exist: the first check may have been long ago
 		if err == nil {
 			err = replaceFile(o.save, write)
 		}
@@ -90,7 +90,7 @@ func (o replaceFlags) undo(saved bool) string {
 
 // checkSaveIsNotSource returns an error if --save names the backup being restored.
 func (o replaceFlags) checkSaveIsNotSource(in *os.File) error {
-	target, err := os.Stat(o.save) // follows links
+	target, err := os.Stat(o.save) // Stat follows symbolic links
 	if o.save == "none" || err != nil {
 		return nil
 	}
@@ -141,11 +141,11 @@ func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 func unchanged(ctx context.Context, j *backup.Job, err error) error {
 	switch s, failed := j.StateAfter(ctx); {
 	case failed != nil:
-		return fmt.Errorf("this command has changed nothing: %w", err) // report adds advice for err
+		return fmt.Errorf("this command has changed nothing: %w", err) // wrap err, so that app.report adds its advice
 	case s.ID != "":
 		return fmt.Errorf("%v\nThis command has changed nothing, but %s", err, s.Advice)
 	}
-	return fmt.Errorf("the cluster is unchanged: %v", err) // no %w: report's advice for an unknown outcome would be wrong
+	return fmt.Errorf("the cluster is unchanged: %v", err) // do not wrap err: app.report's advice for an unknown outcome would be wrong
 }
 
 // replaced prints the result of an in-place restore.

@@ -25,7 +25,7 @@ type backupHarness struct {
 	*testing.T
 	dir, addr string
 	conn      *proctest.Conn
-	good      []byte // the backup
+	good      []byte // contents of a valid backup file
 }
 
 const backupPassword = "secret"
@@ -327,7 +327,7 @@ func (r *backupHarness) filesToKeep() {
 		r.ctl(exitFailed, "is the backup being restored, so nothing was done", "restore", "--replace", "--save", name, "linked")
 	}
 	r.ctl(exitFailed, "already exists", "restore", "--replace", "--save", "older", "linked")
-	for _, replace := range []string{"--replace", "--dry-run"} { // as in a script with an unset variable
+	for _, replace := range []string{"--replace", "--dry-run"} { // an empty --prefix comes from a script with an unset variable
 		r.ctl(exitUsage, "--prefix is empty", "restore", replace, "--replace", "--save", "none", "--prefix", "", "linked")
 	}
 	for name, want := range map[string][]byte{"older": []byte("another backup"), "linked": r.good, "hard": r.good} {

@@ -32,7 +32,7 @@ func TestClockShowsSkewAndSetNeedsConfirmation(t *testing.T) {
 			"Group a: the time is set back by 1h0m0s.", "7 of its keys have a TTL, which is unchanged.", "expire 1h0m0s too early: set their deadlines again",
 			"Group system: the time is set ahead by 2s.",
 		}, false},
-		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes skips the prompt"}, false}, // standard input is empty
+		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes skips the prompt"}, false}, // standard input is empty, so the confirmation prompt fails
 		{"set --yes", exitOK, []string{"The wall time is correct in all groups."}, true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "clock"}, strings.Fields(tt.args)...)...)

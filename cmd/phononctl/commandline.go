@@ -16,7 +16,7 @@ type commandLine struct {
 	raw         []string       // unparsed arguments of a shell completion request
 	command     *cobra.Command // the root if no command is named
 	positional  []string       // arguments after the command name
-	flags       []string       // --NAME=VALUE
+	flags       []string       // the given flags, each as --NAME=VALUE
 	unusedFlags []string       // given flags that this command does not have
 	child       []string       // the command to run: what follows --, or else "lock NAME"; nil if absent
 }
@@ -186,7 +186,7 @@ var commandSuggestions = map[string]string{
 	"lease": "sessions", "leases": "sessions", "unlock": "lock force",
 }
 
-// flagSuggestions maps flag names from those tools to ours.
+// flagSuggestions maps flag names from Consul, etcd, redis-cli and CockroachDB to ours.
 var flagSuggestions = map[string]string{
 	"json": "-o json", "yaml": "-o json", "format": "-o json",
 	"endpoints": "--addr HOST:PORT", "host": "--addr HOST:PORT", "http-addr": "--addr HOST:PORT", "port": "--addr HOST:PORT", "p": "--addr HOST:PORT",
@@ -212,7 +212,7 @@ func unknownFlagError(c *cobra.Command, name string) error {
 	return withSuggestion("flag provided but not defined: -"+name, flagSuggestions[strings.ToLower(name)], near)
 }
 
-// withSuggestion returns an error with a "did you mean" hint: known if it is set, and near otherwise.
+// withSuggestion returns an error that asks "did you mean" known or, if that is "", the names in near.
 func withSuggestion(text, known string, near []string) error {
 	if known != "" {
 		near = []string{known}

@@ -10,7 +10,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-// named holds the fake node's replies to completion queries.
+// named holds the fake node's replies to shell completion queries.
 var named = map[string]any{
 	"PHONON.PLACE LIST":                   m{"rules", l{m{"prefix", "eu:", "region", "eu-west-1"}, m{"prefix", "", "region", "primary"}}},
 	"LOCK.LIST 0 COUNT 20000":             l{"0", l{m{"key", "nightly", "native", 1}, m{"key", "a;reboot", "native", 1}, m{"key", "$(reboot)", "native", 1}}},

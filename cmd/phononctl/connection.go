@@ -28,7 +28,7 @@ type connection struct {
 	tls                    bool
 	cacert, cert, key, sni string
 
-	warnings []string // about ambiguous lines in passwordFile
+	warnings []string // warnings about ambiguous lines in passwordFile
 
 	dial dialFunc // nil for TCP; tests dial into a simulated network
 }

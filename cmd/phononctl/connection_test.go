@@ -55,7 +55,7 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 	for name, tt := range map[string]struct {
 		onNode bool
 		given  connection
-		want   string // addr, cacert and passwordFile
+		want   string // the expected addr, cacert and passwordFile
 	}{
 		"on a node":            {true, connection{}, "a:1,b:1 /ca.crt " + password},
 		"flag overrides file":  {true, connection{addr: "c:1"}, "c:1 /ca.crt " + password},

@@ -38,7 +38,7 @@ type copyFlags struct {
 	exclude, dbs      []string
 	replace, skip     bool
 	dryRun, trust     bool
-	force             bool // import only
+	force             bool // --force, which only import has
 	parallel          int
 }
 
@@ -138,7 +138,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return fmt.Errorf("%w; --replace overwrites such keys, and --skip leaves them as they are; use --replace if clients write to the source during the copy%s", err, resume(o, r))
 	case errors.Is(err, transfer.ErrLibrary):
 		return fmt.Errorf("%w; --replace overwrites such libraries, and --skip leaves them as they are", err)
-	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // from the Redis: the cluster has already accepted our credentials
+	case redis.HasErrorPrefix(err, "NOAUTH") || redis.HasErrorPrefix(err, "WRONGPASS"): // the error is from the Redis: the cluster has already accepted our credentials
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
 	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
@@ -213,7 +213,7 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 	if err != nil {
 		return s, err
 	}
-	cfg.PoolSize, cfg.Protocol = workers+1, 2 // one connection scans the keys
+	cfg.PoolSize, cfg.Protocol = workers+1, 2 // the extra connection is for scanning the keys
 	open := func(db int) *client.Client {
 		cfg := cfg
 		cfg.DB = db

@@ -82,7 +82,7 @@ func (r *importRecord) finish(ctx context.Context, err error) {
 			r.say("The import is complete, but \"phononctl status\" may still list it until \"phononctl import --cancel\": " + err.Error())
 		}
 	case r.stored && (errors.Is(err, transfer.ErrExists) || errors.Is(err, transfer.ErrLibrary)):
-		r.flags.skip = true // the same command would stop again, and --skip overwrites nothing
+		r.flags.skip = true // suggest --skip, which overwrites nothing: the same command would stop at the conflict again
 		r.store(ctx)
 	}
 }
@@ -96,7 +96,7 @@ func (r *importRecord) do(ctx context.Context, args ...any) error {
 
 // importArgs returns the shell-quoted arguments that repeat the import, without the password.
 func (m *copyFlags) importArgs() string {
-	from, _ := url.Parse(m.url) // validated by redisServer
+	from, _ := url.Parse(m.url) // cannot fail: redisServer has validated the URL
 	user := from.User.Username()
 	if from.User = nil; user != "" {
 		from.User = url.User(user)

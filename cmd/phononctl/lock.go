@@ -92,7 +92,7 @@ type lockJob struct {
 	*app
 	*lockFlags
 	name  string   // lock key
-	child []string // the command
+	child []string // the command to run and its arguments
 }
 
 // check validates the arguments and flags of "lock NAME -- CMD", and derives the unset durations.
@@ -132,7 +132,7 @@ func (f *lockFlags) checkTimes() error {
 		f.killAfter = min(f.killAfter, f.ttl/3)
 	case !f.given("ttl"):
 		f.ttl = max(f.ttl, 3*f.killAfter)
-	default: // raise the TTL rather than fail, because release 0.1.0 accepted any pair
+	default: // both flags are given: raise the TTL rather than fail, because release 0.1.0 accepted any pair
 		f.ttl = max(f.ttl, 2*f.killAfter)
 	}
 	if f.ttl > client.MaxSessionTTL {

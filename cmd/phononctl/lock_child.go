@@ -92,7 +92,7 @@ func (c *child) forward(s syscall.Signal) {
 	switch typed := s == syscall.SIGINT || s == syscall.SIGQUIT; {
 	case !c.shared:
 		syscall.Kill(-c.group, s)
-	case typed && foreground(c.tty) == c.group: // the terminal has sent it to the command, too
+	case typed && foreground(c.tty) == c.group: // the terminal has already sent the signal to the command
 	case s == syscall.SIGUSR1 || s == syscall.SIGUSR2:
 		syscall.Kill(c.pid, s)
 	default:
@@ -175,7 +175,7 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 		}
 	}
 	if why != "" {
-		c.signal(syscall.SIGKILL, 0)   // descendants that wait does not see
+		c.signal(syscall.SIGKILL, 0)   // kill the descendants that wait(2) does not see
 		return exitCode{exitLost, why} // closing the session releases the lock
 	}
 	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
@@ -218,7 +218,7 @@ func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) err
 	until := time.Now().Add(left)
 	ctx, cancel := context.WithTimeout(context.Background(), min(left, j.timeout))
 	defer cancel()
-	owner := fmt.Sprintf("%s/%d", p.Name(), l.Token()) // stable across retries
+	owner := fmt.Sprintf("%s/%d", p.Name(), l.Token()) // the owner name stays the same across retries
 	for tries := 1; ; tries++ {
 		ms := max(time.Until(until).Milliseconds(), 1)
 		tx := j.client.Redis().TxPipeline()

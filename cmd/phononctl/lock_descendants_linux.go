@@ -39,7 +39,7 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 		if err != nil {
 			continue
 		}
-		// PID (NAME) STATE PARENT GROUP ...; the name may have spaces and parentheses
+		// The format of stat is PID (NAME) STATE PARENT GROUP ...; NAME may have spaces and parentheses.
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		if len(fields) < 3 {

@@ -153,7 +153,7 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 			cancel()
 		case got := <-answered:
 			if got.p != nil {
-				defer got.p.Close(context.Background()) // releases the lock
+				defer got.p.Close(context.Background()) // closing the session releases the lock
 			}
 			switch {
 			case by != nil:
@@ -192,7 +192,7 @@ func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, er
 		TTL: j.ttl, Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()), Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
 		OnJeopardy: func(inJeopardy bool) {
 			var end time.Time
-			if inJeopardy { // half of the TTL is left
+			if inJeopardy { // a session enters jeopardy when half of its TTL is left
 				end = time.Now().Add(j.ttl / 2)
 			}
 			d.set(end)

@@ -84,7 +84,7 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	for name, end := range map[string]func(*lockHarness){
 		"phononctl killed":  func(r *lockHarness) { r.kill("phononctl") },
 		"supervisor killed": func(r *lockHarness) { r.kill(supervisorName) },
-		"the lock taken":    func(r *lockHarness) { r.force("family") },
+		"forced release":    func(r *lockHarness) { r.force("family") },
 	} {
 		for _, terminal := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, terminal %v", name, terminal), func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 				}
 				pids := r.startProcessTree(start)
 				end(&r)
-				if name == "the lock taken" { // they must exit after --kill-after, even without a next holder
+				if name == "forced release" { // the processes must exit after --kill-after, even if no other client takes the lock
 					r.until("all to end", func() bool { return !slices.ContainsFunc(pids, alive) })
 				}
 				if got := code(r.start("lock", "family", "--", "true")); got != 0 {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	proctest.UnignoreInterrupts()
 	code := m.Run()
-	os.RemoveAll(built) // "" if no test needed it
+	os.RemoveAll(built) // the path is "" if no test has built phonond
 	os.Exit(code)
 }
 
@@ -173,7 +173,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	if runtime.GOOS == "linux" {
 		r.until("the first child to be killed", func() bool {
 			line, err := os.ReadFile("/proc/" + r.readWords("pid") + "/cmdline")
-			return err != nil || len(line) == 0 // gone, or a zombie
+			return err != nil || len(line) == 0 // the process is gone, or is a zombie
 		})
 	}
 	r.until("the second child", func() bool { return r.readWords("began") == "dead next" })

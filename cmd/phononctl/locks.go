@@ -36,7 +36,7 @@ func (a *app) locks() *cobra.Command {
 		header := []string{"KEY", "MODE", "OWNER", "TOKEN", "HELD", "EXPIRES", "SESSION", "CLIENT", "WAITING"}
 		return a.out.view(locks, header, func() (rows [][]string) {
 			for _, l := range locks {
-				waiting := "" // no waiters, or unknown: --client filters the queue
+				waiting := "" // stays empty if there are no waiters, or if --client has filtered the queue
 				if filter.Client == "" && len(l.Queue) > 0 {
 					waiting = strconv.Itoa(len(l.Queue))
 				}

@@ -150,7 +150,7 @@ func (a *app) connect(c *cobra.Command) error {
 		}
 		for _, name := range a.line.unusedFlags {
 			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
-				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // ignoring the flag would do more than the user intended
+				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // ignoring --dry-run, --cancel or --force could do what the user did not intend
 			}
 			fmt.Fprintf(a.stderr, "phononctl: %s ignores --%s\n", pathOf(c), name)
 		}

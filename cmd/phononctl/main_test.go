@@ -253,7 +253,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 	if _, _, stderr := run("lock", "list"); !strings.Contains(stderr, `"phononctl locks" lists the locks`) {
 		t.Error(stderr)
 	}
-	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} { // 2 could be the exit code of the command
+	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} { // exit code 2 could be mistaken for that of the locked command
 		if code, _, stderr := run(strings.Fields(args)...); code != exitInternal {
 			t.Errorf("%s: exit code %d\n%s", args, code, stderr)
 		}

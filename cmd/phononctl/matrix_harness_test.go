@@ -32,13 +32,13 @@ type matrixHarness struct {
 	t      *testing.T
 	op     operation
 	c      *clustertest.Cluster
-	source *clustertest.Cluster // source of an import, or nil
+	source *clustertest.Cluster // the cluster that an import copies from, or nil
 	dir    string
 	began  time.Time
 
 	before, after keySet // the keys before and after the operation
 
-	lifecycle chan struct{} // mutex of exclusively
+	lifecycle chan struct{} // mutex that serializes node starts and stops: see exclusively
 	reached   chan struct{} // closed when step stopAt is reached
 	injected  chan struct{} // closed when the fault is active
 	exiting   sync.WaitGroup
@@ -49,10 +49,10 @@ type matrixHarness struct {
 	entries    map[entryID]bool
 	recording  bool
 	steps      []string
-	stepAt     time.Time // of the last step
-	changed    bool      // an entry was stored since the last command that counted as a step
+	stepAt     time.Time // time of the last step
+	changed    bool      // a log entry was stored since the last phononctl command that counted as a step
 	stopAt     int       // the step at which to inject the fault
-	kill       func()    // called at that step, if not nil
+	kill       func()    // called at step stopAt, if not nil
 	transcript []string
 }
 
@@ -114,7 +114,7 @@ func (s *matrixHarness) close() {
 		s.t.Logf("what happened:\n%s", strings.Join(s.transcript, "\n"))
 	}
 	if s.source != nil {
-		s.source.Crash(sourceNode) // otherwise it would keep running through the virtual minutes that Close waits
+		s.source.Crash(sourceNode) // crash the source, or it would keep running through the virtual minutes that Close waits
 	}
 	s.c.Close()
 }
@@ -134,14 +134,14 @@ func (s *matrixHarness) note(format string, args ...any) {
 	s.transcript = append(s.transcript, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
 }
 
-// The steps of an operation are the log entries of all groups, and the first command that phononctl sends after any of them.
+// An operation's steps are the log entries of all groups, and phononctl's first command after each one.
 
 type entryID struct {
 	group       string
 	term, index uint64
 }
 
-// countedLog reports each entry when the first replica stores it.
+// countedLog is a Raft log that counts each entry as a step when the first replica stores it.
 type countedLog struct {
 	raft.LogStore
 	s     *matrixHarness
@@ -175,7 +175,7 @@ func (s *matrixHarness) storage(node, dir string) (*storage.Storage, error) {
 	return s.disks[path], err
 }
 
-// countedConn reports the commands of phononctl before they are sent.
+// countedConn is a connection that counts phononctl's commands as steps before it sends them.
 type countedConn struct {
 	net.Conn
 	s *matrixHarness
@@ -184,7 +184,7 @@ type countedConn struct {
 func (c countedConn) Write(b []byte) (int, error) {
 	c.s.mu.Lock()
 	hit := false
-	if lines := bytes.SplitN(b, []byte("\r\n"), 4); c.s.changed && len(lines) == 4 { // *COUNT, $LENGTH, the name, the rest
+	if lines := bytes.SplitN(b, []byte("\r\n"), 4); c.s.changed && len(lines) == 4 { // a RESP command splits into *COUNT, $LENGTH, the name, and the rest
 		c.s.changed = false
 		hit = c.s.step(fmt.Sprintf("command %.20s", lines[2]))
 	}
@@ -226,7 +226,7 @@ func (s *matrixHarness) phononctl(ctx context.Context, args ...string) (code int
 func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	a := &app{stdin: strings.NewReader("yes\n"), stdout: &out, stderr: &errs}
-	host := s.c.Net.Host(operatorHost, "") // a killed phononctl keeps the crashed host, so it cannot clean up
+	host := s.c.Net.Host(operatorHost, "") // a killed phononctl stays bound to its crashed host, so it cannot clean up
 	a.dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
 		if s.source != nil && addr == s.source.Addr(sourceNode) {
 			return s.source.Net.Host(operatorHost, "").Dial(ctx, addr)

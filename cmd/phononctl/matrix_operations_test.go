@@ -22,8 +22,8 @@ type operation struct {
 
 	// The targets of faults.
 	first       string // the node that phononctl talks to
-	target      string // a node that gets data
-	otherRegion string // a region other than first's
+	target      string // a node that receives data in the operation
+	otherRegion string // a region other than that of the node that phononctl talks to
 
 	leaving    []string // the nodes that the operation takes out of the cluster
 	background bool     // the cluster continues the operation without phononctl
@@ -34,16 +34,16 @@ type operation struct {
 	waitsFor  []faultKind
 	waitsWith string
 
-	prepare func(*matrixHarness) // sets before and after
+	prepare func(*matrixHarness) // sets up the cluster, and records the keys expected before and after the operation
 	run     func(context.Context, *matrixHarness)
-	outcome func(*matrixHarness, client.Status) outcome // called while all groups have a quorum
+	outcome func(*matrixHarness, client.Status) outcome // determines how the operation ended; called while all groups have a quorum
 }
 
 func topology(east, west, north int) []clustertest.Region {
 	return []clustertest.Region{{Name: "east", Nodes: east}, {Name: "west", Nodes: west}, {Name: "north", Nodes: north}}
 }
 
-// With the goal region, every group keeps its quorum under every fault of the table.
+// operations lists the matrix rows. With survival goal region, no injected fault costs a group its quorum.
 var operations = []operation{
 	{
 		name: "restore", regions: topology(2, 2, 1), goal: placement.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",

@@ -25,7 +25,7 @@ const (
 type result struct {
 	steps        []string
 	outcome      outcome
-	alternatives int  // number of alternatives that status first suggested
+	alternatives int  // number of alternative commands that phononctl status first suggested
 	repaired     bool // the operation was blocked until the fault was repaired
 }
 
@@ -99,7 +99,7 @@ func (s *matrixHarness) runUntil(c tableCase) (steps []string) {
 	case <-exited:
 	case <-time.After(30 * time.Second):
 		if !hasQuorum(s.status()) {
-			cancel() // ctrl-C: a command may wait for a quorum as long as its user does
+			cancel() // simulate ctrl-C: without a quorum, a command may wait until its user gives up
 		}
 		<-exited
 	}
@@ -218,9 +218,9 @@ func (s *matrixHarness) split(line string) (args []string) {
 // conditionHolds reports whether the condition that a warning states before a command is true.
 func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	switch {
-	case strings.Contains(clause, "only if it will never come back"): // node remove NODE
+	case strings.Contains(clause, "only if it will never come back"): // the suggested command is "node remove NODE"
 		return s.faultOn(command[2]) == nodeDies
-	case strings.Contains(clause, "only if permanently lost"): // recover GROUP
+	case strings.Contains(clause, "only if permanently lost"): // the suggested command is "recover GROUP"
 		return s.op.losesNodes
 	}
 	return !strings.HasPrefix(clause, " when ")

@@ -15,14 +15,14 @@ var (
 
 // tableCase is one cell of the test matrix.
 type tableCase struct {
-	step  int // from 1; 0 for the undisturbed run
+	step  int // the step at which to inject the fault, from 1; 0 for a run without a fault
 	fault fault
 	kill  bool // kill phononctl at the step, rather than let it continue under the fault
 	// choice selects the first advice to follow, modulo the number of alternatives that status offers.
 	choice int
 }
 
-// tally counts the cases of the table.
+// tally counts the cases of the test matrix.
 type tally struct {
 	sync.Mutex
 	cells, cases, failed, repaired int

@@ -19,7 +19,7 @@ import (
 // payloads lists one resource for each key naming scheme that clients use.
 var payloads = []struct {
 	db           int
-	prefix, name string // prefix of a Go cache; "" for its default
+	prefix, name string // key prefix of a Go cache ("" for its default), and the resource's name
 	key          string
 }{
 	{0, "", "alice", "phonon_alice"},
@@ -89,7 +89,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 		process, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: time.Hour})
 		mustSucceed(t, err)
 		t.Cleanup(func() { process.Close(context.Background()) })
-		_, err = process.Reference(ctx, p.key) // keeps the generation open, as another worker would
+		_, err = process.Reference(ctx, p.key) // a second reference delays the resource's completion, as another worker's would
 		mustSucceed(t, err)
 		cache, err := client.NewCache(process, client.Update[int]{
 			Merge:   func(before, from int) int { return before + from },

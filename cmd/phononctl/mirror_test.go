@@ -41,7 +41,7 @@ func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name             string
-		status, verified any // nil: as in mirrors
+		status, verified any // replies to MIRROR STATUS and VERIFIED; nil keeps those in the mirrors variable
 		args, out, err   string
 	}{
 		{name: "differs", verified: east("different", 1, "ttl", 2, "examples", l{"db 1 User.1: the value differs"}), out: "User.1", err: "the mirror differs from the cluster: 3 keys"},

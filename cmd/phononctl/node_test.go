@@ -26,7 +26,7 @@ func TestNodeCommandsPrintReplicaChanges(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int
-		want string // on standard output, or in the error
+		want string // text expected on standard output, or in the error
 	}{
 		{"leave use1-a", exitOK, `group system: use1-a leaves, use1-d becomes a voter
 group us-east-1: use1-d leaves
@@ -127,7 +127,7 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int
-		want string // on standard output, or in the error
+		want string // text expected on standard output, or in the error
 	}{
 		{"region add eu", exitOK, "group eu begins on the nodes use1-a, use1-b\nRegion eu exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node.\n"},
 		{"region remove us-west-1 --force -o json", exitOK, `{

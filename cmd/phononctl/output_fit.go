@@ -124,7 +124,7 @@ func shorten(s string, most int) string {
 		tail--
 		available -= runeWidth(runes[tail])
 	}
-	for runeWidth(runes[tail]) == 0 { // a combining mark whose base letter was elided
+	for runeWidth(runes[tail]) == 0 { // skip a combining mark whose base letter was elided
 		tail++
 	}
 	return string(runes[:head]) + "…" + string(runes[tail:])

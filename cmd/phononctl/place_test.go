@@ -20,7 +20,7 @@ func TestPlaceCommandOutputAndUsageErrors(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int
-		want string // on standard output, or in the error
+		want string // text expected on standard output, or in the error
 	}{
 		{"place eu: eu-west-1", exitOK, "commands can use keys of one region only\nMigrating keys that start with \"eu:\". \"phononctl place --list\" shows the progress.\n"},
 		{"place eu: default --dry-run", exitOK, "Nothing was changed.\n"},

@@ -72,7 +72,7 @@ func (m *placementChange) do(ctx context.Context, result changeResult, did strin
 func (m *placementChange) changes(ctx context.Context, command ...any) ([]string, error) {
 	v, err := m.a.client.Do(ctx, command...)
 	list, _ := v.([]any)
-	return append([]string{}, mapStrings(list, func(line any) string { return fmt.Sprint(line) })...), err // [] rather than null in JSON
+	return append([]string{}, mapStrings(list, func(line any) string { return fmt.Sprint(line) })...), err // never return nil, so that JSON shows [] rather than null
 }
 
 // lines converts texts to single-cell rows.

@@ -37,7 +37,7 @@ func TestImportChecksCapacity(t *testing.T) {
 		time.Sleep(time.Second)
 		refused("west-2 needs")
 		s.repair()
-		s.c.SetMemory("north-1", maxMemory-200<<10) // the new keys have 300 KiB
+		s.c.SetMemory("north-1", maxMemory-200<<10) // leaves 200 KiB free, but the imported keys need 300 KiB
 		refused("north-1 needs")
 		s.expect(exitOK, "copied", append(args, "--exclude", "app:w*")...)
 		s.c.SetMemory("north-1", maxMemory-1)
@@ -100,8 +100,7 @@ func TestRecoverWarnsOfInsufficientCapacity(t *testing.T) {
 	})
 }
 
-// This backs the warnings in the manual and in the command's output about a partitioned side that keeps
-// running.
+// A recovery discards the writes of a partitioned side that kept running, as phononctl recover warns.
 func TestRecoverDuringPartitionDiscardsOldSideWrites(t *testing.T) {
 	op := operationNamed("recover")
 	op.regions = op.regions[:2]

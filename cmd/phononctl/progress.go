@@ -20,7 +20,7 @@ type progress struct {
 	every time.Duration
 
 	mu    sync.Mutex // guards w and drawn
-	drawn bool       // the last line is a bar
+	drawn bool       // the last line printed is a progress bar
 }
 
 func newProgress(w io.Writer) *progress {
@@ -46,7 +46,7 @@ func (a *app) progress(text string) {
 
 const (
 	clearLine = "\r\x1b[K"
-	columns   = 79 // width of a bar with its numbers
+	columns   = 79 // default to the width of a progress bar with its numbers
 	// With auto-wrap off, a narrow terminal truncates the line. A wrapped line could not be cleared.
 	noWrap = "\x1b[?7l"
 	wrap   = "\x1b[?7h"

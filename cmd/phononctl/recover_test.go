@@ -24,7 +24,7 @@ func TestRecoverPreviewsLossAndNeedsConfirmation(t *testing.T) {
 		does     bool
 	}{
 		{"system --dry-run", exitOK, []string{"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.", "never written", "are unreachable: a-1, a-2.", "would be recovered from replica b-1"}, false},
-		{"system", exitUsage, []string{"--yes skips the prompt"}, false}, // standard input is empty
+		{"system", exitUsage, []string{"--yes skips the prompt"}, false}, // standard input is empty, so the confirmation prompt fails
 		{"a --yes", exitFailed, []string{"nothing to recover"}, false},
 		{"b --dry-run", exitOK, []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"}, false},
 		{"b --yes", exitFailed, []string{"nothing was changed: recover the group system first"}, false},

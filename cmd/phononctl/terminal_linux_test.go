@@ -18,8 +18,8 @@ type terminal struct {
 	r    *lockHarness
 	keys *os.File
 	mu   sync.Mutex
-	text strings.Builder // all output
-	read int             // length of the output that sees has matched
+	text strings.Builder // all output of the terminal so far
+	read int             // length of the output that has already been matched
 }
 
 // newTerminal opens both sides of a new terminal.

@@ -49,8 +49,8 @@ type devCluster struct {
 	port     int
 	dir      string
 	goal     string
-	keys     string       // the setting default_placement
-	rules    config.Rules // the setting placement_rules
+	keys     string       // value of the default_placement setting
+	rules    config.Rules // value of the placement_rules setting
 	reads    string
 	verbose  bool
 	latency  map[[2]string]time.Duration // round trip between two regions
@@ -205,7 +205,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 			}
 		case e := <-d.events:
 			switch n := e.node; {
-			case e.running.Err() != nil: // the node has been stopped since
+			case e.running.Err() != nil: // stale event: the node has been stopped since it was sent
 			case e.err == nil:
 				n.state = nodeRunning
 				if commands != nil {

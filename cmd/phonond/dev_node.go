@@ -18,11 +18,11 @@ import (
 type nodeState string
 
 const (
-	nodeStarting nodeState = "starting" // it has not reached the leader of every group yet
+	nodeStarting nodeState = "starting" // the node has not reached the leader of every group yet
 	nodeRunning  nodeState = "running"
 	nodeStopped  nodeState = "stopped"
 	nodeKilled   nodeState = "killed"
-	nodeRemoved  nodeState = "removed" // it has left the cluster and cannot be restarted
+	nodeRemoved  nodeState = "removed" // the node has left the cluster and cannot be restarted
 )
 
 // devNode is a node of "phonond dev", across its restarts.
@@ -33,7 +33,7 @@ type devNode struct {
 	cancel context.CancelFunc // cancels nodeEvent.running
 
 	mu     sync.Mutex
-	memory map[string]*storage.Storage // by replica; stands in for the disk when there is no --dir
+	memory map[string]*storage.Storage // storage by replica; stands in for the disk when there is no --dir
 }
 
 // nodeEvent reports that a node has become ready, or has hit a fatal error.
@@ -77,7 +77,7 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 	}
 	cfg := cluster.Config{
 		Config: n.conf, Version: release.Version(version), Log: logger(n.conf.Log, log), LogLevel: &logLevel,
-		Fatal: func(err error) { go report(err) }, // must not block while a command is being executed
+		Fatal: func(err error) { go report(err) }, // report in a goroutine: the node must not block while a stdin command is being executed
 	}
 	if d.dir == "" {
 		cfg.Storage = n.memoryStorage

@@ -104,7 +104,7 @@ func TestDevKeepsRunningWhenNodeLeaves(t *testing.T) {
 	port, dir := freeDevPort(t), t.TempDir()
 	d := startDev(t, port, "--dir", dir)
 	d.await("^ready$")
-	d.retry("PHONON.NODE", "LEAVE", "b-1", "FORCE") // rejected until the version of every node is known
+	d.retry("PHONON.NODE", "LEAVE", "b-1", "FORCE") // retry, because LEAVE is rejected until the version of every node is known
 	d.await("^node b-1 has left the cluster$")
 	d.retry("SET", "k", "v")
 	d.send("start b-1", "start b-1: the node has left the cluster")
@@ -131,7 +131,7 @@ func TestDevKeepsDataWhenAllNodesRestart(t *testing.T) {
 			d.send("kill a-1", "^node a-1 is killed$")
 			d.send("  KILL a-2\r", "^node a-2 is killed$")
 			d.send("nodes", "^node a-1 .* killed$")
-			d.send("start a-1", "^node a-1 is starting$") // must not wait for a quorum
+			d.send("start a-1", "^node a-1 is starting$") // the start command must not wait for a quorum
 			d.send("start b-1", "^node b-1 is starting$")
 			d.send("start a-2", "^node a-2 is ready$")
 			if got := d.retry("GET", "k"); got != "v" {

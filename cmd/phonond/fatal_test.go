@@ -74,7 +74,7 @@ func TestFatalErrorExitsDespiteBlockedWrites(t *testing.T) {
 			}
 			t.Cleanup(func() { r.Close(); w.Close() })
 			w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
-			for block := make([]byte, 4<<10); err == nil; { // until the pipe is full
+			for block := make([]byte, 4<<10); err == nil; { // write until the pipe is full
 				_, err = w.Write(block)
 			}
 			cmd.Stderr = w

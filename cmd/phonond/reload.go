@@ -38,7 +38,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config) {
 		case <-closeSockets:
 		case <-tick.C:
 			now := fingerprint(conf)
-			stable := now == last // while files are being replaced, a certificate may not match its key
+			stable := now == last // wait until the files stop changing: during a replacement, a certificate may not match its key
 			last = now
 			if now == used || !stable {
 				continue
@@ -49,7 +49,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config) {
 			setLevel(next.Log)
 			err = r.apply(next)
 		}
-		if err != nil { // retried on every tick, but logged only once
+		if err != nil { // a failed reload is retried on every tick, but logged only once
 			if err.Error() != failure {
 				r.log.Error("reload failed; keeping the old certificates and secrets", "error", err)
 			}

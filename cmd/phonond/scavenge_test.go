@@ -9,7 +9,7 @@ import (
 func TestScavengerRunsAfterMassDisconnect(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
-		clients []int // one per sample
+		clients []int // the client count at each sample
 		due     int   // index of the sample that triggers the scavenge, or -1
 	}{
 		{"no disconnects", []int{100, 100, 100}, -1},

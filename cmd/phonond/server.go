@@ -117,7 +117,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	supervisor.notify("READY=1", "STATUS=waiting for the cluster")
 	go supervisor.watch(func() error {
 		if ctx.Err() != nil {
-			return nil // during shutdown, killTimeout applies instead
+			return nil // skip the liveness check during shutdown, which killTimeout bounds instead
 		}
 		return node.Alive()
 	})
@@ -195,7 +195,7 @@ func die(log *slog.Logger, dir string, err error) {
 	time.AfterFunc(dieTimeout, func() { os.Exit(1) })
 	logLevel.Set(slog.LevelError) // warnings about the closed sockets would bury the reason
 	var report sync.WaitGroup
-	report.Go(func() { // concurrently with closeSockets, since either may block
+	report.Go(func() { // report concurrently with closeSockets, since either may block
 		log.Error("fatal error; exiting", "error", err)
 		writeFatalReason(log, dir, err)
 	})

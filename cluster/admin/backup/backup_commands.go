@@ -21,9 +21,9 @@ func (c *Commands) OpenReader(b *fsm.Backup) resp.Value {
 	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken())
 }
 
-// PHONON.BACKUP OPEN region [restore-id]
+// open implements PHONON.BACKUP OPEN region [restore-id].
 //
-// While the restore gate is closed, only the restore that closed it may read the cluster.
+// While a restore shuts clients out, only that restore may read the cluster.
 func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
@@ -70,7 +70,7 @@ func (c *Commands) callReader(reader string, number int) resp.Value {
 	return resp.Str(string(block))
 }
 
-// PHONON.BACKUP READ reader number
+// read implements PHONON.BACKUP READ reader number.
 func (c *Commands) read(args [][]byte) resp.Value {
 	number, err := strconv.Atoi(string(args[3]))
 	if err != nil || number < 1 {
@@ -79,7 +79,7 @@ func (c *Commands) read(args [][]byte) resp.Value {
 	return c.callReader(string(args[2]), number)
 }
 
-// PHONON.BACKUP CLOSE reader
+// close implements PHONON.BACKUP CLOSE reader.
 func (c *Commands) close(args [][]byte) resp.Value {
 	if reply := c.callReader(string(args[2]), 0); reply.IsError() {
 		return reply
@@ -87,7 +87,7 @@ func (c *Commands) close(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// PHONON.BACKUP DONE unix-time-milliseconds
+// recordBackup implements PHONON.BACKUP DONE unix-time-milliseconds.
 func (c *Commands) recordBackup(args [][]byte) resp.Value {
 	if ms, err := strconv.ParseInt(string(args[2]), 10, 64); err != nil || ms < 0 {
 		return resp.ErrNotInteger

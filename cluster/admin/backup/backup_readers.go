@@ -21,7 +21,7 @@ const (
 	// throttleFactor is the pause after each block while throttled, as a multiple of the time taken to encode
 	// the block. Encoding is about half of a block's cost; the rest, such as sending it, is not measured.
 	throttleFactor = 15
-	// maxPause caps that pause.
+	// maxPause caps the pause after each block of a throttled backup.
 	maxPause = 500 * time.Millisecond
 )
 
@@ -42,11 +42,11 @@ type reader struct {
 	mu     sync.Mutex
 	next   func() (fsm.Block, bool)
 	stop   func()
-	number int       // of the last block read, counting from 1
-	last   fsm.Block // nil at the end of the backup
+	number int       // number of the last block read, counting from 1
+	last   fsm.Block // the last block read; nil at the end of the backup
 	idle   *time.Timer
 
-	served   int64     // the value of Served after the last block was encoded
+	served   int64     // the node's request count after the last block was encoded
 	servedAt time.Time // when served was sampled
 }
 

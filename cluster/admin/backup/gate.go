@@ -16,7 +16,7 @@ var ErrRestoring = resp.Err("LOADING phonond is restoring a backup; see phononct
 type Gate struct {
 	atomic.Bool
 	inFlight atomic.Int64 // client requests in flight on this node
-	// open is cancelled when the gate closes, which wakes blocked clients.
+	// open holds a context that is cancelled when the gate closes, which wakes blocked clients.
 	open atomic.Pointer[period]
 }
 

@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file holds the helpers shared by both kinds of restore.
+// This file holds the helpers shared by restores into an empty cluster and in-place restores.
 
 var errMoving = errors.New("keys are being moved to other regions: finish or cancel the migration first; see phononctl status")
 
@@ -116,7 +116,7 @@ func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
 	return total
 }
 
-// PHONON.RAISE-TOKENS token
+// raiseTokens implements PHONON.RAISE-TOKENS token.
 func (c *Commands) raiseTokens(args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // stoppedSetting holds the id of the last restore that was stopped before it finished.
 const stoppedSetting = "restore-stopped"
 
-// PHONON.RESTORE BEGIN id token
+// beginRestore implements PHONON.RESTORE BEGIN id token.
 func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	id := string(args[2])
 	token, err := strconv.ParseUint(string(args[3]), 10, 64)
@@ -37,7 +37,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		if reply := c.onAllGroups("flushall"); reply.IsError() {
 			return reply
 		}
-	} else if reply := c.requireEmpty(); reply.IsError() { // a client wrote between the first check and the gate closing
+	} else if reply := c.requireEmpty(); reply.IsError() { // a client may have written after the first emptiness check, before clients were shut out
 		if other := c.checkLoading(id); other.IsError() { // the keys belong to a newer restore
 			return other
 		}
@@ -87,11 +87,11 @@ func (c *Commands) currentRestore() string { return c.State.Load().Settings[Rest
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
 func (c *Commands) stopRestore(id string) resp.Value {
-	// Do not change RestoreSetting here: END may already have changed it. Nodes that are down do not matter,
-	// since they store nothing.
+	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are down do
+	// not matter, since they store nothing.
 	//
-	// The second Share is a barrier. Another node may have run END before it saw the first one; the second
-	// waits until this node has the metadata that follows that END.
+	// The second Share is a barrier: another node may have run END before it saw the first Share, and the
+	// second waits until this node has the metadata written by that END.
 	for range 2 {
 		if _, err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
 			return route.ErrorReply(err)
@@ -103,9 +103,9 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	return resp.OK
 }
 
-// setRestore swaps RestoreSetting from before to id on all nodes. The comparison keeps the second of two
-// concurrent restores from mistaking the first one's keys for client data. If some nodes do not confirm, they
-// may still be serving clients: setRestore then names them in an error reply and reverts to before, which keeps
+// setRestore swaps RestoreSetting from before to id on all nodes. The compare-and-swap keeps the later of two
+// concurrent restores from mistaking the earlier one's keys for client data. Nodes that do not confirm may
+// still be serving clients: setRestore then names them in an error reply and reverts the setting, which keeps
 // the keys of an interrupted restore hidden.
 func (c *Commands) setRestore(before, id string) resp.Value {
 	switch missing, err := c.swapSetting(before, id); {
@@ -118,8 +118,8 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 	return resp.OK
 }
 
-// swapSetting swaps RestoreSetting from before to id, unless another restore has started. When it returns, only
-// the missing nodes can still be running commands that the new metadata forbids.
+// swapSetting swaps RestoreSetting from before to id, unless another restore has started. It returns the nodes
+// that have not confirmed: only they can still be running commands that the new value forbids.
 func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
@@ -202,13 +202,13 @@ func (c *Commands) HasStaleLoads(s *system.State) bool {
 	return false
 }
 
-// PHONON.RESTORE LOAD id block
+// loadBlock implements PHONON.RESTORE LOAD id block.
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
 	if isHoldID(args[2]) {
 		return c.stageBlock(parseRestoreID(id), "0", args[3])
 	}
-	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
+	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
 	if reply := c.checkLoading(id); reply.IsError() {
 		return reply
 	}
@@ -231,7 +231,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	return reply
 }
 
-// PHONON.RESTORE END id
+// endRestore implements PHONON.RESTORE END id.
 func (c *Commands) endRestore(args [][]byte) resp.Value {
 	if isHoldID(args[2]) {
 		return c.endInPlace(parseRestoreID(string(args[2])))
@@ -246,7 +246,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 // reopen ends a restore and opens the gate, unless the restore was stopped. It returns the epoch of the
 // resulting metadata.
 func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
-	defer c.loads.begin(id)() // before checking the id, so that HasStaleLoads cannot miss this request
+	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
 	if reply := c.checkLoading(id); reply.IsError() {
 		return 0, reply
 	}
@@ -257,7 +257,7 @@ func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
 	return epoch, resp.OK
 }
 
-// PHONON.RESTORE CANCEL [id]
+// cancelRestore implements PHONON.RESTORE CANCEL [id].
 func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err != nil {

@@ -35,7 +35,7 @@ func lastRecovery(s *system.State) (n uint64) {
 	return n
 }
 
-// PHONON.RESTORE CHECK prefix
+// check implements PHONON.RESTORE CHECK prefix.
 func (c *Commands) check(args [][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err == nil {
@@ -44,7 +44,7 @@ func (c *Commands) check(args [][]byte) resp.Value {
 	return okUnless(err)
 }
 
-// PHONON.RESTORE COMPARE region prefix cursor
+// compare implements PHONON.RESTORE COMPARE region prefix cursor.
 func (c *Commands) compare(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
@@ -55,7 +55,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	return c.Router().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
 }
 
-// PHONON.RESTORE STATE
+// state implements PHONON.RESTORE STATE.
 func (c *Commands) state([][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err != nil {
@@ -68,7 +68,7 @@ func (c *Commands) state([][]byte) resp.Value {
 	return resp.Fields("id", id, "advice", RestoreAdvice(s.Settings), "in-place", inPlaceOf(s.Settings).ID, "doubtful", doubtfulID(s.Settings))
 }
 
-// PHONON.RESTORE OPEN id prefix
+// openRestore implements PHONON.RESTORE OPEN id prefix.
 func (c *Commands) openRestore(args [][]byte) resp.Value {
 	return c.beginInPlace(inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1})
 }
@@ -81,10 +81,10 @@ func (c *Commands) beginInPlace(r inPlaceRestore) resp.Value {
 	return c.onAllGroups(fsm.RestoreBegin, r.ID, strconv.FormatUint(s.Epoch, 10), r.Prefix)
 }
 
-// PHONON.RESTORE RENEW id
+// renew implements PHONON.RESTORE RENEW id.
 func (c *Commands) renew(args [][]byte) resp.Value { return c.step(renewLease, string(args[2])) }
 
-// PHONON.RESTORE STAGE id number block
+// stage implements PHONON.RESTORE STAGE id number block.
 func (c *Commands) stage(args [][]byte) resp.Value {
 	if n, err := strconv.ParseUint(string(args[3]), 10, 64); err != nil || n == 0 {
 		return resp.ErrNotInteger
@@ -119,7 +119,7 @@ func (c *Commands) checkInPlace(id string) resp.Value {
 	return resp.Err("TRYAGAIN this node has not learned of the restore yet")
 }
 
-// PHONON.RESTORE FENCE id
+// fence implements PHONON.RESTORE FENCE id.
 func (c *Commands) fence(args [][]byte) resp.Value {
 	if reply := c.step(markFenced, string(args[2])); reply.IsError() {
 		return reply
@@ -127,7 +127,7 @@ func (c *Commands) fence(args [][]byte) resp.Value {
 	return c.onAllGroups(fsm.RestoreFence, string(args[2]))
 }
 
-// PHONON.RESTORE COMMIT id token [functions]
+// commit implements PHONON.RESTORE COMMIT id token [functions].
 func (c *Commands) commit(args [][]byte) resp.Value {
 	if len(args) > 5 {
 		return resp.ErrSyntax
@@ -153,7 +153,7 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if prepared.IsError() && !wasCommitted(s.Settings, id) { // if already committed, this is a retry, and groups may have finished
+		if prepared.IsError() && !wasCommitted(s.Settings, id) { // on a retry of a committed restore, PREPARE may fail because groups have finished
 			return errUnprepared
 		}
 		if len(libraries) > 0 && !wasCommitted(s.Settings, id) {
@@ -167,7 +167,7 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 	return okUnless(err)
 }
 
-var errUnprepared = errors.New("a group is not prepared")
+var errUnprepared = errors.New("a group has not prepared the restore")
 
 // cancelInPlace rolls back a restore unless it is committed. Unreachable groups roll back later: see
 // [Commands.Run].
@@ -196,7 +196,7 @@ func (c *Commands) step(change func(settings map[string]string, id string) error
 	return okUnless(err)
 }
 
-// PHONON.RESTORE REGIONS key [key ...]
+// regionsOf implements PHONON.RESTORE REGIONS key [key ...].
 func (c *Commands) regionsOf(args [][]byte) resp.Value {
 	table, regions := c.Table.Load(), make([]resp.Value, len(args)-2)
 	for i, key := range args[2:] {
@@ -205,10 +205,10 @@ func (c *Commands) regionsOf(args [][]byte) resp.Value {
 	return resp.List(regions...)
 }
 
-// The phononctl of release b77a793 sends HOLD, REPLACE, DELETE, LOAD and END. These map to the steps above,
-// without a lease.
+// The phononctl of release b77a793 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
+// They map to the steps of an in-place restore without a lease.
 
-// PHONON.RESTORE HOLD id prefix
+// hold implements PHONON.RESTORE HOLD id prefix.
 func (c *Commands) hold(args [][]byte) resp.Value {
 	r := inPlaceRestore{Step: stepFenced, ID: string(args[2]), Prefix: string(args[3])}
 	reply := c.beginInPlace(r)
@@ -221,7 +221,7 @@ func (c *Commands) hold(args [][]byte) resp.Value {
 	return resp.Str(r.String())
 }
 
-// PHONON.RESTORE REPLACE id token
+// replace implements PHONON.RESTORE REPLACE id token.
 func (c *Commands) replace(args [][]byte) resp.Value {
 	reply := c.checkInPlace(parseRestoreID(string(args[2])))
 	if !reply.IsError() {
@@ -233,9 +233,9 @@ func (c *Commands) replace(args [][]byte) resp.Value {
 	return resp.Str(string(args[2]))
 }
 
-// PHONON.RESTORE DELETE id database key [key ...]
+// delete implements PHONON.RESTORE DELETE id database key [key ...].
 //
-// It deletes nothing: the groups find these keys themselves after the commit.
+// It deletes nothing: the groups find these keys themselves after the restore commits.
 func (c *Commands) delete(args [][]byte) resp.Value {
 	if reply := c.checkInPlace(parseRestoreID(string(args[2]))); reply.IsError() {
 		return reply
@@ -243,7 +243,7 @@ func (c *Commands) delete(args [][]byte) resp.Value {
 	return resp.Int(len(args) - 4)
 }
 
-// isHoldID reports whether a command's id argument was returned by HOLD.
+// isHoldID reports whether a command's id argument was returned by PHONON.RESTORE HOLD.
 func isHoldID(id []byte) bool { return strings.HasPrefix(string(id), string(stepFenced)+" ") }
 
 // endInPlace commits a restore and waits for it to complete.

@@ -31,7 +31,7 @@ func (c *Commands) Run() {
 		r := inPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
 		case g == nil || !g.IsLeader():
-			lease = leaseWatch{} // a new leader grants a full lease, because renewals fail while there is no leader
+			lease = leaseWatch{} // restart the restore's lease under a new leader, because renewals fail while there is no leader
 		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")
 		case r.Step == stepCommitted:
@@ -95,7 +95,7 @@ func (c *Commands) end(r inPlaceRestore, message string) {
 		return nil
 	})
 	switch {
-	case err != nil: // retried on the next pass
+	case err != nil: // the next poll retries the change
 	case doubtfulID(s.Settings) == r.ID:
 		c.Log.Error("a group was recovered during an in-place restore and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
 	default:

@@ -16,11 +16,11 @@ type restorePhase int
 
 const (
 	phaseNone    restorePhase = iota
-	phaseLoading              // into an empty cluster
+	phaseLoading              // the backup is being loaded into an empty cluster
 	// Only release b77a793 enters the next two phases, for its in-place restores. A cluster may still be in one
 	// after an upgrade.
-	phaseHeld      // no key has changed yet
-	phaseReplacing // some keys with the prefix may be missing
+	phaseHeld      // clients are shut out, but no key has changed yet
+	phaseReplacing // keys are being replaced, so some with the restored prefix may be missing
 )
 
 // gatedRestore is a restore that shuts clients out of the whole cluster.
@@ -39,7 +39,7 @@ func parseGated(text string) gatedRestore {
 	case phase == phaseNone || len(words) != 3:
 		return gatedRestore{restorePhase: phaseLoading}
 	}
-	prefix, _ := strconv.Unquote(words[2]) // nodes write only valid prefixes, and the fallback, all keys, is always safe
+	prefix, _ := strconv.Unquote(words[2]) // ignore the error: nodes write only valid prefixes, and "" (all keys) is a safe fallback
 	return gatedRestore{phase, prefix}
 }
 
@@ -57,7 +57,7 @@ func checkNoInPlace(settings map[string]string) error {
 	return nil
 }
 
-// IfInterrupted is the condition that precedes the commands suggested by [RestoreAdvice].
+// IfInterrupted is the phrase with which [RestoreAdvice] introduces the commands that it suggests.
 const IfInterrupted = "if phononctl restore was interrupted"
 
 // RestoreAdvice explains how the current restore affects clients and what an operator can do. It returns "" if

@@ -14,8 +14,7 @@ const (
 	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
 	// finished.
 	committedSetting = "restore-committed"
-	// doubtfulSetting holds the id of the last in-place restore during which a group was recovered after the
-	// commit.
+	// doubtfulSetting holds the id of the last in-place restore after whose commit a group was recovered.
 	doubtfulSetting = "restore-doubtful"
 )
 
@@ -33,8 +32,8 @@ type Step string
 
 const (
 	stepStaging   Step = "staging"   // the groups are receiving the backup
-	stepFenced    Step = "fenced"    // the groups reject commands on keys with the prefix
-	stepCommitted Step = "committed" // the groups are replacing those keys
+	stepFenced    Step = "fenced"    // the groups reject commands on keys with the restored prefix
+	stepCommitted Step = "committed" // the groups are replacing the keys with the restored prefix
 )
 
 // inPlaceRestore is the state of an in-place restore. The system group decides whether it commits, and the data
@@ -42,7 +41,7 @@ const (
 type inPlaceRestore struct {
 	Step     Step // "" if there is no restore
 	ID       string
-	Renewals uint64 // of the lease; 0 if the restore has no lease
+	Renewals uint64 // number of lease renewals; 0 if the restore has no lease
 	Recovery uint64 // the highest recovery generation when the restore started
 	Prefix   string
 }
@@ -82,7 +81,7 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
 		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
 	case len(r.Prefix) > maxPrefix:
-		return fmt.Errorf("the prefix is longer than %d bytes", maxPrefix)
+		return fmt.Errorf("the key prefix to restore is longer than %d bytes", maxPrefix)
 	case now.ID == r.ID && now.Outdated(r.Recovery):
 		return errEnded
 	case now.ID == r.ID:
@@ -117,7 +116,7 @@ func renewLease(settings map[string]string, id string) error {
 	return update(settings, id, func(r *inPlaceRestore) { r.Renewals++ })
 }
 
-// markFenced must be called before the groups start rejecting commands.
+// markFenced records stepFenced. It must be called before the groups start rejecting commands.
 func markFenced(settings map[string]string, id string) error {
 	return update(settings, id, func(r *inPlaceRestore) { r.Step = stepFenced })
 }

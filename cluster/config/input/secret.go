@@ -16,8 +16,8 @@ func Getenv(name string) string { return Variable(os.Getenv(name)) }
 // Secret is one line of a password or key file.
 type Secret struct {
 	Line int
-	Text string // trimmed
-	Raw  string // with surrounding spaces
+	Text string // the line without surrounding spaces
+	Raw  string // the line with its surrounding spaces
 }
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")

@@ -36,7 +36,7 @@ type Config struct {
 	Serves  func(ctx context.Context, group string) error
 	Ready   func(ctx context.Context, group string) error
 	Metrics http.Handler
-	Console http.Handler // all other pages
+	Console http.Handler // serves all pages other than probes, metrics and profiles
 	Log     *slog.Logger
 }
 

@@ -31,7 +31,7 @@ const (
 // connSet bounds the number of connections.
 type connSet struct {
 	mu   sync.Mutex
-	open []trackedConn // the oldest first
+	open []trackedConn // the open connections, oldest first
 }
 
 type trackedConn struct {

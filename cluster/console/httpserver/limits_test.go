@@ -114,7 +114,7 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 							c := ln.dial(1)
 							io.WriteString(c, test.sends)
 							if test.noRead {
-								c.Write([]byte("more than the server reads ahead")) // returns when the connection is closed
+								c.Write([]byte("more than the server reads ahead")) // the write blocks until the server closes the connection
 							} else {
 								io.Copy(io.Discard, c)
 							}
@@ -126,20 +126,20 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 				for _, probe := range []struct {
 					host byte
 					path string
-				}{{1, "/livez"}, {1, "/metrics"}, {2, "/readyz"}} { // a slow probe is safe if it comes from another host
+				}{{1, "/livez"}, {1, "/metrics"}, {2, "/readyz"}} { // a slow probe is not evicted if it comes from another host than the flood
 					time.Sleep(time.Second)
 					c := ln.dial(probe.host)
 					c.SetDeadline(time.Now().Add(2 * time.Second))
 					if test.tls {
 						c = tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 					}
-					time.Sleep(minConnAge / 2) // network delay
+					time.Sleep(minConnAge / 2) // simulate network delay
 					io.WriteString(c, "GET "+probe.path+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 					if reply, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || reply.StatusCode != http.StatusOK {
 						t.Errorf("%s: %v, %v", probe.path, reply, err)
 					}
 				}
-				if peak := ln.peak.Load(); peak > maxConns+1 { // one waits for an eviction
+				if peak := ln.peak.Load(); peak > maxConns+1 { // one extra connection is accepted, and waits for another to be evicted
 					t.Errorf("%d connections were open", peak)
 				}
 			})

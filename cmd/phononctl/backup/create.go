@@ -17,7 +17,7 @@ import (
 // Progress is the progress of a Job.
 type Progress struct {
 	Phase       string
-	Done, Total int64 // keys
+	Done, Total int64 // numbers of keys
 }
 
 // Job runs one backup, verification or restore. Its Progress method may be called concurrently.
@@ -156,7 +156,7 @@ func (j *Job) group(ctx context.Context, out *writer, name string) (s GroupSumma
 		s.Group = g.Group
 		return out.group(g.Group)
 	}, func(g groupReader, b fsm.Block) error {
-		if err := b.Count(&s.BackupCounts); err != nil { // a restore would reject the block
+		if err := b.Count(&s.BackupCounts); err != nil { // fail the backup now, because a restore would reject this block
 			return fmt.Errorf("region %s: %w", name, err)
 		}
 		j.progress.Store(&Progress{Phase: "region " + name, Done: int64(s.Keys), Total: g.Keys})
@@ -183,7 +183,7 @@ func (j *Job) read(ctx context.Context, name string, begin func(groupReader) err
 		case got.block == nil:
 			return nil
 		}
-		next = j.fetch(ctx, g.Reader, got.number+1) // prefetch
+		next = j.fetch(ctx, g.Reader, got.number+1) // prefetch the next block
 		if err := block(g, got.block); err != nil {
 			return err
 		}
@@ -230,7 +230,7 @@ func replyMap(reply any) map[string]any {
 
 type fetched struct {
 	number int
-	block  fsm.Block // nil after the last one
+	block  fsm.Block // nil after the last block
 	err    error
 }
 

@@ -32,7 +32,7 @@ type plan struct {
 	inUse   map[fsm.KeyName]bool // resources to which sessions have references
 	kept    int                  // number of held keys and in-use resources under the prefix
 	skipped map[string]bool      // see [Replacement.Skipped]
-	// By region: the bytes to send, and the net growth in memory.
+	// sent is the number of bytes to send, and growth the net growth in memory, by region.
 	sent, growth map[string]int64
 }
 
@@ -43,8 +43,8 @@ func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	}
 }
 
-// sends reports whether an item must be sent to the cluster. That includes node lists, which determine whether
-// a resource's key is a payload.
+// sends reports whether an item must be sent to the cluster. That includes a resource's .nodelist key, which
+// determines whether the resource's own key is a cached payload.
 func (p *plan) sends(i fsm.BackupItem) bool {
 	name, _ := fsm.ResourceOf(string(i.Key))
 	return fsm.RestoreCovers(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)

@@ -110,7 +110,7 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	}
 	if err != nil {
 		switch failed := r.cancel(ctx); {
-		case redis.HasErrorPrefix(failed, errPrefixCommitted): // only the reply was lost
+		case redis.HasErrorPrefix(failed, errPrefixCommitted): // the commit succeeded, and only its reply was lost
 		case redis.HasErrorPrefix(err, errPrefixEnded):
 			return false, ErrRolledBack
 		case failed == nil || redis.HasErrorPrefix(failed, errPrefixEnded) || redis.HasErrorPrefix(failed, errPrefixNoRestore):
@@ -151,7 +151,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 	if _, err := r.step(ctx, "FENCE", r.id); err != nil {
 		return nil, err
 	}
-	if !r.Repeated { // on a repeat, the first attempt's file already has all keys
+	if !r.Repeated { // when an interrupted restore is repeated, its first attempt has already saved all keys
 		err = save(func(w io.Writer) error { _, err := r.Create(ctx, w); return err })
 	}
 	commit = []any{"COMMIT", r.id, r.Summary.token(time.Now())}
@@ -166,7 +166,7 @@ func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
 		for sleep(ctx, renewEvery) == nil {
-			r.step(ctx, "RENEW", r.id) // if the lease has expired, the next step fails
+			r.step(ctx, "RENEW", r.id) // ignore errors: if the lease has expired, the next step of the restore fails
 		}
 	}()
 	return stop

@@ -51,7 +51,7 @@ func (j *Job) verify(ctx context.Context, in io.Reader, visit func(context.Conte
 	}})
 	if err == nil {
 		if _, high := fsm.TokensAbove(s.token(began)); high != nil {
-			err = fmt.Errorf("it cannot be restored: %w", high)
+			err = fmt.Errorf("the backup cannot be restored: %w", high)
 		}
 	}
 	s.Bytes, s.TookMs = r.n, time.Since(began).Milliseconds()
@@ -69,7 +69,7 @@ func (s Summary) token(now time.Time) (last uint64) {
 // Restored is the result of a restore.
 type Restored struct {
 	Summary
-	Restored int64 `json:"restored"` // number of keys; the rest have expired since the backup
+	Restored int64 `json:"restored"` // number of keys restored; the others in the backup have expired since
 }
 
 // Restore verifies a backup and loads it into an empty cluster, which rejects clients until the restore
@@ -84,7 +84,7 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
 	functions, err := j.load(ctx, file, id, &r)
-	if err == nil && functions != nil { // after the keys, so that a canceled restore leaves no functions
+	if err == nil && functions != nil { // load functions after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
 	}
 	if err == nil {
@@ -100,7 +100,7 @@ func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
 		return j.Verify(ctx, file)
 	}
 	state, err := j.State(ctx)
-	if err != nil || state.ID != "" { // keys from an interrupted restore would count as used capacity
+	if err != nil || state.ID != "" { // skip the capacity check: keys from an interrupted restore would count as used capacity
 		return j.Verify(ctx, file)
 	}
 	p := j.newPlan("", false)

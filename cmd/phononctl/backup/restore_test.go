@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// No cluster could issue tokens above a near-maximal one. Tokens from any ordinary epoch are fine.
+// No cluster could issue fencing tokens above a near-maximal one. Tokens of ordinary epochs are accepted.
 func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer

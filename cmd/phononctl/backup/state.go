@@ -56,8 +56,8 @@ func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown 
 
 // State describes the cluster's running or interrupted restore.
 type State struct {
-	ID       string // empty if there is none
-	InPlace  string // the id of the restore in place, empty if there is none
+	ID       string // id of the restore that shuts clients out; empty if there is none
+	InPlace  string // id of the in-place restore; empty if there is none
 	Doubtful string // id of the last in-place restore after whose commit a group was recovered
 	Advice   string // what an operator can do
 }

@@ -104,7 +104,7 @@ func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places 
 func compareValues(ours, theirs value) verdict {
 	a, b := remaining(ours.ttl, ours.at), remaining(theirs.ttl, theirs.at)
 	switch {
-	case ours.kind == "" || a <= 0 || theirs.kind == noSuchKey: // noSuchKey: the key is too long, which the copy has reported
+	case ours.kind == "" || a <= 0 || theirs.kind == noSuchKey: // noSuchKey means that the key is too long for the target, which the copy has reported
 		return gone
 	case theirs.kind == "" && a < tolerance:
 		return gone // the key expired in the target a moment earlier than in the source
@@ -171,7 +171,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 		}
 	}
 	if errors.Is(err, errTooLong) {
-		return gone, nil // the copy has reported the key
+		return gone, nil // the copy phase has already reported the key as skipped
 	}
 	if err != nil {
 		return same, err

@@ -89,7 +89,7 @@ type Copier struct {
 	libraries []Library
 
 	mu         sync.Mutex
-	all        Tally // counts of the pages that are done
+	all        Tally // key counts of the SCAN pages that are done
 	lost       Tally // counts of the keys in databases that the target does not have
 	state      state
 	total      int64
@@ -265,7 +265,7 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 			case keyIsLong(err) || n > 0:
 			case err != nil:
 				return nil, err
-			case it.size > largeBytes: // an outlier would multiply the estimate
+			case it.size > largeBytes: // do not scale up a large key: one outlier would inflate the estimate
 				all = append(all, Growth{it.key, it.size})
 			default:
 				all = append(all, Growth{it.key, int64(float64(it.size) * scale)})

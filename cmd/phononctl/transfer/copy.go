@@ -114,7 +114,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			if items[i].large || v.kind == "stream" {
 				t.skip(fmt.Sprintf("the value is longer than the %d bytes that the target takes", c.to.maxArg), db, items[i].key)
 			} else {
-				heavy = append(heavy, items[i]) // the size in the item is an estimate, and was too low
+				heavy = append(heavy, items[i]) // the item's estimated size was too low: copy the value in chunks
 			}
 			continue
 		}

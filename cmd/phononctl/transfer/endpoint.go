@@ -39,8 +39,8 @@ const longestInPhonond = 16 << 20
 type endpoint struct {
 	Server
 	id        string
-	run       atomic.Pointer[string] // the run_id that the first connection has read
-	version   int                    // of Redis: 7.0.15 is 70015
+	run       atomic.Pointer[string] // the server's run_id, as read by the first connection
+	version   int                    // the server's Redis version: 7.0.15 is 70015
 	phonond   bool
 	cluster   bool          // the server is part of a Redis Cluster
 	sizes     bool          // the server has MEMORY USAGE
@@ -49,7 +49,7 @@ type endpoint struct {
 
 	mu      sync.Mutex
 	clients map[int]*redis.Client
-	clock   time.Time // the server's time at asked
+	clock   time.Time // the server's time, as sampled at the local time in asked
 	asked   time.Time // local time at which clock was requested
 }
 
@@ -71,7 +71,7 @@ func connect(ctx context.Context, s Server) (*endpoint, error) {
 		n, _ := strconv.Atoi(part)
 		m.version = m.version*100 + n
 	}
-	for name, value := range info { // db0:keys=1,expires=0,avg_ttl=0
+	for name, value := range info { // the keyspace lines look like db0:keys=1,expires=0,avg_ttl=0
 		db, err := strconv.Atoi(strings.TrimPrefix(name, "db"))
 		keys, ok := strings.CutPrefix(value, "keys=")
 		if err != nil || !ok {

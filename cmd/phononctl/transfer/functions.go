@@ -19,7 +19,7 @@ var ErrLibrary = errors.New("the target has a function library with this name bu
 // Library is a function library in the source.
 type Library struct {
 	Name   string `json:"name"`
-	Reason string `json:"reason,omitempty"` // why it was not copied
+	Reason string `json:"reason,omitempty"` // why the library was not copied
 }
 
 // copyFunctions copies the function libraries. They are not in the state file: each run checks which ones the

@@ -40,7 +40,7 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	says(target, "first", "ERR Function not found")
 	run(both, 0)
 	says(target, "first", "1")
-	run(both, 0) // they already exist
+	run(both, 0) // a second import finds that the libraries already exist
 
 	pipe(t, target, [][]string{{"function", "load", "replace", library("second", "other")}})
 	other := []transfer.Library{{Name: "first"}, {Name: "second", Reason: transfer.ErrLibrary.Error()}}

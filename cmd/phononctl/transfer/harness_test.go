@@ -113,7 +113,7 @@ func dial(t *testing.T, addr string) *proctest.Conn {
 func fill(t *testing.T, addr string, keys int, seed uint64) {
 	t.Helper()
 	c, r := dial(t, addr), rand.New(rand.NewPCG(seed, 0))
-	text := func(most int) string { // random bytes, fewer than most
+	text := func(most int) string { // returns a random string shorter than most bytes
 		b := make([]byte, r.IntN(most))
 		for i := range b {
 			b[i] = byte(r.Uint32())

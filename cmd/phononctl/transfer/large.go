@@ -64,7 +64,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case errors.Is(err, errBusy):
 		return c.resolveExisting(ctx, db, []item{it}, t)
 	case redis.HasErrorPrefix(err, "CROSSSLOT") || keyIsLong(err):
-		return c.copyWhole(ctx, db, []item{it}, t) // a temporary key would be too long, or in another slot
+		return c.copyWhole(ctx, db, []item{it}, t) // fall back to one RESTORE: a temporary key would be too long, or in another slot
 	default:
 		return err
 	}
@@ -88,7 +88,7 @@ func (c *Copier) build(ctx context.Context, db int, it item, temp string) (size 
 		}
 		args, begun := []any{adders[it.kind], temp}, size > 0
 		for i, e := range elems {
-			size += int64(len(e)) + 1 // size must not stay 0, and an element may be empty
+			size += int64(len(e)) + 1 // add 1, because size must not stay 0 even if all elements are empty
 			if it.kind == "zset" {
 				e = elems[i^1] // ZADD expects the score before the member
 			}

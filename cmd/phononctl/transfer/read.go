@@ -25,7 +25,7 @@ const (
 // item is a key of the source whose value has not been read yet.
 type item struct {
 	key, kind string
-	size      int64 // estimated, in bytes
+	size      int64 // estimated size of the value, in bytes
 	large     bool  // the value is read in chunks
 }
 
@@ -245,9 +245,9 @@ func longest(elems []string) (n int64) {
 type value struct {
 	kind  string    // the reply of TYPE, otherType or noSuchKey; empty: the key does not exist
 	elems []string  // for a hash: field, value, ...; for a sorted set: member, score, ...; for a stream: the texts of its entries
-	ttl   int64     // in ms; -1: the key does not expire
+	ttl   int64     // time to live in ms; -1 if the key does not expire
 	at    time.Time // when the reply with ttl arrived
-	late  int64     // maximum age of ttl on arrival, in ms
+	late  int64     // how stale ttl may have been when it arrived, in ms
 	// dumped is a stream's DUMP payload. Unlike elems, it includes the consumer groups.
 	dumped string
 }

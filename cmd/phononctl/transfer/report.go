@@ -10,24 +10,24 @@ type Report struct {
 	To        string    `json:"to"`
 	DryRun    bool      `json:"dry_run"`
 	Total     int64     `json:"total"`               // number of keys in the databases to copy when the run began
-	TookMs    int64     `json:"took_ms"`             // earlier runs included
+	TookMs    int64     `json:"took_ms"`             // duration of the copy, including earlier runs
 	Libraries []Library `json:"libraries,omitempty"` // function libraries in the source
 	Tally
 }
 
 // Tally counts keys. Only Bytes counts bytes.
 type Tally struct {
-	Keys     int64  `json:"keys"`     // examined
-	Copied   int64  `json:"copied"`   // written to the target, earlier runs included
-	Equal    int64  `json:"equal"`    // the target had the same value already
-	Gone     int64  `json:"gone"`     // expired or deleted in the source before they were copied
-	Excluded int64  `json:"excluded"` // by Options.Match and Options.Exclude
+	Keys     int64  `json:"keys"`     // keys examined
+	Copied   int64  `json:"copied"`   // keys written to the target, including earlier runs
+	Equal    int64  `json:"equal"`    // keys that the target already had with the same value
+	Gone     int64  `json:"gone"`     // keys that expired or were deleted in the source before they were copied
+	Excluded int64  `json:"excluded"` // keys filtered out by Options.Match and Options.Exclude
 	Bytes    int64  `json:"bytes"`    // approximate size of the copied values
-	Skipped  []Keys `json:"skipped"`  // not copied, by reason
+	Skipped  []Keys `json:"skipped"`  // keys not copied, by reason
 
-	Checked  int64  `json:"checked"`  // examined after the copy
+	Checked  int64  `json:"checked"`  // keys examined after the copy
 	Compared int64  `json:"compared"` // checked keys whose values were compared
-	Differ   []Keys `json:"differ"`   // by kind of difference
+	Differ   []Keys `json:"differ"`   // keys that differ after the copy, by kind of difference
 }
 
 // Keys counts the keys with the same reason.
@@ -98,7 +98,7 @@ func (t Tally) clone() (c Tally) {
 // Progress is the progress of a copy.
 type Progress struct {
 	Phase       string
-	Done, Total int64 // keys of this phase
+	Done, Total int64 // numbers of keys in this phase
 }
 
 // Progress returns the current progress. It may be called while the copier runs.

@@ -54,7 +54,7 @@ type state struct {
 	Done    []scanRange `json:"done"`  // ranges completed in this phase
 	Tally   Tally       `json:"tally"` // counts of the previous phase
 	TookMs  int64       `json:"took_ms"`
-	Run     string      `json:"run"` // random, identifies the process that writes the file
+	Run     string      `json:"run"` // random id of the process that writes the file
 }
 
 const stateVersion = 1

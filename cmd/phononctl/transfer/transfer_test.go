@@ -107,8 +107,7 @@ func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 
-	// The comparison must not send elements that are too long for the node. It leaves out such keys, which the copy has
-	// skipped.
+	// Verification must skip keys with elements too long for the node, as the copy did.
 	long := strings.Repeat("l", 70_000)
 	pipe(t, c, [][]string{{"rpush", "behind", "short", long}, {"hset", "field", long, "1"}, {"select", "20"}, {"set", "far", "1"}})
 	r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis)
@@ -255,7 +254,7 @@ func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 				default:
 				}
 			}
-			if kills == 3 { // as ctrl-C does
+			if kills == 3 { // interrupt one run with SIGINT, as ctrl-C does
 				must(t, cmd.Process.Signal(syscall.SIGINT))
 				if <-p.Done(); !strings.Contains(says.String(), "rerun the same command to resume") {
 					t.Errorf("after an interrupt:\n%s", says.String())

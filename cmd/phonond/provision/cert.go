@@ -66,7 +66,7 @@ type certGenerator struct {
 type node struct {
 	ID     string   `json:"id"`
 	Region string   `json:"region"`
-	Hosts  []string `json:"hosts"`          // other nodes dial the first
+	Hosts  []string `json:"hosts"`          // host names and addresses; other nodes dial the first
 	Port   int      `json:"port,omitempty"` // RESP port; 0 for the default
 }
 

@@ -120,7 +120,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	// The plan is committed before the directories, so that any later run completes an interrupted one.
+	// Commit the plan file before the node directories, so that any later run completes an interrupted one.
 	if err := s.commit(outputs...); err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 	for _, name := range p.Clients {
 		fmt.Fprintf(w, "%s: for clients\n", m.clientDir(name))
 	}
-	if regions := p.regions(); len(known) == 0 && len(regions) > 1 { // a tool may have sorted the keys of the dict
+	if regions := p.regions(); len(known) == 0 && len(regions) > 1 { // print the order, because a tool may have sorted the regions in the input dict
 		fmt.Fprintf(w, "The regions are in the order %s. By default, keys live in the first non-witness region.\n", strings.Join(regions, ", "))
 	}
 	for _, region := range p.regions() {

@@ -32,7 +32,7 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 			t.Errorf("%s: %v; want %q and the same files", from, err, want)
 		}
 	}
-	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil { // as after a copy that does not preserve modes
+	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil { // simulate a copy that does not preserve file modes
 		t.Fatal(err)
 	}
 	install()

@@ -149,7 +149,7 @@ func (p *plan) remove(id string) error {
 	if at < 0 {
 		return fmt.Errorf("--remove: there is no node %s", id)
 	}
-	// The region keeps its place in the order.
+	// Fill the removed node's position with the region's next node, so that the order of regions is kept.
 	region := p.Nodes[at].Region
 	if next := slices.IndexFunc(p.Nodes[at+1:], func(n node) bool { return n.Region == region }); next >= 0 {
 		p.Nodes[at] = p.Nodes[at+1+next]

@@ -18,7 +18,7 @@ import (
 const (
 	configFile = "phonond.yaml"
 	ctlFile    = "phononctl.conf" // the defaults of phononctl
-	hostsFile  = "hosts.json"     // for phonond.configure
+	hostsFile  = "hosts.json"     // the nodes' addresses, for the Python client's phonond.configure
 )
 
 // nodeConfig returns the configuration file of a node.

@@ -58,7 +58,7 @@ func merge(before, from amounts) amounts {
 // total is the content of a user's file.
 type total struct {
 	Amount     int64
-	Generation uint64         // last generation added
+	Generation uint64         // the last completion generation that was added
 	Batches    map[string]int // last batch added, by part
 }
 

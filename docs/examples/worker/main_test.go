@@ -40,7 +40,7 @@ func TestTotalsAreExactDespiteWorkerCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // takes 30 s on an idle machine
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the test takes 30 s on an idle machine
 	defer cancel()
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
