@@ -90,17 +90,17 @@ func (v rulesValue) check() error {
 	}
 	seen := map[placement.Rule]bool{}
 	for _, r := range *v.p {
-		apart := placement.Rule{Prefix: r.Prefix} // a prefix may have both a region rule and an everywhere rule
+		ruleKey := placement.Rule{Prefix: r.Prefix} // a prefix may have both a region rule and an everywhere rule
 		if strings.EqualFold(r.Region, placement.Everywhere) {
-			apart.Region = placement.Everywhere
+			ruleKey.Region = placement.Everywhere
 		}
 		switch {
 		case r.Prefix == "":
 			return errors.New("a rule has an empty prefix, which would match every key: remove it, and use default_placement instead")
-		case seen[apart]:
+		case seen[ruleKey]:
 			return fmt.Errorf("there are two rules for %q: keep one", r.Prefix)
 		}
-		seen[apart] = true
+		seen[ruleKey] = true
 	}
 	return nil
 }

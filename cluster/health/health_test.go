@@ -10,9 +10,9 @@ import (
 	"phonond/cluster/storage"
 )
 
-// leaderLog is the leader's last index in these tests, and momentAgo is its last index a moment earlier. A
-// replica is caught up if it has reached momentAgo.
-const leaderLog, momentAgo = 5000, 4900
+// leaderLog is the leader's last index in these tests, and recentLog is its last index a moment earlier. A
+// replica is caught up if it has reached recentLog.
+const leaderLog, recentLog = 5000, 4900
 
 // scenario is a group whose leader, if any, is node a.
 type scenario struct {
@@ -20,13 +20,13 @@ type scenario struct {
 	reports []Report
 }
 
-// three returns a group of three healthy voters and a learner. With older, the leader runs a release that does
+// healthyGroup returns a group of three healthy voters and a learner. With older, the leader runs a release that does
 // not report its peers.
-func three(older bool) *scenario {
+func healthyGroup(older bool) *scenario {
 	s := &scenario{leader: "a"}
 	lead := group.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
 	if !older {
-		lead.Recent, lead.Done = momentAgo, leaderLog
+		lead.Recent, lead.Done = recentLog, leaderLog
 	}
 	for _, node := range []string{"a", "b", "c", "learner"} {
 		r := Report{Node: node, Voter: node != "learner", Reported: true, Status: group.Status{Group: "g", Node: node, LastLog: leaderLog - 1}}
@@ -110,7 +110,7 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
 	} {
 		for _, older := range []bool{false, true} {
-			s := three(older)
+			s := healthyGroup(older)
 			tt.setup(s)
 			g := Evaluate("g", s.leader, s.reports)
 			can, needed, texts := "", []string{}, g.Why
@@ -158,14 +158,14 @@ func TestEvaluatePrefersLeadersViewOfReplicas(t *testing.T) {
 			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b has just started, and has not opened its replica"},
 		{"the node has just started, and has executed nothing", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Done, r.Recent = 0, momentAgo }, func(*group.Peer) {})
+			s.on("b", func(r *Report) { r.Done, r.Recent = 0, recentLog }, func(*group.Peer) {})
 		}, true, []string{"a", "c"}, "b has yet to apply 4900 entries"},
 		{"the node was replaced, and its old replica still votes", func(s *scenario) {
 			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *group.Peer) { p.Contact = time.Minute })
 			s.reports[0].Peers = append(s.reports[0].Peers, group.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
 		}, true, []string{"a", "c"}, "b does not answer"},
 	} {
-		s := three(false)
+		s := healthyGroup(false)
 		tt.setup(s)
 		g := Evaluate("g", "a", s.reports)
 		var needed []string
@@ -184,7 +184,7 @@ func TestEvaluateAtLeaderMatchesFullSurvey(t *testing.T) {
 		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", storage.SpaceFull) },
 		"one is full, one is down": func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") },
 	} {
-		s := three(false)
+		s := healthyGroup(false)
 		setup(s)
 		all, alone := Evaluate("g", "a", s.reports), EvaluateAtLeader(&s.reports[0].Status)
 		if all.Writable != alone.Writable || all.Spare != alone.Spare || all.Why != alone.Why || all.Voters != alone.Voters {
@@ -196,7 +196,7 @@ func TestEvaluateAtLeaderMatchesFullSurvey(t *testing.T) {
 // A group with one or two voters needs all of them.
 func TestGroupsBelowThreeVotersNeedEveryVoter(t *testing.T) {
 	for _, voters := range []int{1, 2} {
-		s := three(false)
+		s := healthyGroup(false)
 		s.reports = s.reports[:voters]
 		s.reports[0].Peers = s.reports[0].Peers[:voters-1]
 		g := Evaluate("g", "a", s.reports)

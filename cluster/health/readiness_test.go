@@ -32,7 +32,7 @@ func TestCheckLocalRanksReplicaProblems(t *testing.T) {
 		{"there is no leader", "b", func(s *scenario) { s.dies("a") }, Unknown, Unknown},
 	} {
 		for older, want := range map[bool]Severity{false: tt.want, true: tt.older} {
-			s := three(older)
+			s := healthyGroup(older)
 			tt.setup(s)
 			var here, lead *group.Status
 			for i := range s.reports {

@@ -23,7 +23,7 @@ func regionOf(t *testing.T, s *system.State, key string) string {
 }
 
 func TestBootstrapCreatesValidMetadata(t *testing.T) {
-	n := unstarted(t, three[0])
+	n := newMembership(t, three[0])
 	n.Config.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}}
 	a, _, err := Bootstrap(n.Config, three, nil)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestBootstrapCreatesValidMetadata(t *testing.T) {
 func TestMirrorAtBootstrapAddsSecondReplica(t *testing.T) {
 	nodes := slices.Concat(three, []system.Node{testNode("e3", "east"), testNode("w2", "west")})
 	for _, early := range []bool{true, false} {
-		n := unstarted(t, three[0])
+		n := newMembership(t, three[0])
 		mirrors := config.Mirrors{"west": {Addresses: []string{"redis"}}}
 		if early {
 			n.Config.Mirror = mirrors
@@ -89,7 +89,7 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 		"spread":      {placement.DefaultSpread, nil, system.FeatureBase, map[string]string{"foo": "west", "bar": "east"}},
 		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, system.FeatureSpread, map[string]string{"foo": "west", "bar": "east", "queue:critical": "east"}},
 	} {
-		n := unstarted(t, three[0])
+		n := newMembership(t, three[0])
 		n.Config.DefaultPlacement, n.Config.PlacementRules = tt.by, tt.rules
 		g, _, err := Bootstrap(n.Config, three, nil)
 		if err != nil {

@@ -21,8 +21,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// unstarted returns the Membership of a node that is configured but not running.
-func unstarted(t *testing.T, self system.Node) *Membership {
+// newMembership returns the Membership of a node that is configured but not running.
+func newMembership(t *testing.T, self system.Node) *Membership {
 	t.Helper()
 	conf := config.Default()
 	conf.Cluster.Name = "test"
@@ -45,10 +45,10 @@ func unstarted(t *testing.T, self system.Node) *Membership {
 	}
 }
 
-// made returns the genesis of a three-node cluster.
-func made(t *testing.T) *Genesis {
+// testGenesis returns the genesis of a three-node cluster.
+func testGenesis(t *testing.T) *Genesis {
 	t.Helper()
-	g, _, err := Bootstrap(unstarted(t, three[0]).Config, three, nil)
+	g, _, err := Bootstrap(newMembership(t, three[0]).Config, three, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,15 +63,15 @@ func testNode(id, region string) system.Node {
 var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
 
 func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
-	cluster := made(t)
+	cluster := testGenesis(t)
 	all := []hello{{Node: three[0]}, {Node: three[1]}, {Node: three[2]}}
 	for _, tc := range []struct {
-		name    string
-		self    system.Node
-		replies []hello
-		missing []string
-		made    bool   // whether decide returns a genesis
-		refused string // substring of the error; "" for no error
+		name        string
+		self        system.Node
+		replies     []hello
+		missing     []string
+		testGenesis bool   // whether decide returns a genesis
+		refused     string // substring of the error; "" for no error
 	}{
 		{"all there, and the first", three[0], all, nil, true, ""},
 		{"all there, but not the first", three[2], all, nil, false, ""},
@@ -85,7 +85,7 @@ func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 		{"not listed", testNode("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n := unstarted(t, tc.self)
+			n := newMembership(t, tc.self)
 			g, err := n.decide(tc.replies, tc.missing)
 			if tc.refused != "" {
 				if !errors.Is(err, errRejected) || !strings.Contains(err.Error(), tc.refused) {
@@ -93,8 +93,8 @@ func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 				}
 				return
 			}
-			if err != nil || (g != nil) != tc.made {
-				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.made)
+			if err != nil || (g != nil) != tc.testGenesis {
+				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.testGenesis)
 			}
 			if g != nil && (len(g.State.Nodes) != 3 || len(g.State.ID) != 32) {
 				t.Errorf("metadata = %+v, want 3 nodes and an id", g.State)
@@ -105,7 +105,7 @@ func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 
 // Only a node of release 64484a1, which reports no feature level, keeps a new cluster at the base level.
 func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
-	n := unstarted(t, testNode("e1", "east"))
+	n := newMembership(t, testNode("e1", "east"))
 	for oldest, want := range map[int]int{0: system.FeatureBase, system.Features: system.Features} {
 		replies := []hello{{Node: three[0], Features: system.Features}, {Node: three[1], Features: oldest}, {Node: three[2], Features: system.Features}}
 		g, err := n.decide(replies, nil)
@@ -119,8 +119,8 @@ func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 }
 
 func TestHelloReplyAcceptsOnlyMembers(t *testing.T) {
-	first := unstarted(t, testNode("e1", "east"))
-	cluster := made(t)
+	first := newMembership(t, testNode("e1", "east"))
+	cluster := testGenesis(t)
 	mark, spreading := first.settingsHash(), first.bootstrapSettings()
 	spreading["default_placement"] = "spread"
 	for _, tc := range []struct {
@@ -144,7 +144,7 @@ func TestHelloReplyAcceptsOnlyMembers(t *testing.T) {
 		{"identity differs from this starting node's record", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n := unstarted(t, testNode("e1", "east"))
+			n := newMembership(t, testNode("e1", "east"))
 			if tc.cluster {
 				n.Genesis.Store(cluster)
 			}
@@ -171,13 +171,13 @@ func TestHelloReplyAcceptsOnlyMembers(t *testing.T) {
 }
 
 func TestBootstrapSettingsIgnoreRuleOrder(t *testing.T) {
-	n, m := unstarted(t, testNode("e1", "east")), unstarted(t, testNode("e2", "east"))
+	n, m := newMembership(t, testNode("e1", "east")), newMembership(t, testNode("e2", "east"))
 	n.Config.PlacementRules = config.Rules{{Prefix: "a", Region: "east"}, {Prefix: "b", Region: "west"}}
 	m.Config.PlacementRules = config.Rules{{Prefix: "b", Region: "west"}, {Prefix: "a", Region: "east"}}
 	if a := n.reply(m.hello()); a.Rejected != "" {
 		t.Errorf("reordered rules were rejected: %s", a.Rejected)
 	}
-	cluster := made(t)
+	cluster := testGenesis(t)
 	m.Genesis.Store(cluster)
 	if a := n.reply(m.hello()); a.Rejected != "" {
 		t.Errorf("a node that already has a cluster was rejected: %s", a.Rejected)
@@ -189,8 +189,8 @@ func TestBootstrapSettingsIgnoreRuleOrder(t *testing.T) {
 }
 
 func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
-	same := unstarted(t, testNode("w1", "west")).settingsHash()
-	if got := unstarted(t, testNode("e1", "east")).settingsHash(); got != same {
+	same := newMembership(t, testNode("w1", "west")).settingsHash()
+	if got := newMembership(t, testNode("e1", "east")).settingsHash(); got != same {
 		t.Error("nodes of one cluster have different hashes")
 	}
 	for name, change := range map[string]func(c *config.Config){
@@ -202,12 +202,12 @@ func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
 		"rules":     func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "p", Region: "west"}} },
 		"mirrors":   func(c *config.Config) { c.Mirror = config.Mirrors{"west": {}} },
 	} {
-		n := unstarted(t, testNode("e1", "east"))
+		n := newMembership(t, testNode("e1", "east"))
 		if change(n.Config); n.settingsHash() == same {
 			t.Errorf("changing %s does not change the hash", name)
 		}
 	}
-	n := unstarted(t, testNode("e1", "east"))
+	n := newMembership(t, testNode("e1", "east"))
 	if n.Config.DataDir = "/elsewhere"; n.settingsHash() != same {
 		t.Error("changing the data directory changes the hash")
 	}
@@ -248,8 +248,8 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 		{"replaced while it runs", true, true, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n, peer := unstarted(t, testNode("e1", "east")), unstarted(t, testNode("e2", "east"))
-			cluster := made(t)
+			n, peer := newMembership(t, testNode("e1", "east")), newMembership(t, testNode("e2", "east"))
+			cluster := testGenesis(t)
 			later := cluster.State
 			later.Revoked = []system.Identity{{Node: n.Self().ID, DirID: n.Self().Identity}}
 			later.Nodes = slices.DeleteFunc(slices.Clone(three), func(o system.Node) bool { return o.ID == n.Self().ID })
@@ -273,7 +273,7 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 
 // A node that joined later must not pass its own replica numbers to a founding member.
 func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
-	first := made(t)
+	first := testGenesis(t)
 	s := first.State
 	s.LastNumber = 7
 	s.Groups = slices.Clone(s.Groups)
@@ -285,7 +285,7 @@ func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
 	if got := first.forNode(&s, "e2"); got != first {
 		t.Errorf("genesis for a founding member = %+v, want the original", got)
 	}
-	n := unstarted(t, testNode("w1", "west"))
+	n := newMembership(t, testNode("w1", "west"))
 	n.Genesis.Store(joined)
 	if a := n.reply(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
 		t.Errorf("reply to a founding member = %+v, want Wait and no genesis", a)
@@ -296,12 +296,12 @@ func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
 // compatible with nodes that spread keys.
 func TestSettingsHashDependsOnDefaultPlacement(t *testing.T) {
 	mark := func(by placement.Default, regions int) string {
-		n := unstarted(t, testNode("e1", "east"))
+		n := newMembership(t, testNode("e1", "east"))
 		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]
 		return n.settingsHash()
 	}
 	released := func(regions int) string {
-		c := unstarted(t, testNode("e1", "east")).Config
+		c := newMembership(t, testNode("e1", "east")).Config
 		b, err := json.Marshal(struct{ Name, Regions, Witnesses, Goal, Rules, Mirrors any }{
 			c.Cluster.Name, c.Regions[:regions], c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions()})
 		if err != nil {

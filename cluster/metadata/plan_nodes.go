@@ -175,8 +175,8 @@ func number(s *system.State, g *system.Group, node string) {
 
 // plan assigns replicas to the nodes that are not leaving. Nodes keep their replicas where possible, except in
 // the groups listed in afresh.
-func plan(s *system.State, mirrors HasMirror, afresh ...string) error {
-	err := planGoal(s, mirrors, afresh...)
+func plan(s *system.State, mirrors HasMirror, fromScratch ...string) error {
+	err := planGoal(s, mirrors, fromScratch...)
 	if errors.Is(err, placement.ErrImpossible) {
 		return reject("%v, or choose the goal %q: phononctl survive %s", err, placement.GoalNode, placement.GoalNode)
 	}
@@ -185,7 +185,7 @@ func plan(s *system.State, mirrors HasMirror, afresh ...string) error {
 
 // planGoal is like plan, but returns [placement.ErrImpossible] unchanged if the nodes cannot meet the survival
 // goal.
-func planGoal(s *system.State, mirrors HasMirror, afresh ...string) error {
+func planGoal(s *system.State, mirrors HasMirror, fromScratch ...string) error {
 	var staying []system.Node
 	for _, n := range s.Nodes {
 		if !n.Leaving {
@@ -195,7 +195,7 @@ func planGoal(s *system.State, mirrors HasMirror, afresh ...string) error {
 	if len(staying) == 0 {
 		return reject("no other node would be left to keep the data: start a new one first")
 	}
-	p, err := placement.PlanFrom(groups(s, afresh...), PlacementNodes(staying, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal))
+	p, err := placement.PlanFrom(groups(s, fromScratch...), PlacementNodes(staying, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal))
 	switch {
 	case errors.Is(err, placement.ErrImpossible):
 		return err
@@ -244,10 +244,10 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 }
 
 // groups converts the groups for package placement. Those listed in afresh keep only their home.
-func groups(s *system.State, afresh ...string) (list []placement.Group) {
+func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 	for _, g := range s.Groups {
 		p := placement.Group{Name: g.Name, Home: g.Home}
-		if !slices.Contains(afresh, g.Name) {
+		if !slices.Contains(fromScratch, g.Name) {
 			p.Voters, p.Learners, p.Leaders = g.Voters, g.Learners, g.Leaders
 		}
 		list = append(list, p)

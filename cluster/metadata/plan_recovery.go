@@ -8,9 +8,9 @@ import (
 	"phonond/fsm/system"
 )
 
-// voidNumbers is the minimum count of replica numbers skipped when the system group is recovered. The lost
+// skippedNumbers is the minimum count of replica numbers skipped when the system group is recovered. The lost
 // quorum may still be running behind a partition, and assigning numbers.
-const voidNumbers = 1 << 20
+const skippedNumbers = 1 << 20
 
 // RecoverGroup plans a new recovery generation for a group that has permanently lost quorum. The group restarts
 // from the replica named from, on the nodes that are up. Nodes that are down get new replicas when they return:
@@ -36,7 +36,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	}
 	if name == placement.System {
 		void := system.Numbers{First: s.LastNumber + 1}
-		s.LastNumber += voidNumbers + rand.Uint64N(voidNumbers) // random, so that recoveries on both sides of a partition get different generations
+		s.LastNumber += skippedNumbers + rand.Uint64N(skippedNumbers) // random, so that recoveries on both sides of a partition get different generations
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}

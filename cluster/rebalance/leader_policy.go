@@ -12,10 +12,10 @@ import (
 // transferBackoff is the delay between attempts to give up leadership. Each attempt blocks writes.
 const transferBackoff = 10 * time.Second
 
-// ShedUnfit transfers leadership to voters with more free space while the local disk is low or full. A node in
+// TransferIfUnfit transfers leadership to voters with more free space while the local disk is low or full. A node in
 // a witness region always transfers: it may be elected after a leader fails, but it may be small and far from
 // all clients.
-func (l *Leader) ShedUnfit() {
+func (l *Leader) TransferIfUnfit() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(checkInterval, false) {
 		level := l.Space().Level
@@ -108,8 +108,8 @@ func (s *SlowDisk) mark() (changed bool) {
 	return changed
 }
 
-// ShedSlowDisk transfers leadership away while this node's disk keeps clients waiting, until the node stops.
-func (l *Leader) ShedSlowDisk() {
+// TransferIfDiskSlow transfers leadership away while this node's disk keeps clients waiting, until the node stops.
+func (l *Leader) TransferIfDiskSlow() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(checkInterval, false) {
 		if l.Writes.Slow() && l.Slow.mark() {

@@ -44,7 +44,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 		if o.save == "none" {
 			return nil
 		}
-		err := o.unused() // check again that the --save file does not exist: the first check may have been long ago
+		err := o.checkSaveAbsent() // check again that the --save file does not exist: the first check may have been long ago
 		if err == nil {
 			err = replaceFile(o.save, write)
 		}
@@ -112,18 +112,18 @@ func (o replaceFlags) writable() error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// unused returns an error if the --save file exists, because it may be the only good backup.
-func (o replaceFlags) unused() error {
+// checkSaveAbsent returns an error if the --save file exists, because it may be the only good backup.
+func (o replaceFlags) checkSaveAbsent() error {
 	if _, err := os.Stat(o.save); err != nil || o.save == "none" {
 		return nil
 	}
 	return fmt.Errorf("--save: %s already exists, and may be a backup that is still needed: name a new file", o.save)
 }
 
-// checkSaveIsNew calls [replaceFlags.unused] before the restore starts. It accepts an existing file after an
+// checkSaveIsNew calls [replaceFlags.checkSaveAbsent] before the restore starts. It accepts an existing file after an
 // earlier release's interrupted restore, in which case the file is not rewritten.
 func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
-	err := o.unused()
+	err := o.checkSaveAbsent()
 	if err == nil {
 		return nil
 	}

@@ -150,7 +150,7 @@ func (r *backupHarness) filesToWrite() {
 
 	r.write("target", []byte("old"))
 	mustSucceed(r.T, os.Symlink("target", "link"))
-	r.full("backup", "link")
+	r.runWithFullDisk("backup", "link")
 	if b, err := os.ReadFile("target"); err != nil || string(b) != "old" {
 		r.Errorf("the old file has %.20q, %v", b, err)
 	}
@@ -161,18 +161,18 @@ func (r *backupHarness) filesToWrite() {
 	mustSucceed(r.T, err)
 	near.Close()
 	defer far.Close()
-	r.program(far, "write to stdout: broken pipe", "exec \"$0\" \"$@\"", "backup", "-")
+	r.runProcess(far, "write to stdout: broken pipe", "exec \"$0\" \"$@\"", "backup", "-")
 }
 
-// full runs phononctl with a file size limit of a few KiB, to simulate a full disk.
-func (r *backupHarness) full(args ...string) {
+// runWithFullDisk runs phononctl with a file size limit of a few KiB, to simulate a full disk.
+func (r *backupHarness) runWithFullDisk(args ...string) {
 	r.Helper()
-	r.program(nil, "file too large", "ulimit -f 8; exec \"$0\" \"$@\"", args...)
+	r.runProcess(nil, "file too large", "ulimit -f 8; exec \"$0\" \"$@\"", args...)
 }
 
-// program runs phononctl as a separate process through a shell script, and checks that it fails with the given
+// runProcess runs phononctl as a separate process through a shell script, and checks that it fails with the given
 // text.
-func (r *backupHarness) program(stdout *os.File, wantText, script string, args ...string) {
+func (r *backupHarness) runProcess(stdout *os.File, wantText, script string, args ...string) {
 	r.Helper()
 	phononctl := linkPhononctl(r.T)
 	var stderr strings.Builder
@@ -193,9 +193,9 @@ func (r *backupHarness) passwords() {
 	}
 }
 
-// during runs phononctl and calls f just before the first request containing word reaches the node. f may
+// interceptRequest runs phononctl and calls f just before the first request containing word reaches the node. f may
 // cancel the context, like ctrl-C.
-func (r *backupHarness) during(word string, f func(cancel func()), args ...string) (code int, stderr string) {
+func (r *backupHarness) interceptRequest(word string, f func(cancel func()), args ...string) (code int, stderr string) {
 	r.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -251,7 +251,7 @@ func (r *backupHarness) proxy(see func(request []byte)) (addr string) {
 
 func (r *backupHarness) interruptedBackup() {
 	args := []string{"backup", "good"}
-	code, stderr := r.during("READ", func(cancel func()) { cancel() }, args...)
+	code, stderr := r.interceptRequest("READ", func(cancel func()) { cancel() }, args...)
 	r.check(exitFailed, "interrupted: no backup was written", code, stderr, args)
 	if b, err := os.ReadFile("good"); err != nil || !bytes.Equal(b, r.good) {
 		r.Errorf("the old backup has changed: %v", err)
@@ -261,7 +261,7 @@ func (r *backupHarness) interruptedBackup() {
 func (r *backupHarness) interruptedRestore() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
-	code, stderr := r.during("LOAD", func(cancel func()) { cancel() }, args...)
+	code, stderr := r.interceptRequest("LOAD", func(cancel func()) { cancel() }, args...)
 	r.check(exitFailed, "Run the same command again", code, stderr, args)
 	if strings.Contains(stderr, client.ErrUnknownOutcome.Error()) || strings.Contains(stderr, "before you retry") {
 		r.Errorf("stderr has contradictory advice:\n%s", stderr)
@@ -275,7 +275,7 @@ func (r *backupHarness) interruptedRestore() {
 func (r *backupHarness) twoRestores() {
 	r.do("FLUSHALL")
 	args := []string{"restore", "good"}
-	code, stderr := r.during("LOAD", func(func()) { r.ctl(exitOK, "", args...) }, args...)
+	code, stderr := r.interceptRequest("LOAD", func(func()) { r.ctl(exitOK, "", args...) }, args...)
 	r.check(exitFailed, "superseded by another restore", code, stderr, args)
 	if strings.Contains(stderr, "Run the same command again") {
 		r.Errorf("the first restore advises to run it again, which would delete the keys of the second restore:\n%s", stderr)
@@ -291,10 +291,10 @@ func (r *backupHarness) restoreInPlace() {
 	r.ctl(exitOK, "", "restore", "--replace", "--dry-run", "good")
 	args := []string{"restore", "--replace", "--save", "before", "good"}
 	for _, word := range []string{"STAGE", "FENCE"} {
-		code, stderr := r.during(word, func(cancel func()) { cancel() }, args...)
+		code, stderr := r.interceptRequest(word, func(cancel func()) { cancel() }, args...)
 		r.check(exitFailed, "the cluster is unchanged: interrupted", code, stderr, args)
 	}
-	code, stderr := r.during("COMMIT", func(cancel func()) { cancel() }, args...)
+	code, stderr := r.interceptRequest("COMMIT", func(cancel func()) { cancel() }, args...)
 	r.check(exitFailed, "will complete the restore; phononctl status shows when it is done. To undo it afterwards: phononctl restore --replace before", code, stderr, args)
 	if err := proctest.Until(r.Context(), func() error {
 		if v, err := r.conn.Must("PHONON.RESTORE", "STATE"); err != nil || v.Elems[1].Str != "" {
@@ -342,7 +342,7 @@ func (r *backupHarness) filesToKeep() {
 func (r *backupHarness) twoRestoresInPlace() {
 	args := []string{"restore", "--replace", "--save", "none", "good"}
 	for _, word := range []string{"STAGE", "FENCE", "COMMIT"} {
-		code, stderr := r.during(word, func(func()) { r.ctl(exitOK, "", args...) }, args...)
+		code, stderr := r.interceptRequest(word, func(func()) { r.ctl(exitOK, "", args...) }, args...)
 		r.check(exitFailed, "another restore has taken over", code, stderr, args)
 		if !strings.Contains(stderr, "this command has changed nothing") || strings.Contains(stderr, "again") {
 			r.Errorf("superseded before %s: stderr = \n%s", word, stderr)
@@ -353,7 +353,7 @@ func (r *backupHarness) twoRestoresInPlace() {
 // prefixes checks that a glob pattern given as --prefix is rejected before any key is fenced.
 func (r *backupHarness) prefixes() {
 	args := []string{"restore", "--replace", "--save", "none", "--prefix", "li*", "good"}
-	code, stderr := r.during("FENCE", func(func()) { r.Error("keys were fenced") }, args...)
+	code, stderr := r.interceptRequest("FENCE", func(func()) { r.Error("keys were fenced") }, args...)
 	r.check(exitFailed, `neither the backup nor the cluster has a key that begins with "li*"`, code, stderr, args)
 
 	r.do("SET", "user:1", "new") // this key is not in the backup

@@ -50,7 +50,7 @@ func (a *app) setTime() *cobra.Command {
 	c.Flags().BoolVar(&dry, "dry-run", false, "only show the effect on keys")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
-		wrong, err := a.correct(ctx, true)
+		wrong, err := a.correctTime(ctx, true)
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (a *app) setTime() *cobra.Command {
 				return err
 			}
 		}
-		done, err := a.correct(ctx, false)
+		done, err := a.correctTime(ctx, false)
 		if err != nil {
 			return err
 		}
@@ -72,8 +72,8 @@ func (a *app) setTime() *cobra.Command {
 	return c
 }
 
-// correct corrects the cluster wall time. If dry is set, it only reports what would change.
-func (a *app) correct(ctx context.Context, dry bool) (changes []client.TimeChange, err error) {
+// correctTime corrects the cluster wall time. If dry is set, it only reports what would change.
+func (a *app) correctTime(ctx context.Context, dry bool) (changes []client.TimeChange, err error) {
 	err = a.withTimeout(ctx, func(ctx context.Context) error {
 		changes, err = a.client.Admin().SetTime(ctx, dry)
 		return err

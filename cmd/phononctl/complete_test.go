@@ -10,8 +10,8 @@ import (
 	"phonond/client/clienttest"
 )
 
-// named holds the fake node's replies to shell completion queries.
-var named = map[string]any{
+// completionReplies holds the fake node's replies to shell completion queries.
+var completionReplies = map[string]any{
 	"PHONON.PLACE LIST":                   m{"rules", l{m{"prefix", "eu:", "region", "eu-west-1"}, m{"prefix", "", "region", "primary"}}},
 	"LOCK.LIST 0 COUNT 20000":             l{"0", l{m{"key", "nightly", "native", 1}, m{"key", "a;reboot", "native", 1}, m{"key", "$(reboot)", "native", 1}}},
 	"LOCK.LIST 0 COUNT 20000 MATCH job-*": l{"7", l{m{"key", "job-text", "native", 0}, m{"key", "job-1", "native", 1}}},
@@ -28,7 +28,7 @@ var named = map[string]any{
 
 func TestShellCompletionQueriesCluster(t *testing.T) {
 	replies := maps.Clone(cluster)
-	maps.Copy(replies, named)
+	maps.Copy(replies, completionReplies)
 	node := clienttest.Start(t, replies, clienttest.Password("secret"))
 	t.Setenv("PHONONCTL_PASSWORD", "secret")
 	for args, want := range map[string]string{

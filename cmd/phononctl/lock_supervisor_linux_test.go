@@ -93,7 +93,7 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 				start := r.shell
 				if terminal {
 					term := r.openTerminal()
-					start = func(script string) { term.types(script + "\n") }
+					start = func(script string) { term.send(script + "\n") }
 				}
 				pids := r.startProcessTree(start)
 				end(&r)
@@ -120,35 +120,35 @@ func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 		l, err := r.client.Admin().Lock(context.Background(), "job")
 		return err == nil && len(l.Holders) == 1
 	}
-	term.types("$P lock job --ttl 4s -- cat\n")
+	term.send("$P lock job --ttl 4s -- cat\n")
 	r.until("the lock", held)
-	term.types("one\n")
-	term.sees(`one\r\none\r\n`)
-	term.types("\x1a") // ctrl-Z
-	term.sees(`Stopped[^\n]*\n`)
-	term.sees("ready> ")
+	term.send("one\n")
+	term.expect(`one\r\none\r\n`)
+	term.send("\x1a") // ctrl-Z
+	term.expect(`Stopped[^\n]*\n`)
+	term.expect("ready> ")
 	r.until("the lock to outlive its TTL while the job is stopped", func() bool {
 		l, err := r.client.Admin().Lock(context.Background(), "job")
 		return err == nil && len(l.Holders) == 1 && l.Holders[0].HeldMs > (6*time.Second).Milliseconds()
 	})
-	term.types("fg\n")
-	term.sees(`-- cat\r\n`)
-	term.types("two\n")
-	term.sees(`two\r\ntwo\r\n`)
-	term.types("\x03") // ctrl-C
-	term.sees("ready> ")
-	term.types("echo code $?\n")
-	if got := term.sees(`code (\d+)\r`); got != "130" {
+	term.send("fg\n")
+	term.expect(`-- cat\r\n`)
+	term.send("two\n")
+	term.expect(`two\r\ntwo\r\n`)
+	term.send("\x03") // ctrl-C
+	term.expect("ready> ")
+	term.send("echo code $?\n")
+	if got := term.expect(`code (\d+)\r`); got != "130" {
 		t.Errorf("after ctrl-C: exit code %s", got)
 	}
 	// ctrl-C also ends a shell loop around phononctl.
-	term.types("for i in 1 2; do $P lock job -- sh -c 'echo turn $((1 + 1)); exec cat'; done\n")
-	term.sees("turn 2")
-	term.types("\x03")
-	term.sees("ready> ")
+	term.send("for i in 1 2; do $P lock job -- sh -c 'echo turn $((1 + 1)); exec cat'; done\n")
+	term.expect("turn 2")
+	term.send("\x03")
+	term.expect("ready> ")
 	// Another command of the same pipeline can read from the terminal, too.
-	term.types("echo three | $P lock job -- cat | { cat; read line < /dev/tty; echo got $line; }\n")
-	term.sees(`three\r\n`)
-	term.types("four\n")
-	term.sees(`got four\r\n`)
+	term.send("echo three | $P lock job -- cat | { cat; read line < /dev/tty; echo got $line; }\n")
+	term.expect(`three\r\n`)
+	term.send("four\n")
+	term.expect(`got four\r\n`)
 }

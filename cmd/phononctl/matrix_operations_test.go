@@ -129,9 +129,9 @@ var operations = []operation{
 	},
 }
 
-// tableRows returns the operations, plus three of them repeated in a two-region cluster, where a partition
+// matrixRows returns the operations, plus three of them repeated in a two-region cluster, where a partition
 // costs some groups their quorum.
-func tableRows() []operation {
+func matrixRows() []operation {
 	rows := slices.Clone(operations)
 	for _, name := range []string{"restore", "restore-in-place", "move"} {
 		op := operationNamed(name)

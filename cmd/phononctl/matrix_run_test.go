@@ -29,7 +29,7 @@ type result struct {
 	repaired     bool // the operation was blocked until the fault was repaired
 }
 
-func runMatrixCase(t *testing.T, op operation, c tableCase) (r result) {
+func runMatrixCase(t *testing.T, op operation, c matrixCase) (r result) {
 	withMatrixHarness(t, op, func(s *matrixHarness) { r = s.runCase(c) })
 	return r
 }
@@ -40,7 +40,7 @@ func runMatrixCase(t *testing.T, op operation, c tableCase) (r result) {
 //   - unrelated keys are unavailable while their groups have a quorum;
 //   - the cluster ends up rejecting clients, or its keys match neither the state before nor after the operation;
 //   - the cluster does not become healthy once the fault is repaired.
-func (s *matrixHarness) runCase(c tableCase) (r result) {
+func (s *matrixHarness) runCase(c matrixCase) (r result) {
 	s.op.prepare(s)
 	r.steps = s.runUntil(c)
 	if c.step == 0 {
@@ -65,7 +65,7 @@ const quiet = 5 * time.Second
 
 // runUntil runs the operation and injects the fault at step c.step. The number of steps varies with elections;
 // if there are fewer, the fault follows the last one.
-func (s *matrixHarness) runUntil(c tableCase) (steps []string) {
+func (s *matrixHarness) runUntil(c matrixCase) (steps []string) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
 	s.mu.Lock()

@@ -13,8 +13,8 @@ var (
 	tableSeed   = flag.Uint64("table.seed", 1, "TestLongOperationsSurviveFaults: chooses the sample, and the cases in which phononctl is killed")
 )
 
-// tableCase is one cell of the test matrix.
-type tableCase struct {
+// matrixCase is one cell of the test matrix.
+type matrixCase struct {
 	step  int // the step at which to inject the fault, from 1; 0 for a run without a fault
 	fault fault
 	kill  bool // kill phononctl at the step, rather than let it continue under the fault
@@ -39,9 +39,9 @@ func TestLongOperationsSurviveFaults(t *testing.T) {
 		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, %d abandoned, %d failed; %d waited for the repair of the fault\n",
 			n.cases, n.cells, n.outcomes[forward], n.outcomes[back], n.outcomes[abandoned], n.failed, n.repaired)
 	})
-	for i, op := range tableRows() {
+	for i, op := range matrixRows() {
 		t.Run(op.name, func(t *testing.T) {
-			steps := runMatrixCase(t, op, tableCase{}).steps
+			steps := runMatrixCase(t, op, matrixCase{}).steps
 			t.Logf("%d steps: %q", len(steps), steps)
 			if t.Failed() {
 				return
@@ -64,7 +64,7 @@ func TestLongOperationsSurviveFaults(t *testing.T) {
 }
 
 // runCase runs and counts a case. It returns the number of alternatives that status first suggested.
-func (n *tally) runCase(t *testing.T, op operation, c tableCase) (alternatives int) {
+func (n *tally) runCase(t *testing.T, op operation, c matrixCase) (alternatives int) {
 	t.Run(fmt.Sprint("choice-", c.choice), func(t *testing.T) {
 		var r result
 		defer func() {
@@ -89,17 +89,17 @@ func (n *tally) runCase(t *testing.T, op operation, c tableCase) (alternatives i
 
 // allCases returns all cases of an operation. phononctl is killed in every other one, so each step and each
 // fault is tested both ways.
-func allCases(steps int) (cases []tableCase) {
+func allCases(steps int) (cases []matrixCase) {
 	for step := 1; step <= steps; step++ {
 		for i, f := range faults {
-			cases = append(cases, tableCase{step: step, fault: f, kill: (uint64(step+i)+*tableSeed)%2 == 0})
+			cases = append(cases, matrixCase{step: step, fault: f, kill: (uint64(step+i)+*tableSeed)%2 == 0})
 		}
 	}
 	return cases
 }
 
 // sample returns some cases for each kind of fault.
-func sample(all []tableCase, rng *rand.Rand) (cases []tableCase) {
+func sample(all []matrixCase, rng *rand.Rand) (cases []matrixCase) {
 	forciblyReleased := map[faultKind]int{}
 	for _, i := range rng.Perm(len(all)) {
 		if c := all[i]; forciblyReleased[c.fault.kind] < *tableSample {

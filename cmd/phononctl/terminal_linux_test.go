@@ -71,14 +71,14 @@ func (r *lockHarness) openTerminal() *terminal {
 			t.Logf("the terminal:\n%s", term.text.String())
 		}
 	})
-	term.sees("ready> ")
+	term.expect("ready> ")
 	return term
 }
 
-func (t *terminal) types(keys string) { fmt.Fprint(t.keys, keys) }
+func (t *terminal) send(keys string) { fmt.Fprint(t.keys, keys) }
 
-// sees waits until a pattern matches the output after the last match, and returns the first group.
-func (t *terminal) sees(pattern string) (group string) {
+// expect waits until a pattern matches the output after the last match, and returns the first group.
+func (t *terminal) expect(pattern string) (group string) {
 	t.r.t.Helper()
 	re := regexp.MustCompile(pattern)
 	t.r.until(pattern+" in the terminal", func() bool {

@@ -102,7 +102,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	}
 	at := time.Now()
 	p := c.to.db(c.target(db)).Pipeline()
-	sent, sizes, heavy := make([]*redis.StatusCmd, len(items)), make([]int, len(items)), []item(nil)
+	sent, sizes, oversized := make([]*redis.StatusCmd, len(items)), make([]int, len(items)), []item(nil)
 	for i, v := range values {
 		left := remaining(v.ttl, v.at)
 		if v.kind == "" || left <= 0 { // do not send 0: for RESTORE it means "never expires"
@@ -114,7 +114,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			if items[i].large || v.kind == "stream" {
 				t.skip(fmt.Sprintf("the value is longer than the %d bytes that the target takes", c.to.maxArg), db, items[i].key)
 			} else {
-				heavy = append(heavy, items[i]) // the item's estimated size was too low: copy the value in chunks
+				oversized = append(oversized, items[i]) // the item's estimated size was too low: copy the value in chunks
 			}
 			continue
 		}
@@ -161,7 +161,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	if err := send(ctx, p); err != nil {
 		return err
 	}
-	for _, it := range heavy {
+	for _, it := range oversized {
 		it.large = true
 		if err := c.copyLarge(ctx, db, it, t); err != nil {
 			return err

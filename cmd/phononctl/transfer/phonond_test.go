@@ -61,7 +61,7 @@ func TestRedisRejectionReasonIsShown(t *testing.T) {
 	secret := proctest.RunRedis(t, "--requirepass", "sesame")
 	for _, tc := range []struct{ name, addr, says string }{
 		{"too many clients", full, "ERR max number of clients reached"},
-		{"protected mode", closing(t, "-DENIED Redis is running in protected mode\r\n"), "DENIED Redis is running in protected mode"},
+		{"protected mode", startRejectingServer(t, "-DENIED Redis is running in protected mode\r\n"), "DENIED Redis is running in protected mode"},
 		{"no password", secret, "NOAUTH Authentication required"},
 	} {
 		for _, args := range [][]string{{"import", "--from"}, {"export", "--to"}} {
@@ -73,8 +73,8 @@ func TestRedisRejectionReasonIsShown(t *testing.T) {
 	}
 }
 
-// closing starts a server that sends text to each client and closes the connection. It returns the address.
-func closing(t *testing.T, text string) string {
+// startRejectingServer starts a server that sends text to each client and closes the connection. It returns the address.
+func startRejectingServer(t *testing.T, text string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
