@@ -31,15 +31,15 @@ func regionPair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} 
 // that cannot reach each other are omitted.
 func (c *Commands) measureRoundTrips() roundTrips {
 	state := c.State.Load()
-	wg := map[string][]string{} // ids of the nodes that take measurements, by region
+	probers := map[string][]string{} // ids of the nodes that take measurements, by region
 	var nodes []string
 	for _, node := range state.Nodes {
-		if len(wg[node.Region]) < probeNodes {
-			wg[node.Region] = append(wg[node.Region], node.ID)
+		if len(probers[node.Region]) < probeNodes {
+			probers[node.Region] = append(probers[node.Region], node.ID)
 			nodes = append(nodes, node.ID)
 		}
 	}
-	if len(wg) < 2 {
+	if len(probers) < 2 {
 		return nil
 	}
 	t := roundTrips{}

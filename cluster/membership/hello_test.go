@@ -70,7 +70,7 @@ func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 		self        system.Node
 		replies     []hello
 		missing     []string
-		testGenesis bool   // whether decide returns a genesis
+		wantGenesis bool   // whether decide returns a genesis
 		refused     string // substring of the error; "" for no error
 	}{
 		{"all there, and the first", three[0], all, nil, true, ""},
@@ -93,8 +93,8 @@ func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
 				}
 				return
 			}
-			if err != nil || (g != nil) != tc.testGenesis {
-				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.testGenesis)
+			if err != nil || (g != nil) != tc.wantGenesis {
+				t.Errorf("decide = %v, %v; want a genesis: %v", g, err, tc.wantGenesis)
 			}
 			if g != nil && (len(g.State.Nodes) != 3 || len(g.State.ID) != 32) {
 				t.Errorf("metadata = %+v, want 3 nodes and an id", g.State)

@@ -174,7 +174,7 @@ func number(s *system.State, g *system.Group, node string) {
 }
 
 // plan assigns replicas to the nodes that are not leaving. Nodes keep their replicas where possible, except in
-// the groups listed in afresh.
+// the groups listed in fromScratch.
 func plan(s *system.State, mirrors HasMirror, fromScratch ...string) error {
 	err := planGoal(s, mirrors, fromScratch...)
 	if errors.Is(err, placement.ErrImpossible) {
@@ -243,7 +243,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	return nil
 }
 
-// groups converts the groups for package placement. Those listed in afresh keep only their home.
+// groups converts the groups for package placement. Those listed in fromScratch keep only their home.
 func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 	for _, g := range s.Groups {
 		p := placement.Group{Name: g.Name, Home: g.Home}
