@@ -13,7 +13,7 @@ import (
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Dir, cmd.Env = "..", append(os.Environ(), "MAKEFLAGS=", "GOWORK=") // as set by "make test"
+	cmd.Dir, cmd.Env = "..", append(os.Environ(), "MAKEFLAGS=", "GOWORK=") // clear the variables inherited from "make test"
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)

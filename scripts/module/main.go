@@ -97,7 +97,7 @@ var (
 	// git@git.example.org:team/phonond.git.
 	scheme = regexp.MustCompile(`(?i)^(?:https?|ssh|git)://(?:[^/@]*@)?`)
 	scp    = regexp.MustCompile(`^[^/@:]+@([^/:]+):`)
-	// forms are the only repository paths that cmd/go/internal/vcs accepts on these hosts.
+	// forms lists, for hosts with special rules, the only repository paths that the go command accepts.
 	forms = []string{"github.com/OWNER/NAME", "bitbucket.org/OWNER/NAME", "git.openstack.org/OWNER/NAME", "hub.jazz.net/git/OWNER/NAME", "git.apache.org/NAME.git"}
 	// The go command fetches these paths with other version control systems than git.
 	otherSystems = regexp.MustCompile(`^chiselapp\.com/|\.(?:bzr|fossil|hg|svn)(?:/|$)`)

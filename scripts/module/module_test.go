@@ -18,7 +18,7 @@ func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 		"git.example.org/~me/Phonond":           "git.example.org/~me/Phonond",
 		"github.com/team/phonond":               "github.com/team/phonond",
 
-		// Pasted repository addresses.
+		// Repository addresses as a user might paste them.
 		"https://github.com/team/phonond.git":           "github.com/team/phonond",
 		"HTTPS://github.com/team/phonond.git/":          "github.com/team/phonond",
 		"git@github.com:team/phonond.git":               "github.com/team/phonond",
@@ -193,7 +193,7 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 		t.Errorf("one new commit added %s commits to the branch, want 1", count)
 	}
 
-	// Others commit to the branch.
+	// Other people commit to the publishing branch.
 	u.do("switch", "-q", branch)
 	u.commit("client/fake/fake.go", "package fake // theirs\n")
 	u.do("switch", "-q", "main")
@@ -212,7 +212,7 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	}
 	for line := range strings.Lines(output) {
 		if command, ok := strings.CutPrefix(line, "  git "); ok {
-			u.git(strings.Fields(command)...) // the merge fails
+			u.git(strings.Fields(command)...) // ignore the error: the merge is expected to conflict
 		}
 	}
 	u.commit("client/fake/fake.go", "package fake // both\n")

@@ -82,7 +82,7 @@ func (r *renamer) file(name string) error {
 	if err != nil || bytes.Equal(before, after) {
 		return err
 	}
-	return os.WriteFile(name, after, 0o644) // the mode of an existing file stays
+	return os.WriteFile(name, after, 0o644) // WriteFile keeps the mode of an existing file
 }
 
 // text rewrites the package paths mentioned in prose.

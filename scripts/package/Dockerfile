@@ -10,7 +10,7 @@ ADD $ARCHIVE /
 
 FROM scratch
 COPY --from=files /phonond-*/bin/ /
-# The owner of the volume. Secrets have to be readable for this user or group.
+# This user owns the volume. Secrets must be readable by this user or group.
 COPY --from=files --chown=10001:10001 /phonond-*/data/ /data/
 USER 10001:10001
 VOLUME /data

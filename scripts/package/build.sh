@@ -20,7 +20,7 @@ mkdir -p "$doc" "$root/lib/systemd/system" "$root/etc/phonond" "$root/DEBIAN"
 cp -r README.md CHANGELOG.md docs "$doc"
 rm -f "$doc"/docs/*.go "$doc"/docs/commands.txt
 cp LICENSE "$doc/copyright"
-# The manual has links to these.
+# The manual links to these files.
 cp LICENSE "$doc"
 mkdir "$doc/scripts"
 cp -r scripts/package scripts/*.service scripts/*.timer "$doc/scripts"

@@ -36,7 +36,7 @@ install git "git+file://$work/source.git#subdirectory=client/python"
 run "$work/git/bin/python" example.py
 
 if [ "$(id -u)" != 0 ]; then
-	echo "== Debian package: only as root"
+	echo "== Debian package: skipped, needs root"
 	exit
 fi
 echo "== Debian package"

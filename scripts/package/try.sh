@@ -100,7 +100,7 @@ if git cat-file -e 1ff3b98 2>/dev/null; then
 		dpkg-query --show phonond
 	done'
 else
-	echo "skipped: this checkout lacks the commit 1ff3b98"
+	echo "skipped: this checkout does not have commit 1ff3b98 (release 0.2.0)"
 fi
 
 echo "== archive"

@@ -90,7 +90,7 @@ func check(version string, packages bool) error {
 func debian(version string) string {
 	number := strings.TrimPrefix(version, "v")
 	if !regexp.MustCompile(`^\d.*\.`).MatchString(number) {
-		number = "0+" + version // a word or a hash
+		number = "0+" + version // the version is a word or a hash, but Debian's must start with a digit
 	}
 	if i := strings.IndexAny(number, "-+"); i >= 0 && number[i] == '-' {
 		number = number[:i] + "~" + number[i+1:]
@@ -98,8 +98,8 @@ func debian(version string) string {
 	return strings.ReplaceAll(number, "-", "+")
 }
 
-// isRelease reports whether HEAD is the release last: it either raised the release number or carries the
-// release's tag.
+// isRelease reports whether HEAD is the commit of release last: it either raised the release number or carries
+// the release's tag.
 func isRelease(last string) (bool, error) {
 	tags, err := git("tag", "--points-at", "HEAD")
 	if err != nil {
@@ -113,7 +113,7 @@ func isRelease(last string) (bool, error) {
 		return false, err
 	}
 	for _, parent := range strings.Fields(parents) {
-		// The commit that introduced the release number is not a release.
+		// The commit that first added the constant release.Last is not a release.
 		if before, err := lastRelease(parent); err != nil || slices.Compare(numbers(before), numbers(last)) >= 0 {
 			return false, nil
 		}

@@ -15,14 +15,14 @@ import (
 func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r := newRepo(t)
 	r.commit("2026-12-20T10:00:00Z", "0.2.0")
-	r.want("0.2.1-dev.20261220.1+HASH") // no release: the number was not raised
+	r.want("0.2.1-dev.20261220.1+HASH") // not a release: the commit did not raise the release number
 	r.commit("2026-12-20T10:00:00Z", "0.2.0")
 	r.want("0.2.1-dev.20261220.2+HASH")
 	r.commit("2026-12-21T01:00:00+02:00", "0.2.0")
 	r.want("0.2.1-dev.20261220.3+HASH")
 	r.commit("2026-12-21T09:00:00Z", "0.2.0")
 	r.want("0.2.1-dev.20261221.4+HASH")
-	r.commit("2025-01-01T00:00:00Z", "0.2.0") // on a machine with a wrong clock
+	r.commit("2025-01-01T00:00:00Z", "0.2.0") // committed on a machine whose clock is in the past
 	r.want("0.2.1-dev.20261221.5+HASH")
 
 	r.git("checkout", "-q", "-b", "side")
@@ -34,7 +34,7 @@ func TestVersionsIncreaseAcrossCommits(t *testing.T) {
 	r.merge("2026-12-23T00:00:00Z", "side")
 	r.want("0.2.1-dev.20261224.8+HASH")
 
-	// A release is prepared on a branch, starting with its number.
+	// A release is prepared on a branch, whose first commit raises the release number.
 	r.git("checkout", "-q", "-b", "release")
 	r.number("0.3.0")
 	r.want("0.2.1-dev.20261224.8+HASH.dirty")
@@ -174,7 +174,7 @@ func newRepo(t *testing.T) *repo {
 	for _, variable := range os.Environ() {
 		// When run from a git hook, git's variables point to the project's repository.
 		if name, _, _ := strings.Cut(variable, "="); name == "VERSION" || strings.HasPrefix(name, "GIT_") {
-			t.Setenv(name, "") // restores it at the end
+			t.Setenv(name, "") // Setenv makes the test restore the variable when it ends
 			os.Unsetenv(name)
 		}
 	}
@@ -205,7 +205,7 @@ func (r *repo) number(last string) {
 	r.write("cmd/release/release.go", "package release\n\nconst Last = \""+last+"\"\n")
 }
 
-// commit creates a commit with the given time, in which release.Last is last.
+// commit creates a commit with the given time, which sets the constant release.Last to last.
 func (r *repo) commit(at, last string) {
 	r.t.Helper()
 	r.number(last)

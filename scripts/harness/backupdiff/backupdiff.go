@@ -20,7 +20,7 @@ var table = fsm.DataCommands()
 // Content is what a backup contains.
 type Content struct {
 	Token  uint64 // the highest fencing token
-	TimeMs int64  // when the first region was copied, in Unix ms
+	TimeMs int64  // when the backup copied its first region, in Unix ms
 	keys   map[name]entry
 }
 
@@ -32,7 +32,7 @@ type name struct {
 // entry is the state of one key.
 type entry struct {
 	value   string
-	holders string // with their tokens
+	holders string // the lock's holders with their fencing tokens
 	ttl     int64  // ms until the key or its first grant expires; 0 for never
 }
 
@@ -80,7 +80,7 @@ func inspect(m *fsm.Machine, n name) (e entry) {
 	e.ttl = max(ask("pttl").Int, 0)
 	info := ask("lock.info")
 	if info.IsError() {
-		return e // the key's type cannot be a lock
+		return e // LOCK.INFO rejects a key whose type cannot be a lock
 	}
 	for _, h := range info.Field("holders").Elems {
 		e.holders += fmt.Sprint(h.Field("owner").Str, " ", h.Field("token").Int, "; ")
@@ -88,7 +88,7 @@ func inspect(m *fsm.Machine, n name) (e entry) {
 			e.ttl = ends
 		}
 		if h.Field("session").Str != "" && e.ttl == 0 {
-			e.ttl = 1 // expires soon after a restore, because no client keeps the session alive
+			e.ttl = 1 // a session's grant expires soon after a restore, because no client keeps the session alive
 		}
 	}
 	return e
@@ -106,7 +106,7 @@ func (c *Content) Differences(restored *Content) (list []string) {
 		case !ok:
 			list = append(list, fmt.Sprintf("database %d: %q is missing", n.db, n.key))
 		default:
-			list = append(list, fmt.Sprintf("database %d: %q is %.50q, held by %q, and was %.50q, held by %q", n.db, n.key, got.value, got.holders, e.value, e.holders))
+			list = append(list, fmt.Sprintf("database %d: restored key %q is %.50q, held by %q, want %.50q, held by %q", n.db, n.key, got.value, got.holders, e.value, e.holders))
 		}
 	}
 	for n := range restored.keys {

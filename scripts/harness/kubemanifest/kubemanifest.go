@@ -16,7 +16,7 @@ import (
 // Dir is the manifest's directory, relative to the repository's root.
 const Dir = "scripts/package/kubernetes"
 
-// Set is the part of the StatefulSet that affects the process, and the order in which pods start and stop.
+// Set holds the StatefulSet's fields that affect a node's process or the order in which pods start and stop.
 type Set struct {
 	Metadata struct{ Name string }
 	Spec     struct {
@@ -26,7 +26,7 @@ type Set struct {
 		UpdateStrategy struct{ Type string } `yaml:"updateStrategy"`
 		Template       struct{ Spec Pod }
 	}
-	MaxUnavailable int `yaml:"-"` // of the PodDisruptionBudget, which precedes the set in the file
+	MaxUnavailable int `yaml:"-"` // the PodDisruptionBudget's maxUnavailable; the budget precedes the set in the file
 }
 
 // Pod is the pod template's spec.
@@ -134,8 +134,8 @@ func (c *Container) MemoryLimit() (mib int, err error) {
 	return mib * unit, nil
 }
 
-// Secrets creates certificates in certs, with the command quoted in the kustomization in the directory files,
-// and copies the Secret's files into dir. cert runs "phonond cert" with the given arguments. more lists
+// Secrets runs the "phonond cert" command quoted in the kustomization in the directory files, and copies the
+// Secret's files from the output directory certs into dir. The callback cert runs that command; more lists
 // additional nodes as REGION/NODE=HOST.
 func Secrets(files, certs, dir string, cert func(args ...string) error, more ...string) error {
 	text, err := os.ReadFile(filepath.Join(files, "kustomization.yaml"))

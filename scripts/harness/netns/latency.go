@@ -16,11 +16,11 @@ import (
 type delayedRegion struct {
 	bridge    string
 	processes []*exec.Cmd
-	inputs    []io.Closer // the processes exit when these are closed
+	inputs    []io.Closer // the processes' standard inputs; closing them makes the processes exit
 }
 
 // BridgeOf returns the bridge for a host in region. The first region shares the main bridge with this process;
-// each other region is a round trip of distance away from it.
+// distance is the round-trip time from there to each other region.
 func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, error) {
 	if l.home == "" {
 		l.home = region
@@ -57,7 +57,7 @@ func (l *Network) newDelayedRegion(number int, dir string, delay time.Duration) 
 	if err := far.run(l.Enter("hub"), "vde_switch", "--hub", "--tap", "far"+n, "--sock", socket); err != nil {
 		return nil, err
 	}
-	time.Sleep(500 * time.Millisecond) // until it listens
+	time.Sleep(500 * time.Millisecond) // wait until vde_switch listens
 	return far, far.run(l.Enter("hub"), "wirefilter", "-v", socket+":tap://near"+n, "-d", strconv.FormatInt(delay.Milliseconds(), 10))
 }
 
@@ -81,7 +81,7 @@ func (f *delayedRegion) close() error {
 	for i, cmd := range f.processes {
 		errs = append(errs, cmd.Process.Kill())
 		f.inputs[i].Close()
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // the error only reports that the process was killed
 	}
 	return errors.Join(errs...)
 }

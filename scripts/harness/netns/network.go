@@ -50,11 +50,11 @@ func commands(lines ...string) error {
 // bridge in the hub namespace. This process is connected to the bridge too, from its own namespace. An nftables
 // rule in the hub drops packets to create partitions.
 type Network struct {
-	prefix  string                    // of the namespaces' names
-	subnet  string                    // the first three octets
-	home    string                    // the first region
-	far     map[string]*delayedRegion // the other regions, if they have added latency
-	regions []*delayedRegion          // for Close; includes those whose setup failed
+	prefix  string                    // prefix of the namespaces' names
+	subnet  string                    // first three octets of the hosts' IP addresses
+	home    string                    // name of the first region, which uses the main bridge
+	far     map[string]*delayedRegion // bridges of the regions with added latency, by name
+	regions []*delayedRegion          // every bridge that Close must remove, even if its setup failed
 
 	mu      sync.Mutex
 	hosts   map[string]string // IP address by host
@@ -166,8 +166,8 @@ func (l *Network) Move(host string) (string, error) {
 		}
 		addr = l.subnet + strconv.Itoa(l.address)
 	}
-	// Remove the old address first. If the first address of a subnet is removed, the system removes
-	// all others of it, too.
+	// Remove the old address first: when Linux removes a subnet's primary address, it also removes the
+	// interface's other addresses in that subnet.
 	ns := l.namespace(host)
 	if old := l.hosts[host]; old != "" {
 		if err := commands("ip -n " + ns + " addr del " + old + "/24 dev eth0"); err != nil {

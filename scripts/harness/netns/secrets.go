@@ -16,7 +16,7 @@ type Secrets struct {
 	dir      string
 	ca       *pki.Authority
 	valid    pki.Validity
-	Password string // of clients
+	Password string // the password with which clients authenticate
 }
 
 // clusterName is the name that proctest gives to the cluster. It is in the certificates.

@@ -18,7 +18,7 @@ import (
 const Timeout = 2 * time.Minute
 
 // The timeouts of a Conn, and the nodes' request_timeout ("" for the default). replyTimeout exceeds
-// request_timeout, so a reply that has not arrived by then is lost.
+// request_timeout, so a reply that misses it will never arrive.
 var dialTimeout, replyTimeout, requestTimeout = timeouts()
 
 // timeouts returns longer timeouts in tests than in the lab binary. The lab's checkers account for failed

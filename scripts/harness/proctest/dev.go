@@ -21,7 +21,7 @@ const (
 // Dev is a single-process cluster run by "phonond dev".
 type Dev struct {
 	*Process
-	port int // of the first node
+	port int // client port of the first node
 }
 
 // Addr returns the client address of the node with index at.
@@ -45,7 +45,7 @@ func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, err
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the process has its own descriptor
+	defer log.Close() // the child process has its own copy of the descriptor
 	cmd := exec.Command(program, append([]string{"dev", "--port", strconv.Itoa(port)}, flags...)...)
 	ready := &readyWatch{seen: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = ready, log

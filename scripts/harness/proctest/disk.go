@@ -47,7 +47,7 @@ func (d *Disk) Fill() error {
 		return ignoreFull(err)
 	}
 	defer f.Close()
-	for _, size := range []int{1 << 20, diskBlock} { // small writes alone would take minutes if the node frees space meanwhile
+	for _, size := range []int{1 << 20, diskBlock} { // large blocks first: small ones alone would take minutes if the node keeps freeing space
 		for block := make([]byte, size); err == nil; {
 			_, err = f.Write(block)
 		}

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Group is a group as a node reports it.
+// Group is a Raft group's status, as one node reports it.
 type Group struct {
 	Name   string
-	Leader string // "" for none
+	Leader string // node ID of the leader; "" if there is none
 	Voters []string
 }
 
@@ -19,7 +19,7 @@ type Group struct {
 type Replica struct {
 	Group, Node string
 	Index       int64  // the index of the last applied entry
-	Digest      string // the digest of the state after it
+	Digest      string // hash of the state machine's state at Index
 }
 
 // Groups returns all groups as this node reports them.
@@ -71,7 +71,7 @@ func (n *Node) Group(name string) (Group, error) {
 // errNoLeader is returned if a group has no leader, or not the expected one.
 var errNoLeader = errors.New("has no leader")
 
-// Leader waits until this node reports a leader of the group other than not, and returns that leader.
+// Leader waits until this node reports a leader of the group, other than the excluded node, and returns it.
 func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, error) {
 	var leader *Node
 	err := Until(ctx, func() error {
@@ -164,8 +164,8 @@ func describe(rs []Replica) string {
 	return strings.Join(parts, ", ")
 }
 
-// LocalReads returns the number of local reads of everywhere keys, by the clients' region. It covers only the
-// nodes that this one can reach, each since its last start.
+// LocalReads returns the number of reads that replicas served locally, by the clients' region. It covers only
+// the nodes that n can reach, each since its last start.
 func (n *Node) LocalReads() (map[string]int64, error) {
 	v, err := n.Call("PHONON.REGIONS")
 	reads := map[string]int64{}
@@ -181,7 +181,7 @@ func (n *Node) AwaitLatestFeatures(ctx context.Context) error {
 	return Until(ctx, func() error {
 		v, err := n.Call("PHONON.UPGRADE", "STATUS")
 		if err == nil && v.Field("features").Int < v.Field("newest").Int {
-			err = fmt.Errorf("the cluster works at feature level %d", v.Field("features").Int)
+			err = fmt.Errorf("the cluster is still at feature level %d", v.Field("features").Int)
 		}
 		return err
 	})

@@ -43,7 +43,7 @@ type loadClient struct {
 	own    string
 	conn   *Conn
 	reader *Conn        // a connection to another node, if there is one
-	count  atomic.Int64 // the number of replies
+	count  atomic.Int64 // number of replies that the client has received
 
 	// The fields below belong to the client's goroutine until it has stopped.
 	acked   int64 // last acknowledged value of the private counter
@@ -52,11 +52,11 @@ type loadClient struct {
 	pending string      // the counter with an unanswered INCR
 	err     error       // why the client stopped; nil after a regular Stop
 
-	failed atomic.Bool // err is set
+	failed atomic.Bool // true once err is set
 }
 
 var (
-	// ErrMiscount is returned if a counter does not match the replies.
+	// ErrMiscount is returned if a counter's value contradicts the acknowledged increments.
 	ErrMiscount = errors.New("miscount")
 	// ErrStale is returned if a read returned an older value than an earlier reply.
 	ErrStale = errors.New("stale read")
@@ -91,7 +91,7 @@ func StartLoad(o LoadOptions) (*Load, error) {
 
 func (l *Load) sharedKey(i int) string { return fmt.Sprintf("%s:shared:%d", l.opts.Name, i) }
 
-// count runs one client.
+// count runs one client's loop of increments.
 func (l *Load) count(c *loadClient, number int) error {
 	for n := number; !l.stop.Load(); n++ {
 		c.pending = c.own
@@ -165,7 +165,7 @@ func (l *Load) Progress(ctx context.Context, n int64) error {
 	return Until(ctx, func() error {
 		for i, c := range l.clients {
 			if c.failed.Load() {
-				return nil // Stop returns the error
+				return nil // this client has failed; Load.Stop returns its error
 			}
 			if got := c.count.Load() - from[i]; got < n {
 				return fmt.Errorf("client %d of %s has %d of %d replies", i, c.addr, got, n)
@@ -194,8 +194,8 @@ func (l *Load) Acked() (n int64) {
 	return n
 }
 
-// Pause returns the longest gap between two replies to one client that overlaps the interval. Call it after
-// Stop.
+// Pause returns the longest gap between two replies to one client, among the gaps that overlap [from, to]. Call
+// it after Stop.
 func (l *Load) Pause(from, to time.Time) (longest time.Duration) {
 	for _, c := range l.clients {
 		for i := 1; i < len(c.times); i++ {

@@ -20,15 +20,15 @@ import (
 // Node is a node of a cluster, running or not.
 type Node struct {
 	ID, Region            string
-	RESP, Cluster, Gossip string // addresses
+	RESP, Cluster, Gossip string // listen addresses for clients, peers and gossip
 	HTTP                  string // the address for probes and metrics
 	DataDir               string
 	Program               string // the binary that Start runs; initially Options.Program
 
 	host    Host
 	name    string   // base name of the node's files, unique in the cluster
-	cluster *Cluster // the cluster of the node
-	process *Process // nil before the first start
+	cluster *Cluster // the cluster to which the node belongs
+	process *Process // the node's most recent process; nil before the first start
 	ready   *readyWatch
 }
 
@@ -50,7 +50,7 @@ func (n *Node) assignAddrs() (err error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	if n.host.Move != nil {
-		n.HTTP = cmp.Or(n.host.HTTP, "127.0.0.1:8379") // the host has its own loopback interface
+		n.HTTP = cmp.Or(n.host.HTTP, "127.0.0.1:8379") // a fixed port is safe: each host has its own loopback interface
 		n.RESP, n.Cluster, n.Gossip, err = n.host.Move()
 		return err
 	}
@@ -68,7 +68,7 @@ func (n *Node) ConfigFile() string { return filepath.Join(n.cluster.opts.Dir, n.
 // LogFile returns the path of the file with the node's standard error.
 func (n *Node) LogFile() string { return filepath.Join(n.cluster.opts.Dir, n.name+".log") }
 
-// configure writes the configuration.
+// configure writes the node's configuration file.
 func (n *Node) configure(regions string) error {
 	return n.Configure(n.ID, n.Region, regions)
 }
@@ -108,7 +108,7 @@ func (n *Node) Start(flags ...string) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own descriptor
+	defer log.Close() // the child process has its own copy of the descriptor
 	args := slices.Concat(n.host.Enter, []string{n.Program, "server", "--config", n.ConfigFile()}, n.cluster.opts.Flags, n.host.Flags, flags)
 	cmd := exec.Command(args[0], args[1:]...)
 	n.ready = &readyWatch{seen: make(chan struct{})}

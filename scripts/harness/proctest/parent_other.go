@@ -4,5 +4,5 @@ package proctest
 
 import "syscall"
 
-// endWithParent returns nil: only Linux can kill a process when its parent exits.
-func endWithParent() *syscall.SysProcAttr { return nil }
+// killWithParent returns nil: only Linux can kill a process when its parent exits.
+func killWithParent() *syscall.SysProcAttr { return nil }

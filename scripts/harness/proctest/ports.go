@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// The range of ports is below the kernel's ephemeral ports, and below those that [StartDev] uses.
+// FreeAddr's port range lies below the kernel's ephemeral ports, and below the range that [StartDev] uses.
 const (
 	firstPort = 11000
 	lastPort  = 22999

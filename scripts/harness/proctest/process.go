@@ -29,7 +29,7 @@ func StartProcess(cmd *exec.Cmd) (*Process, error) {
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			cmd.Wait() // ProcessState has the result
+			cmd.Wait() // the exit status is read from cmd.ProcessState
 			close(p.done)
 		}
 	}()

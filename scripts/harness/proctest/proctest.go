@@ -43,7 +43,7 @@ type Options struct {
 type Host struct {
 	// DataDir is the node's data directory.
 	DataDir string
-	// Move returns new client, cluster and gossip addresses for the node.
+	// Move assigns and returns new client, cluster and gossip addresses for the node.
 	Move func() (resp, cluster, gossip string, err error)
 	// HTTP is the address for probes and metrics if Move is set. It defaults to the host's loopback.
 	HTTP string
@@ -58,7 +58,7 @@ type Host struct {
 type Cluster struct {
 	opts  Options
 	nodes []*Node
-	mu    sync.Mutex // guards the nodes' addresses against Move
+	mu    sync.Mutex // guards the nodes' addresses, which Move changes
 }
 
 // New prepares a cluster. It starts nothing.
@@ -125,7 +125,7 @@ func (c *Cluster) Forget(gone *Node) {
 	c.nodes = slices.DeleteFunc(c.nodes, func(n *Node) bool { return n == gone })
 }
 
-// Nodes returns the nodes by region.
+// Nodes returns all nodes, ordered by region.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
 // Node returns the node with an id, nil if there is none.

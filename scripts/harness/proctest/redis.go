@@ -12,7 +12,7 @@ import (
 
 // Redis is a redis-server child process, used as a reference or as a mirror's target.
 type Redis struct {
-	*Process // the most recent process
+	*Process // the server's most recent process
 	Addr     string
 	dir      string
 }

@@ -19,7 +19,7 @@ type exchange struct {
 	Reply any    `json:"reply"`
 }
 
-// text is a string, or {"latin1": "..."} if not all bytes are ASCII.
+// text is a string in a recording: a JSON string, or {"latin1": "..."} if not all bytes are ASCII.
 type text string
 
 func (s *text) UnmarshalJSON(b []byte) error {
@@ -125,7 +125,7 @@ func equal(args []string, want any, got resp.Value) error {
 	return nil
 }
 
-// groupsOf returns the elements in groups of step, sorted.
+// groupsOf splits list into tuples of step elements, and returns the tuples sorted.
 func groupsOf(list []any, step int) ([]string, error) {
 	var groups []string
 	for group := range slices.Chunk(list, step) {

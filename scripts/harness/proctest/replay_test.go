@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestReplayComparisonRejectsWrongReplies checks that the comparison rejects wrong replies.
+// The comparison with a recording must detect wrong replies, or every replay would pass.
 func TestReplayComparisonRejectsWrongReplies(t *testing.T) {
 	same := []struct {
 		cmd  string

@@ -11,7 +11,7 @@ import (
 // for an idle machine.
 type Slowdown struct {
 	pids        []int
-	ran, waited time.Duration // totals of all threads at the start
+	ran, waited time.Duration // the threads' total CPU and run-queue time when observation began
 }
 
 // NewSlowdown starts observing nodes, or this process if there are none. The nodes must keep running until
@@ -34,8 +34,8 @@ func SlowdownOf(pids ...int) *Slowdown {
 	return p
 }
 
-// maxStretch caps the factor by which a limit is extended. A process that hangs hardly runs, so a few milliseconds in the
-// run queue would otherwise extend its limit without bound.
+// maxStretch caps the factor by which a time limit is extended. A hung process hardly runs, so a few
+// milliseconds in the run queue would otherwise extend its limit without bound.
 const maxStretch = 5
 
 // Stretch scales limit by the slowdown observed so far, by a factor of at most five.

@@ -18,7 +18,7 @@ type Supervisor struct {
 	mu       sync.Mutex
 	received []string
 	last     time.Time
-	changed  chan struct{} // closed and replaced with each message
+	changed  chan struct{} // closed and replaced on each notification, to wake waiters
 }
 
 // NewSupervisor returns a supervisor with the watchdog timeout limit, and its socket in dir.

@@ -36,7 +36,7 @@ func Commands(transcript string) (commands []string) {
 // port matches the port of a client in a reply.
 var port = regexp.MustCompile(`(127\.0\.0\.1):\d+`)
 
-const hour = 60 * 60 * 1000 // ms
+const hour = 60 * 60 * 1000 // one hour in ms
 
 // normalize formats a reply without client ports. If time is set, an integer is a duration in ms, and is
 // rounded up to hours.
@@ -62,8 +62,8 @@ func normalize(v resp.Value, time bool) string {
 	return "[" + strings.Join(parts, " ") + "]"
 }
 
-// GoldenCluster returns the options of the cluster that wrote the golden data directories: two nodes, one for
-// each log store.
+// GoldenCluster returns the options of the cluster that wrote the data directories in testdata: two nodes, one
+// for each log store.
 func GoldenCluster(program, dir string) Options {
 	return Options{
 		Program: program, Dir: dir, Regions: []Region{{"east", 1}, {"west", 1}}, Config: "disk:\n  reserve: 0\nsnapshot:\n  entries: 64\n",

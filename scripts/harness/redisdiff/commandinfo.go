@@ -7,7 +7,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The elements of a command's entry in COMMAND INFO.
+// Indexes of the fields in a command's COMMAND INFO entry.
 const (
 	infoName, infoFlags                 = 0, 2
 	infoTips, infoKeys, infoSubcommands = 7, 8, 9
@@ -18,10 +18,10 @@ const (
 // leader.
 var needsLeader = []string{"time", "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro", "script|load"}
 
-// sameInfo reports whether two replies to COMMAND INFO are equal except for the listed differences.
+// sameInfo reports whether two replies to COMMAND INFO are equal except for the differences in [Table].
 func sameInfo(c Case) bool { return equal(normalizeInfo(c.Want), normalizeInfo(c.Got)) }
 
-// normalizeInfo returns a reply without the listed differences.
+// normalizeInfo strips from a COMMAND INFO reply the parts that are known to differ from Redis.
 func normalizeInfo(v resp.Value) resp.Value {
 	var all []resp.Value
 	for _, e := range v.Elems {

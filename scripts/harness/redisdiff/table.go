@@ -9,31 +9,31 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Table has all differences.
+// Table lists every known difference between phonond and Redis 7.0.
 var Table = []Difference{
 	{
 		Commands: []string{"object|encoding"},
-		What:     "A hash or a set has the encoding that Redis would choose if one command had stored all of it. A string that `SETBIT` or `BITFIELD` leaves unchanged keeps its encoding. In a transaction, and after a write in the same pipeline, the encoding is that of a value stored by one command, by Redis's default settings.",
+		What:     "A hash or set reports the encoding that Redis would choose if a single command had stored it. A string that `SETBIT` or `BITFIELD` leaves unchanged keeps its encoding. In a transaction, or after a write in the same pipeline, every value reports the encoding it would get from a single command under Redis's default settings.",
 		Why:      "A value's history is not part of the replicated state.",
 		Is:       func(c Case) bool { return c.Want.Kind == resp.Bulk && c.Got.Kind == resp.Bulk },
 	},
 	{
 		Commands: []string{"object|refcount"},
-		What:     "The number of references is 1.",
+		What:     "The reference count is always 1.",
 		Why:      "Keys never share values, not even small integers.",
 		Is:       func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Int == 1 },
 	},
 	{
 		Commands: []string{"object|idletime"},
-		What:     "The idle time is 0.",
-		Why:      "Reads leave no trace in the state.",
+		What:     "The idle time is always 0.",
+		Why:      "Reads do not record an access time.",
 		Is: func(c Case) bool {
 			return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer && c.Got.Int < c.Want.Int
 		},
 	},
 	{
 		Commands: []string{"sscan", "hscan", "zscan"},
-		What:     "A cursor that did not come from a reply may find nothing in a small set, hash or sorted set.",
+		What:     "A cursor that the server did not issue may return no elements of a small set, hash or sorted set.",
 		Why:      "Redis returns all elements of a small value, whatever the cursor is.",
 		Is: func(c Case) bool {
 			return len(c.Args) > 2 && strings.Trim(c.Args[2], "+0") != "" && len(c.Want.Elems) == 2 && len(c.Got.Elems) == 2 &&
@@ -42,22 +42,22 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"command|getkeys", "command|getkeysandflags"},
-		What:     "If the argument for the number of keys is not a number, it counts as 0.",
-		Why:      "Redis parses its leading digits. Both reject the command itself.",
+		What:     "A `numkeys` argument that is not a number counts as 0.",
+		Why:      "Redis parses its leading digits. Both servers reject such a command.",
 		Is: func(c Case) bool {
 			return len(c.Args) > 4 && takesNumKeys.MatchString(c.Args[2]) && !wholeNumber.MatchString(c.Args[4])
 		},
 	},
 	{
 		Commands: []string{"command", "command|info"},
-		What: "There are no tips and no notes, CLIENT has two subcommands of Redis 7.2, CLUSTER has only its read-only subcommands, and TIME, SCRIPT LOAD and the variants of EVAL and FCALL " +
+		What: "Entries have no command tips or key-spec notes, CLIENT has two subcommands from Redis 7.2, CLUSTER has only its read-only subcommands, and TIME, SCRIPT LOAD and the variants of EVAL and FCALL " +
 			"lack the flags loading and stale. No command has the flag no_async_loading.",
-		Why: "Clients do not use the texts. The other entries describe what phonond does.",
+		Why: "Clients do not use tips and notes. The subcommands and flags reflect phonond's behavior.",
 		Is:  sameInfo,
 	},
 	{
 		Commands: []string{"exec"},
-		What:     "`EXEC` may reply nil although a watched key did not exist at `WATCH` and does not exist now.",
+		What:     "`EXEC` may abort (reply nil) although a watched key existed neither at `WATCH` nor at `EXEC`.",
 		Why: "Deleted keys share 1024 version counters, so deleting one key counts as a change of all that share its counter. FLUSHDB, FLUSHALL and SWAPDB " +
 			"count as a change of every missing key of an affected database. The client retries.",
 		Is: func(c Case) bool {
@@ -66,8 +66,8 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"exec"},
-		What:     "A transaction does not fail if one SWAPDB has taken a watched key away and another has brought it back.",
-		Why:      "The versions of the key are compared, and the key has not changed.",
+		What:     "A transaction does not fail if one SWAPDB moves a watched key to another database and a second one moves it back.",
+		Why:      "`EXEC` compares the key's version, which has not changed.",
 	},
 	{
 		Commands: []string{"publish", "spublish", "exec"},
@@ -82,7 +82,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"monitor"},
 		What:     "Commands that scripts call are not shown.",
-		Why:      "MONITOR shows what the clients of this node send. The leader of the keys' group runs the script.",
+		Why:      "MONITOR shows only what this node's clients send, and scripts run on the group's leader.",
 	},
 	{
 		Commands: []string{"eval", "eval_ro"},
@@ -91,8 +91,8 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"delex", "set"},
-		What:     "Of the conditions in Redis 8.4, IFEQ is supported, and IFNE for DELEX. The conditions on digests, and DIGEST itself, are not.",
-		Why:      "The value of a lock is short, so its owner can compare all of it.",
+		What:     "Of Redis 8.4's conditions, only IFEQ and, for DELEX, IFNE are supported. Digest conditions and the DIGEST command are not.",
+		Why:      "The value of a lock is short, so its owner can compare the value itself.",
 	},
 	{
 		Commands: []string{"script|debug"},
@@ -119,7 +119,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "fcall", "fcall_ro"},
-		What:     "There are no coroutines in scripts, no string.dump, and INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE and ASKING are unknown there.",
+		What:     "Scripts have no coroutines and no string.dump, and cannot call INFO, COMMAND, PUBSUB, CLUSTER, SLOWLOG, MEMORY DOCTOR and STATS, LASTSAVE, LOLWUT, READONLY, READWRITE or ASKING.",
 		Why:      "A script is run by the leader of its keys' group, which has no access to the client's connection or node, and every script must terminate.",
 		Is: func(c Case) bool {
 			return strings.Contains(c.Args[1], "type(coroutine)") && c.Want.Str == "table" && strings.Contains(c.Got.Str, "nonexistent global variable 'coroutine'") ||
@@ -128,7 +128,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"config|set"},
-		What:     "The class m of notify-keyspace-events, for keys that were not found, is accepted, but there are no such events.",
+		What:     "notify-keyspace-events accepts the class m (key miss), but no such events are sent.",
 		Why:      "Events are derived from state changes, and a read changes nothing.",
 	},
 	{
@@ -175,7 +175,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"module|load", "module|loadex", "module|unload"},
-		What:     "They are rejected with another error text, and no setting allows them.",
+		What:     "Modules cannot be loaded or unloaded. The error text differs from Redis's, and no setting enables them.",
 		Why:      "All replicas have to execute a command in the same way. A module cannot guarantee that.",
 		Is: func(c Case) bool {
 			const refused = "ERR MODULE command not allowed"
@@ -184,8 +184,8 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"exec", "eval", "evalsha", "fcall"},
-		What:     "No command is answered with BUSY, nor EXEC with EXECABORT, because a script takes long.",
-		Why:      "A slow script does not stop other commands.",
+		What:     "A long-running script never causes BUSY errors, or EXECABORT for EXEC.",
+		Why:      "A slow script does not block other commands.",
 	},
 	{
 		Commands: []string{"object|help", "memory|help", "slowlog|help", "latency|help", "script|help", "client|help", "command|help", "config|help", "pubsub|help",
@@ -204,31 +204,31 @@ var Table = []Difference{
 		Commands: []string{"zadd", "zincrby", "zscore", "zmscore", "zrange", "zrevrange", "zrangebyscore", "zrevrangebyscore", "zscan", "zpopmin", "zpopmax",
 			"zmpop", "bzpopmin", "bzpopmax", "bzmpop", "zunion", "zinter", "zdiff", "zrandmember"},
 		What: "The score -0 becomes 0 in every sorted set.",
-		Why:  "It does so in Redis when the set is small, and equals 0 in the others; here scores do not depend on the encoding.",
+		Why:  "Redis does the same for small sets, and treats -0 as equal to 0 in large ones. In phonond, scores do not depend on the encoding.",
 		Is:   func(c Case) bool { return equal(normalizeZeros(c.Want), normalizeZeros(c.Got)) },
 	},
 	{
 		Commands: []string{"dump", "restore"},
-		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads it, and what Redis 7.0 dumps.",
+		What:     "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key holds a stream. RESTORE reads both this format and Redis 7.0's.",
 		Why:      "A dump may be older than the server, and Redis's format changes with its versions.",
 	},
 	{
 		Commands: []string{"xinfo|stream"},
 		What:     "`radix-tree-keys` is the number of blocks of entries, and `radix-tree-nodes` one more.",
-		Why:      "The blocks are in another kind of tree.",
+		Why:      "phonond does not index a stream's blocks with a radix tree.",
 		Is:       func(c Case) bool { return equal(withoutRadixTree(c.Want), withoutRadixTree(c.Got)) },
 	},
 	{
 		Commands: []string{"xadd", "xtrim"},
-		What:     "With ~ and entries of more than 40 bytes, more or fewer may be removed.",
-		Why:      "Only whole blocks are removed. In Redis, a block also has at most 4096 bytes, but numbers take less or more space there.",
+		What:     "With ~ and entries above 40 bytes, trimming may remove more or fewer entries than in Redis.",
+		Why:      "Only whole blocks are removed. Redis also limits a block to 4096 bytes, but encodes numbers at different sizes.",
 		Is: func(c Case) bool {
 			return has(c.Args, "~") && c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer
 		},
 	},
 	{
 		Commands: []string{"xread", "xreadgroup"},
-		What:     "A client that waits for several streams gets the entries of all that one transaction has filled.",
+		What:     "If one transaction adds entries to several streams, a client blocked on them gets the entries of all of them.",
 		Why:      "Redis returns the entries of the stream that was filled first, and the client asks again for the others.",
 	},
 	{
@@ -238,14 +238,14 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"client|tracking"},
-		What: "An invalidation may have several keys, each once. The keys that a script names count as read by its client, and no others. " +
+		What: "An invalidation message may list several distinct keys. For a script, only its declared keys are tracked. " +
 			"With NOLOOP, a client keeps tracking a key that it has changed itself, and is notified of its own changes if the end of a session causes them.",
 		Why: "Invalidations arrive from other nodes in batches, possibly while the client is reading a key again. Scripts run on the leader, which does not report the keys that they read.",
 	},
 	{
 		Commands: []string{"client|tracking"},
 		What:     "With BCAST, a client is notified only of keys that its user may read, and can have at most 1024 prefixes. With REDIRECT, a user without full permissions can redirect only to its own connections.",
-		Why:      "A user should not see the keys of others, nor disturb their clients. Each prefix is compared with all others of the client.",
+		Why:      "A user should not see the keys of others, nor disturb their clients. The limit bounds the cost of comparing a client's prefixes with each other.",
 	},
 	{
 		Commands: []string{"debug"},
@@ -259,27 +259,27 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
-		What:     "They do nothing, and LASTSAVE returns the current time.",
+		What:     "The commands that save do nothing, and LASTSAVE returns the current time.",
 		Why:      "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs automatically.",
 	},
 	{
 		Commands: []string{"config|get", "config|set"},
 		What:     "Only the settings that apply to phonond exist, and some are read-only. `lua-time-limit` has no effect, and `requirepass` does not show the password.",
-		Why:      "The others are about files, replicas and data structures of Redis. A node is [configured](configuration.md) by its file.",
+		Why:      "The other settings concern Redis's files, replicas and data structures. A node is [configured](configuration.md) by its file.",
 	},
 	{
 		Commands: []string{"info", "role", "lolwut", "memory|usage", "memory|stats", "memory|doctor", "memory|malloc-stats", "command|docs", "command|info"},
-		What:     "They describe phonond's memory and commands, and report no Redis replicas.",
-		Why:      "Tools can read the replies, because their form is that of Redis.",
+		What:     "The replies describe phonond's memory and commands, and report no Redis replicas.",
+		Why:      "The replies keep Redis's format, so that tools can parse them.",
 	},
 	{
 		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
-		What:     "SLOTS, SHARDS, KEYSLOT and MYID answer, though INFO says cluster_enabled:0, and show the groups of the regions as shards. INFO answers cluster_enabled:0 instead of an error. NODES and INFO describe the cluster with resp.cluster_enabled. Without it, rueidis and valkey-go get Redis's error from all.",
-		Why:      "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. Those two libraries would take any server with slots for a Redis Cluster.",
+		What:     "SLOTS, SHARDS, KEYSLOT and MYID work even with cluster_enabled:0, and show each region's group as a shard. CLUSTER INFO replies cluster_enabled:0 instead of an error. If resp.cluster_enabled is set, NODES and INFO describe the cluster; if not, rueidis and valkey-go get Redis's error from all these subcommands.",
+		Why:      "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. Those two libraries would treat any server that reports slots as a Redis Cluster.",
 	},
 	{
 		Commands: []string{"readonly", "readwrite"},
-		What:     "They are accepted whether or not the server presents itself as a Redis Cluster. After READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
+		What:     "Both commands are accepted whether or not the server presents itself as a Redis Cluster. After READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
 		Why:      "Every client may read [in its own region](reads.md#bounded-staleness).",
 		Is:       func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
 	},
@@ -303,7 +303,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"exec"},
-		What:     "In a transaction that writes, the replies to reads may take 16 MiB in all. Reads beyond that are answered with an error.",
+		What:     "In a transaction that writes, the replies to reads are limited to 16 MiB in total. Reads beyond that are answered with an error.",
 		Why:      "Every replica keeps the replies until the client's node has them.",
 	},
 	{
@@ -326,28 +326,28 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"fcall", "fcall_ro"},
-		What:     "Each call finds the variables of its library as they were when the library was loaded.",
+		What:     "Each call starts with its library's variables reset to their values at load time.",
 		Why:      "Calls of a function run concurrently, and on different nodes.",
 	},
 	{
 		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
-		What:     "In a transaction, they are executed after the commands on data, among them `FCALL`. All libraries together may take 1 MiB, and each 100,000 steps of Lua to register its functions. Names of functions that differ only in case are the same.",
-		Why:      "The cluster keeps the libraries apart from the keys, the same on all nodes. Redis accepts such names within a library, and calls one of the functions.",
+		What:     "In a transaction, these commands run after all data commands, including `FCALL`. Libraries are limited to 1 MiB in total, and each to 100,000 Lua steps to register its functions. Function names are case-insensitive.",
+		Why:      "Libraries are stored cluster-wide, separately from the keys. Redis accepts names that differ only in case within a library, but calls only one of those functions.",
 	},
 	{
 		Commands: []string{"function|kill", "script|kill"},
-		What:     "Both kill scripts and functions, on all nodes.",
-		Why:      "Several of them may run concurrently.",
+		What:     "Either command kills both scripts and functions, on all nodes.",
+		Why:      "Several scripts and functions may run concurrently.",
 	},
 	{
-		Commands: []string{"pfcount"}, // the comparison runs PFCOUNT on copies of keys
-		What:     "The estimate is not stored in the value. In Redis `GET` shows it afterwards, in the bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
-		Why:      "A read changes nothing, and needs no entry in the log. An estimate that a Redis has stored is used.",
+		Commands: []string{"pfcount"}, // no Is: the differential test runs PFCOUNT only on copies of keys
+		What:     "The estimated cardinality is not cached in the value. In Redis, `GET` shows it afterwards in bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
+		Why:      "A read changes nothing, and needs no entry in the log. An estimate already cached by Redis is still used.",
 	},
 	{
 		Commands: []string{"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"},
-		What:     "Scripts and functions that may not write may call `PFCOUNT`.",
-		Why:      "It only reads. In Redis it stores the estimate.",
+		What:     "Read-only scripts and functions may call `PFCOUNT`.",
+		Why:      "`PFCOUNT` only reads in phonond. In Redis it writes the cached estimate.",
 		Is: func(c Case) bool {
 			return strings.EqualFold(c.Args[0], "EVAL_RO") && strings.Contains(strings.ToUpper(c.Args[1]), "'PFCOUNT'")
 		},
@@ -360,7 +360,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"xread", "xreadgroup"},
 		What:     "A blocked client stays blocked when an entry is removed by the command or transaction that has added it. XGROUP SETID can bring a waiting client older entries.",
-		Why:      "The client gets what the stream has for it after each change. Redis replies with an empty list, and checks only after new entries.",
+		Why:      "Blocked reads are re-evaluated after each change of the stream. Redis replies with an empty list, and checks only after new entries.",
 	},
 	{
 		Commands: []string{"exec"},
@@ -369,15 +369,15 @@ var Table = []Difference{
 	},
 }
 
-// takesNumKeys has the commands whose second argument is the number of their keys.
+// takesNumKeys matches the commands whose second argument is the number of keys.
 var takesNumKeys = regexp.MustCompile(`(?i)^(eval|fcall)`)
 
 var wholeNumber = regexp.MustCompile(`^[0-9]+$`)
 
-// nodeCommand is a command that only a node can answer.
+// nodeCommand matches a script that calls a command which needs the client's node or connection.
 var nodeCommand = regexp.MustCompile(`(?i)call\(\s*'(info|command|pubsub|cluster|slowlog|memory|lastsave|lolwut|readonly|readwrite|asking)'`)
 
-// withoutRadixTree returns the description of a stream without the size of Redis's tree.
+// withoutRadixTree returns an XINFO STREAM reply with its radix-tree-* fields zeroed.
 func withoutRadixTree(v resp.Value) resp.Value {
 	elems := v.Elems
 	v.Elems = nil

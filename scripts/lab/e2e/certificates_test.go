@@ -25,7 +25,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// renewed is a cluster with TLS on all ports, whose clients open a new connection for each command.
+// renewed is a cluster with TLS on all ports, to test certificate renewal. Clients reconnect for each command.
 type renewed struct {
 	*testing.T
 	*proctest.Cluster
@@ -33,7 +33,7 @@ type renewed struct {
 	ca       *pki.Authority
 	roots    *x509.CertPool
 	login    sync.RWMutex // held for reading while a client logs in with the password
-	password string       // of the user "app"
+	password string       // current password of the user "app"
 	commands atomic.Int64
 }
 
@@ -83,7 +83,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	must(t, err)
 	r.roots.AppendCertsFromPEM(pem)
 	end := time.Now().Add(25 * time.Second)
-	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // in the last quarter of their validity
+	short := pki.Validity{From: end.Add(-2 * time.Minute), To: end} // the certificates are already in the last quarter of their validity
 	users := filepath.Join(r.dir, "users")
 	must(t, os.WriteFile(users, []byte("user default on nopass ~* &* +@all\nuser app on >first ~count +@all\n"), 0o600))
 	r.Cluster = startCluster(t, proctest.Options{
@@ -163,7 +163,7 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 	})
 	stop()
 	clients.Wait()
-	for _, node := range r.Nodes() { // forces new TLS handshakes between the nodes
+	for _, node := range r.Nodes() { // restarts force new TLS handshakes between the nodes
 		must(t, node.Kill())
 		must(t, node.StartAndWait(within(t, timeout)))
 	}

@@ -15,7 +15,7 @@ import (
 // startup.
 const marker = "an-entry-to-be-damaged"
 
-// The advice that the error for a corrupt file must contain. Only the address book may simply be deleted.
+// Advice that the error for a corrupt file must contain. Only nodes.json may simply be deleted.
 const (
 	advice            = "start the node with an empty data_dir"
 	addressBookAdvice = "remove it"
@@ -102,7 +102,7 @@ func checkCorruptionStopsNode(t *testing.T, store string, corruptions []corrupti
 			if d.file == "nodes.json" {
 				want = addressBookAdvice
 			}
-			// The message may name the directory of the group's storage or the file in it.
+			// The error message may name either the corrupt file or the group's directory.
 			named := filepath.Dir(d.file)
 			if strings.HasPrefix(d.file, groupDir) {
 				named = groupDir
@@ -149,7 +149,7 @@ func fill(t *testing.T, c *proctest.Cluster, node *proctest.Node) {
 		return nil
 	}))
 	do(t, conn, "SET", key, marker)
-	// Corruption in the very last entry would look like a torn write.
+	// Write more entries: corruption in the very last one would look like a torn write.
 	for range 3 {
 		do(t, conn, "INCR", key+":after")
 	}

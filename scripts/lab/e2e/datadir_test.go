@@ -24,7 +24,7 @@ func TestNodeRefusesStaleDataDirectory(t *testing.T) {
 	must(t, old.StartAndWait(within(t, timeout)))
 	checkWritable(t, c.Nodes())
 	awaitConvergence(t, c)
-	stop(t, old) // so that the others record its log position
+	stop(t, old) // a graceful stop lets the other nodes record this node's log position
 	must(t, old.StartAndWait(within(t, timeout)))
 
 	stop(t, late)

@@ -49,8 +49,8 @@ func smallDisks(t *testing.T, flags ...string) *proctest.Cluster {
 	})
 }
 
-// fillDisk takes up the space that is currently free on a node's disk. The reserve that the node then releases
-// stays free until the next call.
+// fillDisk takes up the space that is currently free on a node's disk. The node then deletes its reserve file;
+// that space stays free until the next call.
 func fillDisk(t *testing.T, n *proctest.Node) {
 	t.Helper()
 	f, err := os.OpenFile(filler(n), os.O_CREATE|os.O_WRONLY, 0o600)
@@ -65,7 +65,7 @@ func fillDisk(t *testing.T, n *proctest.Node) {
 		if free == 0 {
 			return
 		}
-		// Allocate it in one call, because the node releases its reserve as soon as space is low.
+		// Allocate in one call, because the node deletes its reserve file as soon as space is low.
 		err := syscall.Fallocate(int(f.Fd()), 0, length, free)
 		if err == nil {
 			return
@@ -206,7 +206,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		}
 	}
 
-	// The released reserve is used up, too, so nothing can be written.
+	// Also use up the space of the deleted reserve files, so that nothing can be written.
 	for _, n := range c.Nodes() {
 		fillDisk(t, n)
 	}
@@ -265,8 +265,8 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 	}
 }
 
-// TestStatusProbesAndConsoleAgreeOnUnwritableGroup fills the disk of one of three nodes, after which the status
-// must mark the other two as needed. It then kills a second node, after which the status, probes, metrics and
+// TestStatusProbesAndConsoleAgreeOnUnwritableGroup fills the disk of one of three nodes; the status must then
+// mark the other two as needed for quorum. After a second node is killed, the status, probes, metrics and
 // console must all report the group as not writable.
 func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 	if !runAsRoot(t) {
@@ -326,8 +326,8 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, probe(leader, "/readyz")) // restarting this node would not help its peers
-	must(t, probe(leader, "/servez")) // it answers reads
+	must(t, probe(leader, "/readyz")) // the leader stays ready: restarting it would not help its peers
+	must(t, probe(leader, "/servez")) // the leader still serves reads
 	eventually(t, leader, "MISCONF", "SET", "k", "v")
 }
 

@@ -8,11 +8,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The standard load of these tests.
+// Parameters of the counter workload in the failover tests.
 const (
 	clients = 32
 	shared  = 8
-	// steady is how many replies every client must get before and after each event.
+	// steady is how many replies every client must get before and after each crash or stop.
 	steady = 50
 )
 

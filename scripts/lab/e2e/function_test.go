@@ -17,7 +17,7 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 	leader, other := c.Nodes()[0], c.Nodes()[1]
 	must(t, leader.TakeLeadership(within(t, timeout), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
-	must(t, proctest.Until(within(t, timeout), func() error { // until all nodes have reported their feature level
+	must(t, proctest.Until(within(t, timeout), func() error { // retry until all nodes have reported their feature level
 		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
 		if err == nil && v.IsError() {
 			err = errors.New(v.Str)
@@ -42,7 +42,7 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 			if !strings.HasPrefix(v.Str, "ERR script exceeded its limit of ") {
 				t.Fatal(v)
 			}
-			reply = call() // the call hit its limit before the test could observe it
+			reply = call() // call again: the function hit its time limit before the test could observe it
 		default:
 		}
 		f := do(t, admin, "FUNCTION", "STATS").Field("running_script")

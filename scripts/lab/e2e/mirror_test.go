@@ -89,7 +89,7 @@ func (r *mirrorHarness) copies(node string) map[string]resp.Value {
 // mirror, and that the region's other node takes over when the writer is killed.
 func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
 	r := newMirrorHarness(t)
-	for i := range 20 { // so that both groups have keys
+	for i := range 20 { // write enough keys that both groups get some
 		r.write(fmt.Sprint("User.", i), "a")
 	}
 	if n := r.verify(); n != 0 {

@@ -15,7 +15,7 @@ import (
 // clients, and that it still writes its log, in either store, and its snapshots when no descriptor is left.
 func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 	o := proctest.GoldenCluster(program, t.TempDir())
-	o.Config += "  interval: 1s\n" // for snapshots
+	o.Config += "  interval: 1s\n" // appended to the snapshot settings: take a snapshot every second
 	host := o.Host
 	o.Host = func(node, region string) (proctest.Host, error) {
 		h, err := host(node, region)
@@ -42,7 +42,7 @@ func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
 		before[n] = fmt.Sprint(n.Snapshots("*"))
 	}
 	value := strings.Repeat("x", 256<<10)
-	for i := range 100 { // more than three WAL segments
+	for i := range 100 { // write enough to fill more than three WAL segments
 		do(t, conns[0], "SET", fmt.Sprint("{t}", i), value)
 	}
 	for _, n := range c.Nodes() {

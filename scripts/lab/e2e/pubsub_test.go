@@ -17,7 +17,7 @@ func TestPubSubDeliversInOrderAcrossNodeCrash(t *testing.T) {
 	publisher, listener := dial(t, nodes[1].RESP), dial(t, nodes[3].RESP)
 	do(t, publisher, "CONFIG", "SET", "notify-keyspace-events", "K$")
 	do(t, listener, "PSUBSCRIBE", "news", "__keyspace@0__:counter")
-	if _, err := listener.Next(); err != nil { // the confirmation of the second pattern
+	if _, err := listener.Next(); err != nil { // read the confirmation of the second subscription
 		t.Fatal(err)
 	}
 	expect := func(channel, payload string) {

@@ -77,7 +77,7 @@ func TestRecoveryAfterRegionLoss(t *testing.T) {
 			}
 			wrote(dial(t, lost[0].RESP), 3)
 			awaitConvergence(t, c)
-			must(t, proctest.Until(within(t, timeout), func() error { // the data of the old generation is eventually deleted
+			must(t, proctest.Until(within(t, timeout), func() error { // the data from before the recovery must eventually be deleted
 				for _, n := range c.Nodes() {
 					if _, err := os.Stat(filepath.Join(n.DataDir, "groups", "system")); err == nil {
 						return fmt.Errorf("node %s still has the old system group", n.ID)

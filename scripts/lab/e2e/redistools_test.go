@@ -45,7 +45,7 @@ func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 	c := start(t)
 	node := c.Nodes()[3]
 
-	// In interactive mode it first sends COMMAND DOCS.
+	// In interactive mode redis-cli first sends COMMAND DOCS.
 	out := tool(t, node, "SET greeting hello\nGET greeting\nSELECT 1\nGET greeting\nHGETALL nothing\nNOSUCH x\n", "redis-cli")
 	for _, want := range []string{"OK", `hello`, "ERR unknown command 'NOSUCH'"} {
 		if !strings.Contains(out, want) {
@@ -101,7 +101,7 @@ func TestRedisCLIStatPrintsRows(t *testing.T) {
 	p, err := proctest.StartProcess(cmd)
 	must(t, err)
 	t.Cleanup(func() { p.Kill() })
-	// keys, memory, clients, blocked, requests (and how many more), connections
+	// The columns: keys, memory, clients, blocked, requests (+increase), connections.
 	row := regexp.MustCompile(`^\d+ +[\d.]+[KMG] +[1-9]\d* +\d+ +\d+ \(\+\d+\) +[1-9]\d*`)
 	lines := bufio.NewScanner(out)
 	rows := 0
@@ -129,7 +129,7 @@ func TestRedisBenchmarkCompletesEveryTest(t *testing.T) {
 			if name, _, ok := strings.Cut(line, ": "); ok && strings.Contains(line, "requests per second") {
 				rates = append(rates, strings.TrimSpace(name))
 			} else if strings.Contains(strings.ToLower(line), "err") || strings.Contains(line, "WARN") {
-				t.Errorf("redis-benchmark says: %s", line)
+				t.Errorf("unexpected output from redis-benchmark: %s", line)
 			}
 		}
 		if len(rates) != 20 {
@@ -193,7 +193,7 @@ const releaseScript = `
 func lockFlow(t *testing.T, ctx context.Context, rdb *redis.Client) {
 	t.Helper()
 	release := redis.NewScript(releaseScript)
-	for n := range 2 { // the second time, the script is cached
+	for n := range 2 { // the second pass uses the cached release script
 		if ok, err := rdb.SetNX(ctx, "lock", "mine", time.Minute).Result(); err != nil || !ok {
 			t.Fatalf("acquire: %v, %v", ok, err)
 		}

@@ -51,6 +51,6 @@ func TestNodeReadsDataDirectoryOfOldRelease(t *testing.T) {
 	}
 }
 
-// ordinaryString matches the release's LOCK.INFO of a string that was not stored as a lock, with the key and its token. LOCK.INFO rejects
-// such a key, so LOCK.CHECK verifies the token.
+// ordinaryString matches the old release's LOCK.INFO reply for a plain string key, and captures the key and its
+// token. The current LOCK.INFO rejects such a key, so LOCK.CHECK verifies the token.
 var ordinaryString = regexp.MustCompile(`> LOCK\.INFO (\S+)\n.*"native" 0 .*"token" (\d+) .*"held-ms" -1 .*\n`)

@@ -34,7 +34,7 @@ func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	writer, value := dial(t, c.Nodes()[0].RESP), strings.Repeat("v", 1<<10)
-	for i := range 30 { // so that catching up takes a while
+	for i := range 30 { // write enough data that a replaced node takes a while to catch up
 		var batch [][]string
 		for j := range 500 {
 			batch = append(batch, []string{"SET", fmt.Sprintf("key-%d-%d", i, j), value})

@@ -46,7 +46,7 @@ func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 		session := do(t, conn, "SESSION.OPEN", "600000", "NAME", name, "META", name).Str
 		do(t, conn, "LOCK.ACQUIRE", name, name, "0", "SESSION", session, "META", name)
 		for _, args := range [][]string{{name}, {"AUTH", name, name}, {"ACL", "SETUSER", name, name}, {"GET", name, name}, {"EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", name}} {
-			if _, err := conn.Do(args...); err != nil { // most are errors
+			if _, err := conn.Do(args...); err != nil { // error replies are expected; only a failed connection matters
 				t.Fatalf("%q: %v", args, err)
 			}
 		}

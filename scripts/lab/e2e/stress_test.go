@@ -16,18 +16,18 @@ import (
 	"phonond/scripts/lab/e2e/stress"
 )
 
-// The size of the garbage test.
+// Parameters of TestNodesSurviveGarbageOnEveryPort.
 const (
 	halfOpen    = 40 // connections to each port that send a few bytes and then stall
 	attackers   = 2  // senders for each port and protocol
 	maxGarbage  = 4096
-	attackPause = 5 * time.Millisecond // between two inputs, so that the machine is not overloaded
+	attackPause = 5 * time.Millisecond // pause between two inputs, so that the machine is not overloaded
 )
 
 // malformedPrefixes pass a port's first checks, and then announce impossible lengths.
 var malformedPrefixes = [][]byte{
 	nil,
-	// RESP
+	// RESP: huge array and string lengths
 	[]byte("*1000000000\r\n"),
 	[]byte("*2\r\n$3\r\nGET\r\n$2147483647\r\n"),
 	[]byte("*-7\r\n"),
@@ -58,7 +58,7 @@ func malformedInput(r *rand.Rand) []byte {
 		tail[i] = byte(r.Uint32())
 	}
 	if len(tail) > 8 && r.IntN(2) == 0 {
-		binary.BigEndian.PutUint32(tail, r.Uint32()) // may be read as a length
+		binary.BigEndian.PutUint32(tail, r.Uint32()) // the node may read these bytes as a length prefix
 	}
 	return append(b, tail...)
 }
@@ -115,7 +115,7 @@ func sendMalformed(ctx context.Context, r *rand.Rand, network, addr string, sent
 				b = b[:min(len(b), 60<<10)]
 			}
 			c.SetDeadline(time.Now().Add(time.Second))
-			if _, err := c.Write(b); err == nil { // otherwise the node has closed the connection, as it should
+			if _, err := c.Write(b); err == nil { // a write fails if the node has closed the connection, as it should
 				sent.Add(1)
 			}
 			c.Close()

@@ -44,7 +44,7 @@ spec:
   serviceName: phonond-nodes
   replicas: 3
   podManagementPolicy: Parallel # the cluster bootstraps only when all nodes are up, and a pod that is down must not keep others from starting
-  # A rolling update of parallel pods would delete one while another is down, and ignore the budget. update.sh replaces them.
+  # A rolling update of parallel pods would delete one while another is down, and ignore the disruption budget. Use update.sh instead.
   updateStrategy:
     type: OnDelete
     rollingUpdate: null # clears the default on an existing StatefulSet
@@ -90,7 +90,7 @@ spec:
             - --resp-tls-cert=/secrets/$(POD).resp.crt
             - --resp-tls-key=/secrets/$(POD).resp.key
             - --http-listen=0.0.0.0:8379
-            - --max-memory=400mb # at most two fifths of the limit below
+            - --max-memory=400mb # at most two fifths of the container's memory limit
           ports:
             - {name: redis, containerPort: 6379}
             - {name: nodes, containerPort: 7379}
@@ -99,12 +99,12 @@ spec:
           # The service keeps routing to a terminating pod for a few seconds, so the node must keep serving.
           lifecycle:
             preStop:
-              sleep: {seconds: 5} # since Kubernetes 1.30
+              sleep: {seconds: 5} # needs Kubernetes 1.30 or later
           livenessProbe:
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
-          readinessProbe: # the budget lets another pod be evicted only when this one has caught up
+          readinessProbe: # the disruption budget allows the next eviction only when this pod has caught up
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5

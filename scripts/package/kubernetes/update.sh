@@ -10,7 +10,7 @@ say() {
 	said=$1
 }
 
-# may_restart POD succeeds if all other nodes answer and agree. Kubernetes notices a dead node only after up to a minute.
+# may_restart POD succeeds if all other nodes answer and allow the restart. Kubernetes notices a dead node only after up to a minute.
 may_restart() {
 	for other in $(echo "$pods" | awk -v pod="$1" '$1 != pod { print $1 }'); do
 		if ! why=$(kubectl exec "$other" -- phononctl node may-restart "$1" 2>&1); then

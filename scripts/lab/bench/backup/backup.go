@@ -38,7 +38,7 @@ func Run(ctx context.Context, args []string) error {
 		return err
 	}
 	one := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Host: func(node, _ string) (h proctest.Host, err error) {
-		if node == newcomer { // in production it would have its own CPUs
+		if node == newcomer { // the joining node would have its own CPUs in production
 			h.Enter = []string{"nice", "-n", "19"}
 		}
 		return h, nil
@@ -122,7 +122,7 @@ func (r *run) bgsave(ctx context.Context) (time.Duration, error) {
 	err := proctest.Until(ctx, func() error {
 		info, err := proctest.Call(r.redis.Addr, "INFO", "persistence")
 		if err == nil && strings.Contains(info.Str, "rdb_bgsave_in_progress:1") {
-			err = errors.New("BGSAVE has not ended")
+			err = errors.New("BGSAVE has not finished")
 		}
 		return err
 	})
@@ -132,7 +132,7 @@ func (r *run) bgsave(ctx context.Context) (time.Duration, error) {
 // usage is what a backup costs.
 type usage struct {
 	took             time.Duration
-	phononctl, nodes int64 // bytes: phononctl's peak, and the largest growth of any node
+	phononctl, nodes int64 // memory in bytes: phononctl's peak, and the largest growth of any node
 }
 
 func (r *run) backup(ctx context.Context) (u usage, err error) {
@@ -196,7 +196,7 @@ func (r *run) measureInterference(ctx context.Context) error {
 		busy, pause = append(busy, rate), max(pause, longest)
 		fmt.Printf("during backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
-	fmt.Printf("median: %.2f of the writes, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
+	fmt.Printf("median: %.2f of the write rate without backups, longest pause %v\n\n", proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
 	return nil
 }
 
@@ -231,7 +231,7 @@ func (r *run) measureJoin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("a node joins in %v: %.0f writes/s meanwhile, %.2f of those before, longest pause %v\n\n", took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
+	fmt.Printf("a node joins in %v: %.0f writes/s during the join, %.2f of the rate before, longest pause %v\n\n", took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
 	return nil
 }
 

@@ -25,12 +25,12 @@ func noUnlock(context.Context) error { return nil }
 // opener returns client i's locker for the named lock.
 type opener func(ctx context.Context, i int, name string) (locker, error)
 
-// result has the measurements.
+// result holds the measurements of one benchmark run.
 type result struct {
 	perSecond float64
 	p50, p99  time.Duration
 	cpu       time.Duration // CPU time of all servers per operation
-	fairness  float64       // the largest number of acquisitions of a client, divided by the smallest
+	fairness  float64       // most acquisitions by any client, divided by the fewest
 }
 
 // openAll opens the lockers of a number of clients.
@@ -62,7 +62,7 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 	}
 	defer closeAll()
 	var (
-		handoffs []time.Duration // these variables are guarded by the lock under test
+		handoffs []time.Duration // the lock under test guards handoffs, last and by
 		last     time.Time
 		by       int
 	)

@@ -23,9 +23,9 @@ func cpuTime(pids []int) (sum time.Duration, err error) {
 
 // meter measures the elapsed time and the servers' CPU time during a run.
 type meter struct {
-	pids  []int // of the servers
+	pids  []int // process IDs of the servers under test
 	began time.Time
-	used  time.Duration // their CPU time at the start
+	used  time.Duration // the servers' CPU time at the start of the run
 }
 
 func startMeter(pids []int) (meter, error) {

@@ -20,9 +20,9 @@ type connection struct {
 	requests []request
 	each     int // requests per operation
 	next     int
-	began    time.Time // of the operation
+	began    time.Time // when the current operation started
 	sent     []byte    // the last request
-	reply    []byte    // its reply so far
+	reply    []byte    // the bytes of the reply received so far
 }
 
 // drive runs a workload against a server for d.

@@ -24,7 +24,7 @@ import (
 // member is a member of an etcd cluster. It has a process of its own, like the other servers.
 type member struct {
 	*proctest.Process
-	client string // its address for clients
+	client string // the member's client address
 }
 
 type members []member

@@ -12,11 +12,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// everywhere is the workload that measures reads and writes of everywhere keys, and the writes' effect on other
-// clients.
+// everywhere names the workload that measures reads and writes of everywhere keys (readable locally in every
+// region), and the writes' effect on other clients.
 const everywhere = "everywhere"
 
-// The key prefixes. The home of both is the region "near".
+// Key prefixes with and without a read-everywhere rule. Both are led from the region "near".
 const (
 	everywhereKeys = "config:"
 	ordinaryKeys   = "plain:"
@@ -26,15 +26,15 @@ const (
 	writeSamples = 15
 	// isolatedWriteDelay separates isolated writes, so that none shares a round trip with the previous one.
 	isolatedWriteDelay = 150 * time.Millisecond
-	// writeInterval paces the background writer. It exceeds roundTrip, so both kinds of keys can sustain this
-	// rate.
+	// writeInterval paces the background writer. It exceeds roundTrip, so everywhere keys and ordinary keys
+	// both sustain this rate.
 	writeInterval = 100 * time.Millisecond
 )
 
 // twoRegionNames has the regions of [startTwoRegions], in the order of their nodes.
 var twoRegionNames = []string{"near", "far"}
 
-// unrelatedWorkloads touch no everywhere key.
+// unrelatedWorkloads use only keys outside the read-everywhere prefix.
 var unrelatedWorkloads = []struct {
 	name string
 	work work
@@ -45,7 +45,7 @@ var unrelatedWorkloads = []struct {
 	}},
 }
 
-// compareEverywhere prints three tables for each binary.
+// compareEverywhere prints tables of read latency, write latency and unrelated throughput for each binary.
 func (s *servers) compareEverywhere(ctx context.Context, o options) error {
 	for _, program := range append([]string{o.program}, o.beside...) {
 		fmt.Printf("%s, with %v between two regions:\n\n", program, roundTrip)
@@ -75,7 +75,7 @@ func (s *servers) measureEverywhere(ctx context.Context, o options, program stri
 	return printUnrelated(ctx, o, cluster.Addr(0))
 }
 
-// awaitLocalReads stores the keys that are read, and waits until the rule is in effect on every node of the far region.
+// awaitLocalReads stores the benchmark's keys, and waits until every node of the far region reads them locally.
 func awaitLocalReads(ctx context.Context, cluster *proctest.Dev) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -123,7 +123,7 @@ func printReads(ctx context.Context, cluster *proctest.Dev, d time.Duration) (me
 	return measured, nil
 }
 
-// printWrites prints the median latency of SET from each region, and how many round trips the rule adds.
+// printWrites prints each region's median SET latency, and the round trips that a read-everywhere rule adds.
 func printWrites(ctx context.Context, cluster *proctest.Dev, measured time.Duration) error {
 	fmt.Printf("| `SET` from | `everywhere` key, p50 ms | ordinary key, p50 ms | difference, in measured round trips of %s ms |\n|---|--:|--:|--:|\n", millis(measured))
 	for i, name := range twoRegionNames {

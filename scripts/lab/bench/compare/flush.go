@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/lab/e2e/exactlyonce"
 )
 
-// flushing is the workload in which a cache of the Go client or the Python package expires all its updates.
+// flushing names the workload in which an update cache (Go or Python) flushes all its entries.
 const flushing = "flush"
 
 const flushedEntries = 10_000
@@ -51,8 +51,8 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
 		for _, payloads := range []bool{false, true} {
 			near := exactlyonce.Flush{Version: present, Client: client, Entries: flushedEntries, Payloads: payloads}
-			// The release is not measured with added latency: its tens of thousands of round trips would take
-			// up to an hour.
+			// The old release is not measured with added latency: its tens of thousands of round trips would
+			// take up to an hour.
 			far, before := near, near
 			far.Latency, before.Version = roundTrip, released
 			var costs [3]exactlyonce.Cost

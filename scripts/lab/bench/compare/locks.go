@@ -15,7 +15,7 @@ const (
 	contended  = "lock"
 	contenders = 16
 	hold       = time.Millisecond
-	ttl        = 30 * time.Second // of all locks that have one
+	ttl        = 30 * time.Second // TTL of the benchmark's expiring locks
 	pollEvery  = 10 * time.Millisecond
 )
 

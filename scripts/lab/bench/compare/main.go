@@ -77,7 +77,7 @@ SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), an
 	o.workloads = strings.Split(*work, ",")
 	for _, name := range o.workloads {
 		if workloads[name] == nil && customWorkloads[name] == nil {
-			return o, fmt.Errorf("-work: %q is unknown", name)
+			return o, fmt.Errorf("-work: unknown workload %q", name)
 		}
 	}
 	if o.rounds < 1 || o.each <= 0 {
@@ -146,7 +146,7 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		fmt.Println()
 	}
 	fmt.Println()
-	s.lines = append(s.lines, lines[1:]...) // without the redis-server
+	s.lines = append(s.lines, lines[1:]...) // omit redis-server, the reference for the ratios
 	return nil
 }
 

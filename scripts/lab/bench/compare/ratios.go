@@ -10,15 +10,15 @@ import (
 // baseline is the workload with which the others are compared: one small write.
 const baseline = "incr"
 
-// line has one server's throughput relative to redis-server for one workload, by number of clients.
+// line holds one server's throughput on one workload, relative to redis-server, by number of clients.
 type line struct {
 	contender, work string
 	ratios          []float64
 }
 
-// ratioTable returns a table of the throughput ratios of each server that ran the baseline. Each other
-// workload's ratio is followed by its quotient with the baseline's: below 1, the server does relatively worse
-// on that workload.
+// ratioTable tabulates each server's throughput relative to redis-server, if it ran the baseline workload. For
+// other workloads it also divides that ratio by the baseline's: below 1, the server does relatively worse on
+// that workload.
 func ratioTable(clients []int, lines []line) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "| ratio to redis-server (and to that of %s), clients |", baseline)

@@ -8,7 +8,7 @@ func TestRatioTableComparesWithBaseline(t *testing.T) {
 	got := ratioTable([]int{1, 64}, []line{
 		{"phonond", "xadd", []float64{0.25, 0.3}},
 		{"phonond", "incr", []float64{0.2, 0.4}},
-		{"etcd", "pair", []float64{0.1, 0.1}}, // without a baseline
+		{"etcd", "pair", []float64{0.1, 0.1}}, // etcd did not run the baseline workload
 		{"older", "incr", []float64{0.1, 0.5}},
 		{"older", "xadd", []float64{0.1, 0.25}},
 	})

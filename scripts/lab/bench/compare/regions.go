@@ -15,8 +15,8 @@ import (
 const regions = "regions"
 
 const (
-	roundTrip     = 70 * time.Millisecond // between the two regions
-	manyFar       = 100                   // clients
+	roundTrip     = 70 * time.Millisecond // round-trip time between the two regions
+	manyFar       = 100                   // number of concurrent clients in the far region
 	nodesOfRegion = 3
 )
 

@@ -14,9 +14,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// servers has the servers that are compared.
+// servers holds the servers that the benchmark compares.
 type servers struct {
-	dir      string // for logs
+	dir      string // directory for the servers' logs
 	redis    *proctest.Redis
 	clusters []*testCluster
 	etcd     members
@@ -27,13 +27,13 @@ type servers struct {
 type testCluster struct {
 	name    string
 	cluster *proctest.Cluster
-	leader  *proctest.Node // of the data group
+	leader  *proctest.Node // leader of the data group
 }
 
 const (
 	startTimeout = time.Minute
 	region       = "bench"
-	byLease      = "`reads: lease`" // the name of the cluster that is only measured with GET
+	byLease      = "`reads: lease`" // label of the cluster with lease-based reads, on which only GET is measured
 )
 
 func startServers(ctx context.Context, o options, dir string) (s *servers, err error) {
@@ -46,7 +46,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 		}
 	}()
 	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere }) {
-		return s, nil // these two workloads start their own clusters
+		return s, nil // the multi-region workloads start their own clusters
 	}
 	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
 		return s, err

@@ -57,8 +57,8 @@ var workloads = map[string]work{
 			}},
 		}
 	},
-	// With as many keys as INCR has, each HyperLogLog stays small enough that nearly every new element changes it. A PFADD
-	// that changes nothing is only a read for both servers.
+	// Over as many keys as the INCR workload uses, each HyperLogLog stays so small that nearly every new
+	// element changes it. A PFADD that changes nothing would measure only a read.
 	sketchAdd: func(int) []request {
 		return []request{{reply: ":", build: func([]byte) []byte {
 			return respclient.AppendCommand(nil, "PFADD", someKey("visitors"), strconv.FormatUint(rand.Uint64(), 36))
@@ -73,7 +73,7 @@ const (
 	sketchAdd   = "pfadd"
 )
 
-// The stream and the group of [streamGroup].
+// Names of the stream and the consumer group in the workload [streamGroup].
 const (
 	jobs         = "jobs"
 	workersGroup = "workers"
@@ -86,7 +86,7 @@ func addEntry(stream string) request {
 
 // entryID returns the id in a reply to XREADGROUP that has one entry of one stream.
 func entryID(reply []byte) string {
-	// *1, *2, the length and the name of the stream, *1, *2, the length of the id, the id
+	// Seven lines precede the entry ID: *1, *2, the stream name's length, the name, *1, *2, the ID's length.
 	const before = 7
 	lines := bytes.SplitN(reply, []byte("\r\n"), before+2)
 	if len(lines) <= before {

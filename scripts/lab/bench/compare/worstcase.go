@@ -17,8 +17,8 @@ import (
 
 // The workloads that measure worst-case latency and memory.
 const (
-	highConcurrency = "crowd"     // SET from many clients, with the ratio of p99 to p50
-	killing         = "kill"      // the longest wait after kill -9 of the leader
+	highConcurrency = "crowd"     // SET from many clients; reports the ratio of p99 to p50 latency
+	killing         = "kill"      // longest client stall after kill -9 of the leader
 	memory          = "memory"    // memory per small key, lock and session
 	snapshots       = "snapshots" // the longest SET while snapshots of five million keys are written
 )
@@ -32,10 +32,10 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 
 const (
 	manyClients  = 500
-	small        = "key:%012d" // the names of small keys, of 16 bytes like their values
+	small        = "key:%012d" // format of 16-byte key names; the values have 16 bytes too
 	million      = 1_000_000
 	snapshotKeys = 5_000_000
-	// snapshotTime is long enough for a snapshot of each node.
+	// snapshotTime is the measurement's duration, long enough for every node to write a snapshot.
 	snapshotTime = 2 * time.Minute
 	// snapshotTook is how long to wait for the last snapshot to complete, so that it is counted.
 	snapshotTook = 15 * time.Second
@@ -113,7 +113,7 @@ func bytesPerItem(ctx context.Context, addr string, number int, command func(i i
 	if err != nil {
 		return 0, err
 	}
-	const connections = 50 // sessions are opened one after the other on each connection
+	const connections = 50 // many connections, because each opens its sessions sequentially
 	if err := proctest.Parallel(connections, func(i int) error {
 		return pipeline(ctx, addr, command, i*number/connections, (i+1)*number/connections)
 	}); err != nil {
@@ -203,7 +203,7 @@ func (s *servers) compareKills(ctx context.Context, o options) error {
 }
 
 func (t *testCluster) kill(ctx context.Context, round int) (time.Duration, error) {
-	const steady = 2000 // replies to each client, before and after
+	const steady = 2000 // replies that each client must get before and after the kill
 	victim, err := t.leader.Leader(ctx, region, nil)
 	if err != nil {
 		return 0, err

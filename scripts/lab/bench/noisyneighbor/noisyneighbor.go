@@ -110,7 +110,7 @@ func (o options) load(ctx context.Context, addr string) error {
 	return nil
 }
 
-// waits has the small commands' latencies, and the duration of the expensive work.
+// waits holds the small commands' latencies, and the duration of the expensive workload.
 type waits struct{ p99, longest, work time.Duration }
 
 // measure runs a workload while the other clients alternate SET and GET.

@@ -57,7 +57,7 @@ func sessionEnd(how endKind, sessions, n int) work {
 			if how != byClose {
 				break
 			}
-			// On a slow machine the request times out, while the release continues.
+			// On a slow machine SESSION.CLOSE times out, while the cluster keeps releasing the references.
 			if err := w.run("SESSION.CLOSE", id); err != nil && !strings.HasPrefix(err.Error(), "TIMEOUT the session ") {
 				return err
 			}

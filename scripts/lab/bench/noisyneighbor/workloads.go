@@ -11,7 +11,7 @@ import (
 // work is an expensive operation of one client.
 type work struct {
 	name        string
-	phonondOnly bool // Redis has no equivalent
+	phonondOnly bool // true if Redis cannot run the workload
 	prepare     func(w *worker) error
 	do          func(w *worker) error
 }

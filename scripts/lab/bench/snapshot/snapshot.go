@@ -89,7 +89,7 @@ func measure(o options) error {
 	if err != nil {
 		return err
 	}
-	full := measureMemory() // by now the cached log entries are small writes, not the large ones of the load
+	full := measureMemory() // measured late, when small writes have displaced the initial load's large entries from the log cache
 	over := make(chan time.Time)
 	var snapshotErr error
 	began = time.Now()
@@ -141,7 +141,7 @@ func open(dir string) (*group.Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	limits := group.DefaultLimits() // but only explicit snapshots
+	limits := group.DefaultLimits() // the next line disables automatic snapshots
 	limits.SnapshotInterval, limits.SnapshotEntries, limits.SnapshotBytes = 24*time.Hour, 1<<40, 1<<50
 	return group.Open(group.Config{
 		Name: "bench", Node: "n1", Storage: storage, Stream: noPeers{ln},

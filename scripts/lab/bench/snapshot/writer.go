@@ -47,7 +47,7 @@ func (w *writer) send(req fsm.Request, since time.Time, out chan<- result) {
 	})
 }
 
-// next returns the next request. acked is the lowest sequence number whose reply is still needed.
+// next builds the next request. acked is the lowest sequence number whose reply must still be kept.
 func (w *writer) next(acked uint64, calls ...command.Call) fsm.Request {
 	w.seq++
 	return fsm.Request{Kind: fsm.Run, ProposerID: w.proposer, Seq: w.seq, Acked: acked, Calls: calls}
@@ -135,7 +135,7 @@ func (w *writer) write(o options, over <-chan time.Time) (proctest.Latencies, er
 	}
 	out2 := make(chan result, 1)
 	w.send(w.next(max(w.seq, 1<<15)-1<<15+1, o.set(0)), time.Now(), out2)
-	last := <-out2 // all earlier requests have been answered
+	last := <-out2 // once the last request is answered, so are all earlier ones
 	time.Sleep(10 * time.Millisecond)
 	close(done)
 	wg.Wait()

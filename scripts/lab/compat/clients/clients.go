@@ -31,7 +31,7 @@ const (
 
 // suites lists the suites in starting order.
 var suites = []suite{
-	{phononPySuite, usePhononPython}, // mostly waits, so it runs concurrently with the others, on its own cluster
+	{phononPySuite, usePhononPython}, // this suite mostly sleeps, so it runs concurrently with the others, on its own cluster
 	{"go-redis", goRedis},
 	{replicasSuite, readFromReplicas},
 	{"redsync", redSync},
@@ -143,7 +143,7 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 	return nil
 }
 
-// against flushes all keys, and runs the suite.
+// against flushes all keys, and runs the suite against the servers in r.
 func (s suite) against(ctx context.Context, r *report) error {
 	limit := suiteTimeout + time.Duration(max(r.rounds-lastRounds, 0))*checkTimeout
 	if s.name == phononPySuite {
@@ -164,13 +164,13 @@ func (s suite) against(ctx context.Context, r *report) error {
 
 // report is a suite's environment: it has the options and node addresses, and prints passed checks.
 type report struct {
-	dir      string // for temporary files
+	dir      string // directory for temporary files
 	program  string // the path of phonond
 	client   string
-	fleet    time.Duration // how long the mixed fleet runs
-	rounds   int           // generations of references in the suite lastSuite
+	fleet    time.Duration // how long clients of different libraries contend for one lock
+	rounds   int           // rounds of taking and dropping references in lastSuite
 	programs string        // the directory of programs in other languages
-	nodes    []string      // addresses; clients connect to the first one, and some checks use the last one, too
+	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }
 
 // node returns the address to which the client connects.

@@ -48,7 +48,7 @@ func (r *report) execute(ctx context.Context, command ...string) error {
 		return errors.Join(err, ctx.Err())
 	}
 	if passed == 0 {
-		return fmt.Errorf("%s has printed no check", strings.Join(command, " "))
+		return fmt.Errorf("%s reported no passed check", strings.Join(command, " "))
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func phononProgram(dir, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// phononLocker is a locker that uses the Python package with its default settings.
+// phononLocker is a lock client that uses phonond's Python package with its default settings.
 type phononLocker struct {
 	plainPython
 	healthy, key string

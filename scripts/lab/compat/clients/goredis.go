@@ -74,10 +74,10 @@ func (c *goClient) pipelines(ctx context.Context) error {
 	all, members := pipe.HGetAll(ctx, c.key("h")), pipe.ZAdd(ctx, c.key("z"), redis.Z{Score: 1.5, Member: "m"})
 	scores := pipe.ZRangeWithScores(ctx, c.key("z"), 0, -1)
 	if _, err := pipe.Exec(ctx); err == nil || !strings.HasPrefix(wrong.Err().Error(), "WRONGTYPE") {
-		return fmt.Errorf("LPUSH to a hash: %v", wrong.Err())
+		return fmt.Errorf("LPUSH to a hash: %v, want WRONGTYPE", wrong.Err())
 	}
 	if hash.Val() != 2 || all.Val()["b"] != "two" || members.Val() != 1 || len(scores.Val()) != 1 || scores.Val()[0].Score != 1.5 {
-		return fmt.Errorf("the other replies: %v, %v, %v, %v", hash, all, members, scores)
+		return fmt.Errorf("wrong replies in a pipeline with one failing command: %v, %v, %v, %v", hash, all, members, scores)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (c *goClient) transactions(ctx context.Context) error {
 	if sum.Val() != 42 || !slices.Equal(list.Val(), []string{"x", "y"}) {
 		return fmt.Errorf("replies: %v, %v", sum, list)
 	}
-	// An error of one command does not stop the others.
+	// A command that fails inside EXEC does not stop the transaction's other commands.
 	_, err = c.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.Incr(ctx, b)
 		sum = p.Incr(ctx, a)
@@ -199,16 +199,16 @@ func (c *goClient) scripts(ctx context.Context) error {
 		return err
 	}
 	if err := add.EvalSha(ctx, c, []string{key}, 3).Err(); !redis.HasErrorPrefix(err, "NOSCRIPT") {
-		return fmt.Errorf("EVALSHA of an unknown script: %v", err)
+		return fmt.Errorf("EVALSHA of an unknown script: %v, want NOSCRIPT", err)
 	}
-	for _, want := range []string{`[3 by 3 {"n":3}]`, `[6 by 3 {"n":6}]`} { // first by EVAL, then by EVALSHA
+	for _, want := range []string{`[3 by 3 {"n":3}]`, `[6 by 3 {"n":6}]`} { // the first run uses EVAL, the second EVALSHA
 		if got, err := add.Run(ctx, c, []string{key}, 3).Slice(); err != nil || fmt.Sprint(got) != want {
 			return fmt.Errorf("%v, %w, want %s", got, err, want)
 		}
 	}
-	// Another node has the script, too.
+	// EVALSHA must find the script on another node, too.
 	if got, err := add.EvalSha(ctx, c.other, []string{key}, 1).Slice(); err != nil || fmt.Sprint(got) != `[7 by 1 {"n":7}]` {
-		return fmt.Errorf("through another node: %v, %w", got, err)
+		return fmt.Errorf("EVALSHA through another node: %v, %w", got, err)
 	}
 	if known, err := add.Exists(ctx, c.other).Result(); err != nil || !known[0] {
 		return fmt.Errorf("SCRIPT EXISTS: %v, %w", known, err)
@@ -239,9 +239,9 @@ func (c *goClient) blockingPops(ctx context.Context) error {
 		return err
 	}
 	if err := c.BRPop(ctx, time.Second, first).Err(); err != redis.Nil {
-		return fmt.Errorf("BRPOP on an empty list: %v", err)
+		return fmt.Errorf("BRPOP on an empty list: %v, want a nil reply", err)
 	}
-	// Each of many waiting clients gets one element.
+	// Each of many blocked clients must pop exactly one element.
 	const clients = 10
 	var sum atomic.Int64
 	go func() {
@@ -267,7 +267,7 @@ func (c *goClient) blockingPops(ctx context.Context) error {
 		return err
 	}
 	if sum.Load() != 1<<clients-1 {
-		return fmt.Errorf("the elements that were popped add up to %b", sum.Load())
+		return fmt.Errorf("popped elements sum to %b, want each bit set once", sum.Load())
 	}
 	return nil
 }
@@ -303,7 +303,7 @@ func (c *goClient) scans(ctx context.Context) error {
 		items int
 	}{
 		{"SCAN", c.Scan(ctx, 0, c.key("scan:*"), 20), n},
-		{"SCAN TYPE", c.ScanType(ctx, 0, c.prefix+"*", 20, "zset"), 2}, // includes the sorted set of the pipeline check
+		{"SCAN TYPE", c.ScanType(ctx, 0, c.prefix+"*", 20, "zset"), 2}, // the second sorted set is left over from the pipeline check
 		{"HSCAN", c.HScan(ctx, c.key("fields"), 0, "*", 20), 2 * n},
 		{"ZSCAN", c.ZScan(ctx, c.key("members"), 0, "*", 20), 2 * n},
 	} {
@@ -315,7 +315,7 @@ func (c *goClient) scans(ctx context.Context) error {
 		if it.Err() != nil {
 			return it.Err()
 		}
-		if strings.HasPrefix(scan.name, "SCAN") { // the other scans return values, too, which may be equal
+		if strings.HasPrefix(scan.name, "SCAN") { // drop duplicate keys; HSCAN and ZSCAN also return values, which may repeat legitimately
 			slices.Sort(items)
 			items = slices.Compact(items)
 		}
@@ -393,11 +393,11 @@ func (c *goClient) pubSub(ctx context.Context) error {
 				return fmt.Errorf("after %d messages: %w", len(got), err)
 			}
 			if m.Channel != news {
-				return fmt.Errorf("a message of %s", m)
+				return fmt.Errorf("message on an unexpected channel: %s", m)
 			}
 			got = append(got, m.Payload)
 		}
-		// Messages of different publishers may be mixed.
+		// Messages of different publishers may interleave, so group them by publisher.
 		slices.SortStableFunc(got, func(a, b string) int { return int(a[0]) - int(b[0]) })
 		if !slices.Equal(got, want) {
 			return fmt.Errorf("messages lost or out of order: %q", got)

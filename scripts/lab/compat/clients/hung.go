@@ -28,7 +28,7 @@ const (
 type hungNode struct {
 	cluster    *proctest.Cluster
 	supervisor *proctest.Supervisor
-	healthy    string // the address of another node
+	healthy    string // address of a node that is not suspended
 	phononctl  string
 	programs   string
 	// phononPython is the directory of phonond's package for Python.
@@ -43,7 +43,7 @@ var lockers = []struct {
 	{"Go client", newGoProcess}, {"phononctl lock", newLockCommand}, {"Python package", newPhononLocker}, {"go-redis", newPlainGo}, {"redis-py", newPlainPython},
 }
 
-// handoffResult has the measurements of a client.
+// handoffResult holds the measurements of one client library's lock handoff.
 type handoffResult struct {
 	took           time.Duration // the time from the release until the next client has the lock
 	holder, waiter error         // the error that stopped each client, if any
@@ -70,7 +70,7 @@ func hungNodeSuite(ctx context.Context, r *report) error {
 	for _, hung := range []string{"waiter", "holder"} {
 		results := make([]handoffResult, len(lockers))
 		if err := h.hang(ctx, hung, results); err != nil {
-			return fmt.Errorf("%s at the node: %w", hung, err)
+			return fmt.Errorf("%s connected to the hung node: %w", hung, err)
 		}
 		for i, got := range results {
 			name := lockers[i].name
@@ -127,15 +127,15 @@ func (h *hungNode) moveLeadership(ctx context.Context) error {
 		for _, g := range groups {
 			if g.Leader == h.cluster.Nodes()[0].ID {
 				proctest.Call(h.healthy, "PHONON.TRANSFER-LEADER", g.Name, h.cluster.Nodes()[1].ID)
-				return fmt.Errorf("the node leads %s", g.Name)
+				return fmt.Errorf("the node to be suspended still leads group %s", g.Name)
 			}
 		}
 		return nil
 	})
 }
 
-// hang suspends the first node while the holders or the waiters, as who says, are connected to it, and releases
-// all locks concurrently. It also acts as the node's supervisor.
+// hang suspends the first node, and releases all locks concurrently. who ("holder" or "waiter") selects the
+// clients that are connected to that node. hang also acts as the node's supervisor.
 func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult) error {
 	node := h.cluster.Nodes()[0]
 	atNode := []string{node.RESP, h.healthy, h.cluster.Nodes()[2].RESP}
@@ -164,7 +164,7 @@ func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult
 		go func() { has[i] <- waiter.acquire(ctx) }()
 		err := proctest.Until(ctx, func() error {
 			if !waiter.waiting() {
-				return fmt.Errorf("%s does not wait", l.name)
+				return fmt.Errorf("%s is not waiting for the lock", l.name)
 			}
 			return nil
 		})

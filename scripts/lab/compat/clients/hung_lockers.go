@@ -21,9 +21,9 @@ import (
 // locker is an application that acquires and releases a lock, written idiomatically for its library and with
 // default settings.
 type locker interface {
-	acquire(ctx context.Context) error // returns when it has the lock
+	acquire(ctx context.Context) error // blocks until the lock is acquired
 	release(ctx context.Context) error
-	waiting() bool // whether it has tried to get the lock and is still waiting
+	waiting() bool // reports whether the client has requested the lock and is still waiting
 	end()
 }
 
@@ -82,7 +82,7 @@ var releaseLock = redis.NewScript(releaseScript)
 func (g *plainGo) acquire(ctx context.Context) error {
 	for ctx.Err() == nil {
 		taken, err := g.client.SetNX(ctx, g.key, g.me, lockTime).Result()
-		if err == nil && !taken { // the reply to an earlier successful attempt may have been lost
+		if err == nil && !taken { // the lock may be ours already, if the reply to an earlier SET NX was lost
 			var holder string
 			holder, err = g.client.Get(ctx, g.key).Result()
 			taken = err == nil && holder == g.me

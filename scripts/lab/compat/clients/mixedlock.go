@@ -22,7 +22,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// fleetTime is the default of the flag -fleet.
+// fleetTime is how long the clients contend for the lock, unless the flag -fleet is given.
 const fleetTime = 5 * time.Second
 
 const (
@@ -82,7 +82,7 @@ func mixedFleet(ctx context.Context, r *report) error {
 			return fmt.Errorf("%s never acquired the lock", k.name)
 		}
 	}
-	r.ok(fmt.Sprintf("one holder at a time, with growing tokens, for %v: %v", f.lasts, f.grants))
+	r.ok(fmt.Sprintf("one holder at a time and increasing fencing tokens for %v; grants: %v", f.lasts, f.grants))
 	return nil
 }
 
@@ -90,13 +90,13 @@ func (f *fleet) over(ctx context.Context) bool {
 	return ctx.Err() != nil || !time.Now().Before(f.until)
 }
 
-// hold briefly holds the lock that a client has just acquired. A token of 0 is looked up with LOCK.INFO.
+// hold briefly holds a lock that a client has just acquired. If token is 0, it is read with LOCK.INFO.
 func (f *fleet) hold(ctx context.Context, kind string, rdb *redis.Client, token int64) error {
 	if token == 0 {
 		v, err := rdb.Do(ctx, "LOCK.INFO", fleetKey).Result()
 		info, ok := v.(map[any]any)
 		if err != nil || !ok {
-			return fmt.Errorf("LOCK.INFO of locking a held mutex: %v, want ErrTaken, %w", v, err)
+			return fmt.Errorf("LOCK.INFO of a held lock = %v, %w", v, err)
 		}
 		holders, _ := info["holders"].([]any)
 		if len(holders) != 1 {
@@ -158,7 +158,7 @@ func (f *fleet) setNX(ctx context.Context, rdb *redis.Client, _ string) error {
 
 func (f *fleet) native(ctx context.Context, rdb *redis.Client, _ string) error {
 	owner := fmt.Sprint("native-", rand.Uint64())
-	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // lets the polling clients get the lock
+	for ; !f.over(ctx); sleepJittered(ctx, 20*time.Millisecond) { // pause between acquisitions, so that the polling clients get the lock too
 		v, err := rdb.Do(ctx, "LOCK.ACQUIRE", fleetKey, owner, fleetTTL.Milliseconds(), "WAIT", 1000).Int64Slice()
 		switch {
 		case errors.Is(err, redis.Nil):
@@ -209,7 +209,7 @@ func (f *fleet) listen(in io.WriteCloser, out io.Reader) error {
 		case "leave":
 			f.Leave()
 		default:
-			return fmt.Errorf("redis-py says %q", lines.Text())
+			return fmt.Errorf("unexpected output from redis-py: %q", lines.Text())
 		}
 		if _, err := io.WriteString(in, "\n"); err != nil {
 			return err

@@ -71,7 +71,7 @@ func (q queue) run(ctx context.Context, r *report) error {
 		return err
 	}
 	defer doomed.Kill()
-	if err := q.awaitDone(ctx, r, 1); err != nil { // otherwise the second worker might do all jobs
+	if err := q.awaitDone(ctx, r, 1); err != nil { // let the first worker finish a job, or the second might do them all
 		return err
 	}
 	survivor, err := q.start(ctx, r, "work", r.other())
@@ -140,7 +140,7 @@ func (q queue) check(r *report) error {
 		case done[job] == 0:
 			missing = append(missing, job)
 		case n%7 == 0 && started[job] < 2:
-			return fmt.Errorf("job %d is done without the retry after its failed first attempt", n)
+			return fmt.Errorf("job %d finished in one attempt, but its first attempt should have failed", n)
 		}
 	}
 	if len(missing) > q.lost {

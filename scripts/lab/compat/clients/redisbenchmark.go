@@ -39,8 +39,8 @@ func (r *report) benchmark(ctx context.Context, args []string) error {
 		switch m := rate.FindStringSubmatch(line); {
 		case m != nil:
 			done = append(done, m[1])
-		case line != "" && !strings.Contains(line, "rps="): // a line of progress
-			return fmt.Errorf("redis-benchmark says: %s", line)
+		case line != "" && !strings.Contains(line, "rps="): // lines with "rps=" only report progress
+			return fmt.Errorf("unexpected output from redis-benchmark: %s", line)
 		}
 	}
 	if !slices.Equal(done, benchmarks) {

@@ -123,7 +123,7 @@ func (r *report) scan(ctx context.Context) error {
 	keys := strings.Fields(out)
 	slices.Sort(keys)
 	if keys = slices.Compact(keys); len(keys) != inserted {
-		return fmt.Errorf("--scan finds %d keys of %d", len(keys), inserted)
+		return fmt.Errorf("redis-cli --scan found %d keys, want %d", len(keys), inserted)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (r *report) stat(ctx context.Context) error {
 	}
 	defer s.end()
 	for range 3 {
-		// keys, memory, clients, blocked, requests (and how many more), connections
+		// The columns: keys, memory, clients, blocked, requests (+increase), connections.
 		if err := s.expect(ctx, `(?m)^[1-9]\d* +[\d.]+[KMG] +[1-9]\d* +\d+ +[1-9]\d* \(\+\d+\) +[1-9]\d* *$`); err != nil {
 			return err
 		}
@@ -181,7 +181,7 @@ func (r *report) latency(ctx context.Context) error {
 	var low, high, count int
 	var mean float64
 	if n, err := fmt.Sscan(out, &low, &high, &mean, &count); n != 4 || low > high || count < 1 {
-		return fmt.Errorf("--latency prints %q (%v)", out, err)
+		return fmt.Errorf("unexpected output from redis-cli --latency: %q (%v)", out, err)
 	}
 	return nil
 }

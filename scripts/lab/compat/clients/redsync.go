@@ -45,7 +45,7 @@ func (s *syncs) flow(ctx context.Context) error {
 	if err := yours.LockContext(ctx); !errors.As(err, &taken) {
 		return fmt.Errorf("locking a held mutex: %v, want ErrTaken", err)
 	}
-	for range 2 { // the second time, the script is cached
+	for range 2 { // the second pass uses the cached release script
 		if ok, err := yours.UnlockContext(ctx); ok || err == nil {
 			return fmt.Errorf("a non-holder unlocked the mutex: %v, %v", ok, err)
 		}
@@ -55,7 +55,7 @@ func (s *syncs) flow(ctx context.Context) error {
 		}
 	}
 	if ttl, err := s.other.PTTL(ctx, "redsync:flow").Result(); err != nil || ttl <= 0 || ttl > 2*time.Second {
-		return fmt.Errorf("time to live: %v, %w", ttl, err)
+		return fmt.Errorf("unexpected TTL of the mutex: %v, %w", ttl, err)
 	}
 	if ok, err := mine.UnlockContext(ctx); !ok || err != nil {
 		return fmt.Errorf("unlock: %v, %w", ok, err)
@@ -80,10 +80,10 @@ func (s *syncs) expired(ctx context.Context) error {
 		return fmt.Errorf("locking an expired mutex: %w", err)
 	}
 	if ok, err := slow.ExtendContext(ctx); ok || err == nil {
-		return fmt.Errorf("extended, although another client has the lock: %v, %v", ok, err)
+		return fmt.Errorf("Extend succeeded although another client holds the lock: %v, %v", ok, err)
 	}
 	if ok, err := slow.UnlockContext(ctx); ok || err == nil {
-		return fmt.Errorf("unlocked, although another client has the lock: %v, %v", ok, err)
+		return fmt.Errorf("Unlock succeeded although another client holds the lock: %v, %v", ok, err)
 	}
 	if ok, err := next.UnlockContext(ctx); !ok || err != nil {
 		return fmt.Errorf("unlock: %v, %w", ok, err)

@@ -19,15 +19,15 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// lastRounds is the default of the flag -rounds.
+// lastRounds is the number of rounds of taking and dropping references, unless the flag -rounds is given.
 const lastRounds = 5
 
 const (
 	lastResource = "fleet.resource"
-	phononDB     = 1 // where phonon's clients keep their keys
+	phononDB     = 1 // database in which the legacy phonon library keeps its keys
 	// lastPrograms is the number of processes that use phonond's Python package.
 	lastPrograms = 3
-	// lastOld is the number of old clients of each generation of phonon.
+	// lastOld is the number of emulated clients for each version of the legacy phonon library.
 	lastOld = 2
 )
 
@@ -37,7 +37,7 @@ type worker interface {
 	drop(ctx context.Context) error // calls lastReference.last if it dropped the last reference
 }
 
-// lastReference shares one resource among phonon's old clients, the Go client and the Python package. In each
+// lastReference shares one resource among legacy phonon clients, the Go client and the Python package. In each
 // round all take a reference, some are killed, and the others drop theirs. Exactly one must run the completion,
 // as the last holder or on behalf of a killed one.
 type lastReference struct {
@@ -93,7 +93,7 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 			}
 			all = append(all, programs[i])
 		}
-		kill := programs[:rand.N(lastPrograms)] // at least one survives
+		kill := programs[:rand.N(lastPrograms)] // at least one Python process survives
 		if err := l.round(ctx, all, kill); err != nil {
 			return fmt.Errorf("round %d, with %d killed: %w", round, len(kill), err)
 		}
@@ -106,7 +106,7 @@ func lastReferenceSuite(ctx context.Context, r *report) error {
 	return nil
 }
 
-// round runs one generation of references.
+// round has every worker take a reference, kills some, and has the rest drop theirs.
 func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonWorker) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -167,7 +167,7 @@ func (g *goWorker) take(ctx context.Context) (err error) {
 	return err
 }
 
-// drop holds the resource's lock while it releases, because phonon's clients drop their references
+// drop releases the reference under the resource's lock, because legacy phonon clients drop their references
 // non-atomically.
 func (g *goWorker) drop(ctx context.Context) error {
 	lock, err := g.ref.Lock(ctx)
@@ -178,7 +178,7 @@ func (g *goWorker) drop(ctx context.Context) error {
 	return errors.Join(err, lock.Unlock(ctx))
 }
 
-// oldWorker sends the same commands as recorded phonon clients: version 0.12, or 2.0 if counts is set.
+// oldWorker emulates a client of the legacy phonon library: version 0.12, or 2.0 if counts is set.
 type oldWorker struct {
 	l      *lastReference
 	rdb    *redis.Client

@@ -96,7 +96,7 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 func (r *report) checkLocalReads(before int64) error {
 	now, err := r.localReads()
 	if err == nil && now < before+10 {
-		err = fmt.Errorf("replicas have answered %d reads", now-before)
+		err = fmt.Errorf("replicas served only %d reads", now-before)
 	}
 	return err
 }

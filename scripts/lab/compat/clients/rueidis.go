@@ -17,7 +17,7 @@ import (
 // automatically, and use client-side caching.
 type caching struct {
 	mget      func(ctx context.Context, keys ...string) ([]string, error)
-	get       func(ctx context.Context, key string) (string, error) // uses the client-side cache
+	get       func(ctx context.Context, key string) (string, error) // GET through the client-side cache
 	subscribe func(ctx context.Context, channel string, got func(text string)) error
 }
 
@@ -107,7 +107,7 @@ func (r *report) caching(ctx context.Context, c caching) error {
 				enough()
 			})
 			if text != "text" {
-				return fmt.Errorf("a message with %q, %w", text, err)
+				return fmt.Errorf("received message %q (%w), want \"text\"", text, err)
 			}
 			return nil
 		}},

@@ -23,14 +23,14 @@ const startTimeout = 60 * time.Second
 // servers has the servers that clients use.
 type servers struct {
 	program string   // the path of phonond
-	nodes   []string // addresses; see [report]
+	nodes   []string // node addresses, in the order that [report] expects
 	stop    func()
 	logs    func() string
 }
 
 // startCluster builds phonond and starts a cluster with its data below dir. The flags are for all nodes.
 func startCluster(ctx context.Context, dir string, flags ...string) (*servers, error) {
-	built, err := proctest.Build(ctx, dir) // the first build on a machine takes minutes
+	built, err := proctest.Build(ctx, dir) // build before the start timeout runs: a first build takes minutes
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func (s *subprocess) expect(ctx context.Context, pattern string) error {
 			s.read += at[1]
 			return nil
 		}
-		return fmt.Errorf("no match of %q in\n%.2000s", pattern, s.out.String()[s.read:])
+		return fmt.Errorf("pattern %q not found in output:\n%.2000s", pattern, s.out.String()[s.read:])
 	})
 }
 

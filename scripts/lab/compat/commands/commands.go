@@ -25,15 +25,15 @@ import (
 // options holds the command-line flags.
 type options struct {
 	n       int    // the number of random commands
-	seed    uint64 // the seed of all sessions
-	session int    // only this one; -1 for all
-	only    string // a kind of session, or "cts", "recorded", "transcripts"
+	seed    uint64 // seed from which all random sessions are generated
+	session int    // number of the only session to run; -1 runs all
+	only    string // run only this kind of random session, or "cts", "recorded" or "transcripts"
 	addrs   []string
 	vectors string
 	cts     string
-	script  string // the directory of transcripts
+	script  string // directory of the state machine's test transcripts
 	self    bool
-	most    int            // how many differences are shown
+	most    int            // maximum number of differences to print
 	without *regexp.Regexp // the names of commands that are left out
 }
 

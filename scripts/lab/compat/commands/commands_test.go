@@ -101,7 +101,7 @@ func TestGeneratorExpandsTemplatesDeterministically(t *testing.T) {
 	}
 }
 
-// A generated blocking command must time out, since no other command may serve it.
+// A generated blocking command must time out, because there may be no write that wakes it.
 func TestGeneratedBlockingCommandsHaveShortTimeouts(t *testing.T) {
 	d := newGenerator(0)
 	for seed := range uint64(2000) {
@@ -131,7 +131,7 @@ func TestSplitLineFollowsRedisCLIQuoting(t *testing.T) {
 	}
 }
 
-// A small sample of what "make compat" runs.
+// This test runs a small sample of "make compat".
 func TestPhonondRepliesMatchRedis(t *testing.T) {
 	for _, only := range []string{"data", "untagged", "crossslot", "commands"} {
 		t.Run(only, func(t *testing.T) {

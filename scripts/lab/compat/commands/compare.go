@@ -12,13 +12,13 @@ import (
 
 // rule specifies how two replies are compared. The zero rule means byte for byte.
 type rule struct {
-	unordered   int   // the elements are in any order, in groups of this size
+	unordered   int   // if above 0, tuples of this many elements may come in any order
 	within      int64 // integers may differ by this much
 	counted     bool  // only the type and the number of elements are compared
-	sampled     bool  // the elements must be a sample of the next step's reply
+	sampled     bool  // the random elements must be a subset of the next step's reply
 	kind        bool  // only the type is compared
 	deep        bool  // all lists in the reply are in any order
-	scan        int   // a cursor, and elements in any order, in groups of this size
+	scan        int   // if above 0, the reply is a SCAN cursor and unordered tuples of this size
 	ignoreTimes bool  // times in stream metadata are ignored
 	messages    bool  // a message that matches several patterns may arrive in any pattern order
 }
@@ -35,7 +35,7 @@ var rules = map[string]*rule{
 	"scan": {scan: 1}, "sscan": {scan: 1}, "hscan": {scan: 2}, "zscan": {scan: 2},
 }
 
-// containers are the commands whose name includes the first argument.
+// containers are the commands with subcommands, such as CLIENT.
 var containers = map[string]bool{
 	"client": true, "config": true, "object": true, "script": true, "pubsub": true, "memory": true, "command": true, "slowlog": true,
 	"latency": true, "cluster": true, "debug": true, "acl": true, "function": true, "xgroup": true, "xinfo": true,
@@ -52,7 +52,7 @@ func nameOf(args []string) string {
 
 // difference is a step on which the replies of Redis and phonond differ.
 type difference struct {
-	at        int // the number of the step
+	at        int // index of the step whose replies differ
 	name      string
 	want, got resp.Value
 	note      string
@@ -83,7 +83,7 @@ func compareOutcomes(steps []step, want, got []outcome, report func(difference) 
 		told := func(d difference) bool {
 			if d.allowed == nil && d.name == "exec" && absent[s.conn] {
 				d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: s.args, Want: d.want, Got: d.got, Absent: true})
-				return report(d) && d.allowed == nil // an aborted transaction was not executed, so the keys differ from here on
+				return report(d) && d.allowed == nil // stop after an allowed abort: only Redis ran the transaction, so the keys now differ
 			}
 			return report(d)
 		}
@@ -116,7 +116,7 @@ func compareOutcomes(steps []step, want, got []outcome, report func(difference) 
 				absent[s.conn] = absent[s.conn] && (strings.EqualFold(s.args[0], "multi") || w.v.IsError())
 			case "unwatch":
 				absent[s.conn] = absent[s.conn] && w.v.Str == "QUEUED"
-			case "watch": // sent after an EXISTS of the same keys
+			case "watch": // the generator sends EXISTS for the same keys just before each WATCH
 				absent[s.conn] = absent[s.conn] || i > 0 && strings.EqualFold(steps[i-1].args[0], "exists") && int(want[i-1].v.Int) < len(s.args)-1
 			}
 		}

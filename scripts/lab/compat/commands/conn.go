@@ -21,7 +21,7 @@ type conn struct {
 	in  chan resp.Value // closed when the connection has ended, with the reason in err
 	err error
 	buf []byte
-	id  string // the reply to CLIENT ID
+	id  string // the connection's CLIENT ID
 }
 
 // maxUnread is how many unread replies a connection keeps.
@@ -71,7 +71,7 @@ var errLate = fmt.Errorf("no reply within %v", replyTimeout)
 
 // receive returns the next reply.
 func (c *conn) receive() (resp.Value, error) {
-	select { // mostly the reply is there already, and no timer is needed
+	select { // fast path: the reply has usually arrived, so no timer is needed
 	case v, ok := <-c.in:
 		if !ok {
 			return v, c.err
@@ -158,7 +158,7 @@ func waitUntil(what string, cond func() (bool, error)) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s: not within %v", what, replyTimeout)
+			return fmt.Errorf("%s: timed out after %v", what, replyTimeout)
 		}
 		time.Sleep(time.Millisecond)
 	}

@@ -25,7 +25,7 @@ func runCrossSlot(ctx context.Context, l *harness, o options, r *report) error {
 			}
 		}
 		if apart == "" {
-			continue // there is only one group
+			continue // with a single group, no command can span groups
 		}
 		d := newGenerator(o.seed)
 		d.plain = true

@@ -15,8 +15,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// testCase is a case of compatibility-test-suite-for-redis, a table of commands with the replies of
-// Redis.
+// testCase is a case of compatibility-test-suite-for-redis (cts), a table of commands with Redis's replies.
 type testCase struct {
 	Name       string   `json:"name"`
 	Command    []string `json:"command"`
@@ -43,12 +42,12 @@ func (c testCase) applies(groups bool) bool {
 // runCases runs the cases with all servers.
 func runCases(ctx context.Context, l *harness, o options, r *report) error {
 	if o.cts == "" {
-		fmt.Println("cts: no file; see -cts")
+		fmt.Println("cts: skipped: no file of test cases given with -cts")
 		return nil
 	}
 	text, err := os.ReadFile(o.cts)
 	if errors.Is(err, fs.ErrNotExist) && o.only == "" {
-		fmt.Println("cts: there is no", o.cts)
+		fmt.Println("cts: skipped: missing file", o.cts)
 		return nil
 	}
 	if err != nil {
@@ -128,7 +127,7 @@ func splitCommand(s string, binary bool) (args []string, err error) {
 	return args, nil
 }
 
-// plain returns a reply in the form of the cases, in which simple and bulk strings are the same.
+// plain converts a reply to the test cases' JSON form, which does not distinguish simple and bulk strings.
 func plain(v resp.Value) any {
 	switch v.Kind {
 	case resp.Integer:

@@ -18,7 +18,7 @@ import (
 //
 // node is a part of a parsed template.
 type node struct {
-	kind  byte // 'w', '(' or '<', or 's' for a sequence
+	kind  byte // 'w' word, '(' optional part, '<' unordered subset, 's' sequence
 	word  string
 	parts []node
 }
@@ -84,14 +84,14 @@ func (d *generator) command(template node) []string {
 		return args
 	}
 	switch d.IntN(60) {
-	case 0: // an argument is missing
+	case 0: // drop an argument
 		if len(args) > 1 {
 			at := 1 + d.IntN(len(args)-1)
 			args = slices.Delete(args, at, at+1)
 		}
-	case 1: // there is an additional argument
+	case 1: // add a surplus argument
 		args = append(args, d.word("junk"))
-	case 2: // an argument is wrong
+	case 2: // corrupt an argument
 		if len(args) > 2 {
 			args[2+d.IntN(len(args)-2)] = d.word("junk")
 		}
@@ -149,7 +149,7 @@ func (d *generator) word(word string) string {
 	if list, ok := words[word]; ok {
 		return d.one(list...)
 	}
-	if d.chance(6) && !d.plain { // randomize the case
+	if d.chance(6) && !d.plain { // randomize upper and lower case
 		b := []byte(word)
 		for i := range b {
 			if d.chance(2) {

@@ -46,8 +46,8 @@ func blockSession(d *generator) (steps []step) {
 	return steps
 }
 
-// serve returns a random command that may serve blocked clients. If it stores a result, the destination is
-// deleted first, because Redis would not wake clients on an overwrite.
+// serve returns a random write that may wake blocked clients. If it stores a result, the destination is deleted
+// first, because Redis would not wake clients on an overwrite.
 func (d *generator) serve(serves []node) []step {
 	args := d.command(serves[d.IntN(len(serves))])
 	var to string
@@ -61,7 +61,7 @@ func (d *generator) serve(serves []node) []step {
 		return []step{{args: args}}
 	}
 	if slices.Contains(from, to) {
-		if args[0] == "SORT" { // it would replace a sorted set by a list
+		if args[0] == "SORT" { // SORT with STORE would overwrite its source, a sorted set, with a list
 			return nil
 		}
 		return []step{{args: args}}
@@ -90,7 +90,7 @@ BLMOVE lkey lkey LEFT|RIGHT LEFT|RIGHT 0
 BRPOPLPUSH lkey lkey 0
 `))
 
-// servesOne are templates of commands that add at most one element.
+// servesOne are templates of writes that add at most one element for a blocked client.
 var servesOne = templates(`
 LPUSH|RPUSH lkey value
 LPUSH|RPUSH lkey value

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Commands about the functions that functionSession loads.
+// functionTemplates are commands that call or manage the functions loaded by functionSession.
 var functionTemplates = templates(`
 FUNCTION LIST < LIBRARYNAME one|t*|ONE|x| , WITHCODE , x >
 FUNCTION DELETE one|two|x
@@ -26,7 +26,7 @@ func functionSession(d *generator) (steps []step) {
 		w := &scriptGenerator{generator: d}
 		body := strings.NewReplacer("KEYS", "keys", "ARGV", "args").Replace(w.script())
 		if strings.Contains(body, "coroutine") {
-			continue // script sessions cover this known difference
+			continue // phonond has no coroutines; scriptSession covers that known difference
 		}
 		name := d.one("a", "b")
 		code := "#!lua name=" + d.one("one", "two") + "\nredis.register_function{function_name='" + name + "'" +

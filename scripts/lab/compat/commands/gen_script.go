@@ -30,7 +30,7 @@ func scriptSession(d *generator) (steps []step) {
 type scriptGenerator struct {
 	*generator
 	keys      []string
-	unordered bool // a reply in the script has no defined order
+	unordered bool // the script calls a command whose reply has no defined order
 }
 
 func (w *scriptGenerator) argv() []string {
@@ -175,7 +175,7 @@ func keyAt(args []string) int {
 	return at
 }
 
-// notInScripts has the commands whose replies need a special rule.
+// notInScripts lists the commands that scripts omit, because their replies cannot be compared byte for byte.
 var notInScripts = map[string]bool{
 	"ttl": true, "pttl": true, "expiretime": true, "pexpiretime": true, "spop": true, "object|encoding": true, "object|idletime": true, "memory|usage": true,
 	"srandmember": true, "hrandfield": true, "zrandmember": true,

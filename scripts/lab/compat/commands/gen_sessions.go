@@ -9,7 +9,7 @@ import (
 // kind is a kind of random session.
 type kind struct {
 	name     string
-	weight   int // how often it is used, relative to the others
+	weight   int // relative frequency of this kind of session
 	generate func(d *generator) []step
 }
 
@@ -44,9 +44,9 @@ func pick(d *generator, lists ...[]node) step {
 // members were popped.
 func pops(s step) bool { return strings.EqualFold(s.args[0], "SPOP") }
 
-// capTimeout shortens a blocking command's timeout, since nothing may serve it.
+// capTimeout shortens a blocking command's timeout, since there may be no write that wakes it.
 func capTimeout(args []string) []string {
-	short, most := "0.02", 1.0 // seconds
+	short, most := "0.02", 1.0 // replacement and maximum timeout, in seconds
 	if strings.HasPrefix(nameOf(args), "xread") {
 		short, most = "20", 1000
 	}
@@ -164,7 +164,7 @@ func (d *generator) expiry() (steps []step) {
 	case 4:
 		add("PEXPIRE", key, "-5")
 	}
-	if args := steps[len(steps)-1].args; args[0] == "PEXPIRE" { // the deadline must be near
+	if args := steps[len(steps)-1].args; args[0] == "PEXPIRE" { // recreate the key first, so that PEXPIRE takes effect and the key expires soon
 		steps = slices.Insert(steps, 0, step{args: []string{"DEL", key}}, step{args: []string{"RPUSH", key, "a", "b"}})
 	}
 	steps = append(steps, step{op: opAwaitExpiry, args: []string{key}, rule: &rule{kind: true}})
@@ -179,7 +179,7 @@ func (d *generator) expiry() (steps []step) {
 	return steps
 }
 
-// scattered has the commands whose keys may be in any groups.
+// scattered are templates of multi-key commands whose keys may span Raft groups.
 var scattered = templates(`
 DEL|UNLINK key...
 DEL|UNLINK|EXISTS|TOUCH|MGET key key key key key key
@@ -208,7 +208,7 @@ func untaggedSession(d *generator) (steps []step) {
 				steps = append(steps, s)
 			}
 		default:
-			if s := pick(d, single); strings.ToUpper(s.args[0]) != "SORT" { // SORT's BY and GET patterns must stay within one group
+			if s := pick(d, single); strings.ToUpper(s.args[0]) != "SORT" { // skip SORT: its BY and GET patterns must stay within one group
 				steps = append(steps, s)
 			}
 		}
@@ -219,7 +219,7 @@ func untaggedSession(d *generator) (steps []step) {
 // multiSession generates interleaved transactions on several connections.
 func multiSession(d *generator) (steps []step) {
 	control := func(conn int, args ...string) { steps = append(steps, step{conn: conn, args: args}) }
-	in := [3]bool{} // true after a valid MULTI
+	in := [3]bool{} // whether each connection is inside MULTI
 	control(0, "MSET", "{t}W1", "v", "{t}W2", "v", "{t}W3", "v")
 	for len(steps) < length {
 		conn := d.IntN(3)
@@ -242,7 +242,7 @@ func multiSession(d *generator) (steps []step) {
 			control(conn, d.one("MULTI", "EXEC", "DISCARD", "nosuch", "PING", "SELECT"), d.one("x", "0"))
 		case n < 50:
 			steps = append(steps, step{conn: conn, args: pick(d, waiting).args})
-		case n < 51 && !in[conn]: // in a transaction they would need all groups
+		case n < 51 && !in[conn]: // not inside MULTI, where whole-keyspace reads would span all groups
 			steps = append(steps, step{conn: conn, args: pick(d, reading).args})
 		default:
 			for range 1 + d.IntN(4) {
@@ -264,11 +264,11 @@ func serverSession(d *generator) (steps []step) {
 		d.plain = false
 		s := pick(d, serverTemplates)
 		if strings.HasSuffix(strings.ToLower(s.args[0]), "unsubscribe") {
-			s.args = s.args[:min(len(s.args), 2)] // there is one reply for each argument
+			s.args = s.args[:min(len(s.args), 2)] // at most one channel, because UNSUBSCRIBE sends a reply for each
 		}
 		switch d.IntN(10) {
 		case 0:
-			d.plain = true // Redis parses a wrong number of keys with atoi
+			d.plain = true // only valid commands: Redis would parse a malformed numkeys with atoi
 			s.args = append([]string{"COMMAND", "GETKEYS"}, pick(d, single, multiple, keyed).args...)
 		case 1:
 			d.plain = true
@@ -277,11 +277,11 @@ func serverSession(d *generator) (steps []step) {
 			s = pick(d, single, multiple)
 		}
 		if name := nameOf(s.args); name == "command|info" && len(s.args) == 2 || name == "command" {
-			s.rule = &rule{kind: true} // the reply has all commands
+			s.rule = &rule{kind: true} // the reply lists every command, so compare only its type
 		}
 		s.conn = d.IntN(2)
 		steps = append(steps, s)
-		if nameOf(s.args) == "script|debug" { // otherwise Redis would debug the next script
+		if nameOf(s.args) == "script|debug" { // turn debugging off, or Redis would debug the next script
 			steps = append(steps, step{conn: s.conn, args: []string{"SCRIPT", "DEBUG", "NO"}})
 		}
 	}
@@ -335,7 +335,7 @@ func pubsubSession(d *generator) (steps []step) {
 		case n < 4:
 			args := d.command(subscriptions[d.IntN(len(subscriptions))])
 			if len(args) == 1 && strings.HasSuffix(strings.ToUpper(args[0]), "UNSUBSCRIBE") {
-				continue // unsubscribes from all channels, in any order
+				continue // skip it: a bare UNSUBSCRIBE confirms the channels in an undefined order
 			}
 			steps = append(steps, step{conn: conn, op: opSubscriberSend, args: args})
 		case n < 6:

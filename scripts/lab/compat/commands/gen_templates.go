@@ -12,7 +12,7 @@ func templates(text string) (list []node) {
 	return list
 }
 
-// Commands with at most one key.
+// single are templates of commands with at most one key.
 var single = templates(`
 SET skey value < NX , XX , GET , KEEPTTL , EX ttl , PX ttlms , EXAT later , PXAT laterms >
 SET skey value
@@ -160,7 +160,7 @@ LTRIM Lkey -5 -1
 SORT_RO Lkey < LIMIT int int , ASC|DESC , ALPHA , BY value >
 `)
 
-// Commands with several keys, which must be in one group.
+// multiple are templates of commands with several keys, which must be in one group.
 var multiple = templates(`
 MGET skey...
 MSET skey value ( key value )
@@ -204,7 +204,7 @@ SORT Lkey < LIMIT int int , ASC|DESC , ALPHA , BY sortby , GET sortget , GET sor
 SORT Lkey ALPHA < LIMIT int int , ASC|DESC , BY sortby , GET sortget , GET sortget , STORE lkey >
 `)
 
-// Blocking commands with short timeouts.
+// waiting are templates of blocking commands with short timeouts.
 var waiting = templates(`
 BLPOP|BRPOP lkey... 0.001|0.02|x|-1|nan|inf|
 BLMOVE lkey lkey direction direction 0.001|0.02|x|-1
@@ -216,7 +216,7 @@ XREAD BLOCK 1|20|x|-1 STREAMS xkey xkey id|$ id|$
 XREADGROUP GROUP cg consumer BLOCK 1|20|x|-1 STREAMS xkey groupid
 `)
 
-// Commands on all keys.
+// whole are templates of commands on the whole keyspace.
 var whole = templates(`
 KEYS pattern
 SCAN cursor COUNT 1000 < MATCH pattern , TYPE type , x >
@@ -227,7 +227,7 @@ SWAPDB 1 2
 SELECT 0|0|0|1|x|16|-1|
 `)
 
-// Commands on all keys that change nothing, and do not change the connection.
+// reading are templates of whole-keyspace commands that change neither data nor connection state.
 var reading = templates(`
 KEYS pattern
 SCAN cursor COUNT 1000 ( MATCH pattern )

@@ -16,7 +16,7 @@ import (
 // runRecorded replays the recordings of phonon clients against every server.
 func runRecorded(ctx context.Context, l *harness, o options, r *report) error {
 	if o.vectors == "" {
-		fmt.Println("recorded: no directory; see -vectors")
+		fmt.Println("recorded: skipped: no directory of recordings given with -vectors")
 		return nil
 	}
 	paths, err := filepath.Glob(filepath.Join(o.vectors, "phonon-*.jsonl"))
@@ -69,8 +69,8 @@ func runTranscripts(ctx context.Context, l *harness, o options, r *report) error
 	return nil
 }
 
-// transcript returns the commands of a transcript, whose markers fsm's tests explain. It omits those that Redis
-// lacks or answers with another text.
+// transcript returns the commands of one of fsm's test transcripts; fsm's tests document the format. It omits
+// commands that Redis does not have, or answers with a different text.
 func (l *harness) transcript(path string) (steps []step, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -26,7 +26,7 @@ func (r *report) note(server string, d difference) bool {
 
 func (r *report) allow(d difference) { r.allowed[d.name+": "+d.allowed.What]++ }
 
-// full reports whether enough differences were found.
+// full reports whether the maximum number of distinct differences was found.
 func (r *report) full() bool { return len(r.seen) >= r.most }
 
 // show prints a difference with the steps that lead to it.
@@ -48,12 +48,12 @@ func (r *report) show(server, where string, steps []step, d difference) {
 // finish prints the totals.
 func (r *report) finish() error {
 	for _, what := range slices.Sorted(maps.Keys(r.allowed)) {
-		fmt.Printf("listed difference, %d times: %s\n", r.allowed[what], what)
+		fmt.Printf("known difference, seen %d times: %s\n", r.allowed[what], what)
 	}
 	if r.total > 0 {
 		return fmt.Errorf("%w: %d times, of %d kinds", errDiffers, r.total, len(r.seen))
 	}
-	fmt.Println("no differences beyond the listed ones")
+	fmt.Println("no differences from Redis beyond the known ones")
 	return nil
 }
 
@@ -81,7 +81,7 @@ var kindNamesOf = map[resp.Kind]string{
 	resp.Set: "set", resp.Double: "double ", resp.Bool: "bool ", resp.BigNumber: "big ", resp.Verbatim: "verbatim ", resp.Push: "push",
 }
 
-// fail counts and prints any other failure.
+// fail counts and prints a failure that is not a difference between replies.
 func (r *report) fail(text string) {
 	r.total++
 	r.seen[text]++

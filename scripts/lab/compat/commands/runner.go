@@ -21,7 +21,7 @@ const (
 	opReceive                  // collect the messages of a subscriber connection
 	opScan                     // iterate to the end with a SCAN command; args has "0" as its cursor
 	opCopy                     // DUMP args[1], then RESTORE args[2] with the payload and the other args
-	opPop                      // SPOP, then adjust the set to match the one that Redis has left
+	opPop                      // SPOP, then adjust the set so that the same members remain as in Redis
 	opAwaitExpiry              // wait until a key has expired
 )
 
@@ -49,8 +49,8 @@ func (s step) String() string {
 
 // outcome is the result of a step.
 type outcome struct {
-	v resp.Value // kind None if the command is still waiting
-	// served has the replies that this step has caused on blocked connections.
+	v resp.Value // the reply; of kind None while the command is blocked
+	// served holds the replies to the blocked commands that this step has woken.
 	served []served
 }
 
@@ -63,7 +63,7 @@ type served struct {
 type runner struct {
 	srv       *server
 	proto     int
-	reference []outcome // the outcomes of Redis; nil for Redis itself
+	reference []outcome // Redis's outcomes for the same steps; nil when running on Redis
 	conns     map[int]*conn
 	waiting   []int                // connections whose command has no reply yet
 	received  map[int][]resp.Value // the messages received by each connection
@@ -74,7 +74,7 @@ type runner struct {
 // far.
 func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs []outcome, err error) {
 	if err := srv.clean(); err != nil {
-		return nil, fmt.Errorf("before the first step: %w", err)
+		return nil, fmt.Errorf("reset the server before the first step: %w", err)
 	}
 	p := &runner{srv: srv, proto: proto, reference: reference, conns: map[int]*conn{}, received: map[int][]resp.Value{}}
 	defer func() {
@@ -99,7 +99,7 @@ func runSteps(srv *server, proto int, steps []step, reference []outcome) (outs [
 
 // follows reports whether a step may be pipelined with first.
 func (s step) follows(first step) bool {
-	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis rejects it in a pipeline
+	return first.op == opDo && s.op == opDo && s.conn == first.conn && nameOf(s.args) != "script|debug" // Redis rejects SCRIPT DEBUG in a pipeline
 }
 
 // maxPipeline is how many commands are sent together at most.
@@ -208,15 +208,15 @@ func (p *runner) receive(c *conn, number, n int) error {
 	return err
 }
 
-// collectServed waits for the replies to all blocked clients that this step has served, and returns them. For
-// Redis it relies on blocked_clients; other servers must serve the same clients as Redis. The count may predate
+// collectServed waits for and returns the replies of all blocked clients that this step has woken. For Redis it
+// relies on blocked_clients in INFO; other servers must wake the same clients as Redis. That count may predate
 // the last command, so it is trusted only if no reply has arrived since it was requested.
 func (p *runner) collectServed(at int) (list []served, err error) {
 	if p.reference != nil {
 		for _, s := range p.reference[at].served {
 			v, err := p.conns[s.conn].receive()
 			if err != nil {
-				return list, fmt.Errorf("connection %d still waits, but Redis has answered: %w", s.conn, err)
+				return list, fmt.Errorf("connection %d is still blocked, but on Redis it got a reply: %w", s.conn, err)
 			}
 			list = append(list, served{s.conn, v})
 			p.answered(s.conn)
@@ -297,7 +297,7 @@ func follow(c *conn, key string, mine, theirs resp.Value) error {
 	add, remove := []string{"SADD", key}, []string{"SREM", key}
 	a, b := texts(mine), texts(theirs)
 	if len(a) != len(b) {
-		return nil // this will be reported as a difference
+		return nil // the replies' lengths differ, which the comparison reports
 	}
 	for _, m := range a {
 		if !slices.Contains(b, m) {

@@ -16,7 +16,7 @@ type server struct {
 	addr   string
 	ctl    *conn
 	nodes  []*conn // connections to all nodes of phonond; none for Redis
-	groups bool    // its keys are in several groups
+	groups bool    // the server spreads its keys over several Raft groups
 }
 
 func newServer(name, addr string) (*server, error) {
@@ -27,7 +27,7 @@ func newServer(name, addr string) (*server, error) {
 	s := &server{name: name, addr: addr, ctl: ctl}
 	list, err := ctl.do("PHONON.MEMBERS")
 	if err != nil || list.IsError() {
-		return s, err // redis-server has no such command
+		return s, err // redis-server rejects PHONON.MEMBERS, and has no nodes to list
 	}
 	for _, node := range list.Elems {
 		c, err := dial(node.Field("resp_addr").Str, 2)

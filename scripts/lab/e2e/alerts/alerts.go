@@ -47,7 +47,7 @@ func Run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	valid := pki.For(24 * time.Hour) // short enough to trigger the expiry alert
+	valid := pki.For(24 * time.Hour) // validity short enough to trigger the certificate expiry alert
 	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "alerts", valid)
 	if err != nil {
 		return err

@@ -85,7 +85,7 @@ func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Nod
 		return err
 	}
 	working.Go(func() { <-ctx.Done(); admin.Close() })
-	for i := range 5 { // job:1 has most waiters
+	for i := range 5 { // the lock job:1 gets the most waiters
 		if err := wait(ctx, working, nodes[i%3], fmt.Sprint("job:", min(i, 1)), fmt.Sprint("waiter-", i)); err != nil {
 			return err
 		}

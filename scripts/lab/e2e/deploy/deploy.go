@@ -27,7 +27,7 @@ const (
 	page = "docs/deploy.md"
 	// stepTimeout limits each command, and each wait for a condition.
 	stepTimeout = 2 * time.Minute
-	// target is the time limit for bringing up the cluster.
+	// target is the time within which the guide's steps must bring up the cluster.
 	target = 5 * time.Minute
 	// clientDir is the directory with the clients' credentials on the operator's machine.
 	clientDir = "phonond-cluster/clients/client"
@@ -145,7 +145,7 @@ func (t *deployment) bringUp(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(began)
-	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d command in all and %d for each node\n", len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
+	fmt.Printf("ok: %d nodes are healthy after %.0f s, with %d cluster-wide command and %d per node\n", len(t.nodes), took.Seconds(), len(t.manual.create), len(t.manual.start))
 	if took > target {
 		return fmt.Errorf("bringing up the cluster took more than %v", target)
 	}

@@ -43,7 +43,7 @@ exec sleep infinity`
 // network.
 type machines struct {
 	dir       string
-	processes map[string]*proctest.Process // by machine; each keeps its namespaces alive
+	processes map[string]*proctest.Process // each machine's init process, which keeps its namespaces alive
 }
 
 func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, err error) {
@@ -51,7 +51,7 @@ func newMachines(ctx context.Context, dir string, nodes []string) (m *machines, 
 	if err := os.CopyFS(dir, fakes); err != nil {
 		return m, err
 	}
-	scripts, _ := filepath.Glob(filepath.Join(dir, "fakes", "*")) // the pattern is valid
+	scripts, _ := filepath.Glob(filepath.Join(dir, "fakes", "*")) // Glob fails only for an invalid pattern
 	for _, path := range scripts {
 		err = errors.Join(err, os.Chmod(path, 0o755))
 	}

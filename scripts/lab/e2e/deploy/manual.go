@@ -14,12 +14,12 @@ const exampleNode = "use1-a"
 
 // manual holds the commands of the deployment guide, by section.
 type manual struct {
-	create []string // create the cluster's files
-	start  []string // start exampleNode
-	status []string // query exampleNode
-	client []string // connect with the clients' credentials
-	add    []string // create the files for an additional node
-	renew  []string // renew all certificates
+	create []string // commands that create the cluster's files
+	start  []string // commands that start exampleNode
+	status []string // commands that query exampleNode's status
+	client []string // commands that connect with the clients' credentials
+	add    []string // commands that create the files for an additional node
+	renew  []string // commands that renew all certificates
 }
 
 // block matches the first block of shell commands in a section.
@@ -51,7 +51,7 @@ func readManual(path string) (m manual, err error) {
 		}
 	}
 	if len(m.create) != 1 || len(m.start) > 3 {
-		return m, fmt.Errorf("%s needs %d commands in all and %d for each node, instead of 1 and at most 3", path, len(m.create), len(m.start))
+		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", path, len(m.create), len(m.start))
 	}
 	return m, nil
 }

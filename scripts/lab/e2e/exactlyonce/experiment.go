@@ -19,7 +19,7 @@ import (
 // settings configure an experiment and its workers.
 type settings struct {
 	nodes   []string
-	version *Version // of the clients
+	version *Version // version of the client libraries under test
 	client  string
 	timeout time.Duration // bounds each worker command, and the wait for all keys to be cleaned up
 
@@ -37,8 +37,8 @@ type experiment struct {
 	id     string
 	ledger *ledger
 	began  time.Time
-	// reach is called when a worker arrives at a point. If it returns a function, the worker is held until that
-	// function returns. The connPair is nil at the store.
+	// reach is called when a worker arrives at a fault injection point. If it returns a function, the worker is
+	// paused until that function returns. The connPair is nil for writes to the store.
 	reach func(*worker, point, *connPair) (pause func())
 	// killLeader kills the leader of the records' group, and returns its address.
 	killLeader func(context.Context) (string, error)
@@ -76,7 +76,7 @@ func (c *experiment) issue(records []string) (pairs []string) {
 	return pairs
 }
 
-// The keys of a resource.
+// Formats of the names of a resource's keys.
 const (
 	payloadKey     = "%s"
 	nodelistKey    = "phonon_%s.nodelist"

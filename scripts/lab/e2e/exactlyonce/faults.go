@@ -13,15 +13,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// fault is a failure injected while a worker is paused at a point.
+// fault is a failure injected while a worker is paused before or after a step of the merge protocol.
 type fault struct {
 	name    string
 	clients []string
-	at      func(point) bool // nil for every point
+	at      func(point) bool // selects the points at which the fault applies; nil selects all
 	actions []action
 }
 
-// action is one part of a fault. The connPair carries the paused message, and is nil at the store.
+// action is one part of a fault. The connPair carries the paused message, and is nil for writes to the store.
 type action func(context.Context, *worker, *connPair) error
 
 // The faults that scenarios treat specially.
@@ -42,8 +42,8 @@ var faults = []fault{
 	{"stop", both, nil, []action{suspend}},
 	{"interrupt", all, nil, []action{interrupt(os.Interrupt)}}, // KeyboardInterrupt, or a cancelled context or task
 	{"cut+interrupt", all, nil, []action{cut, interrupt(os.Interrupt)}},
-	{"exit", threaded, nil, []action{interrupt(syscall.SIGTERM)}},    // sys.exit in a handler
-	{"handler", threaded, nil, []action{interrupt(syscall.SIGUSR1)}}, // expire_all in a handler
+	{"exit", threaded, nil, []action{interrupt(syscall.SIGTERM)}},    // Python calls sys.exit in a signal handler
+	{"handler", threaded, nil, []action{interrupt(syscall.SIGUSR1)}}, // Python calls expire_all in a signal handler
 	{"cut", both, nil, []action{cut}},
 	{"late", both, func(p point) bool { return !p.after && p.name != stepStore }, []action{delayRequest}},
 	{"slow", both, point.takesOver, []action{awaitTakeover}},
@@ -126,7 +126,7 @@ func interrupt(signal os.Signal) action {
 		}
 		select {
 		case <-w.interrupted:
-		case <-time.After(w.experiment.ttl): // Python runs a handler only when its main thread is not blocked
+		case <-time.After(w.experiment.ttl): // give up waiting: Python runs a signal handler only when its main thread is not blocked
 		}
 		return nil
 	}

@@ -15,19 +15,19 @@ import (
 // Flush describes a benchmark in which one worker flushes a full cache, and holds the last reference to each
 // record.
 type Flush struct {
-	Node     *proctest.Node // the leader
+	Node     *proctest.Node // the leader of the records' group
 	Version  *Version       // the client's version; call BuildWorkers first
 	Client   string         // [Go] or [Python]
 	Entries  int
-	Payloads bool          // every record has a payload already
+	Payloads bool          // whether every record has a stored payload before the flush
 	Latency  time.Duration // added to each round trip of the flush
 }
 
 // Cost is the result of a measurement.
 type Cost struct {
 	Time time.Duration
-	// RoundTrips counts, on all connections of the worker, the requests that arrived at the proxy when none was unanswered
-	// on their connection. That includes handshakes and heartbeats.
+	// RoundTrips counts the worker's requests that reached the proxy while their connection had none
+	// outstanding, so a pipeline counts once. It includes handshakes and heartbeats.
 	RoundTrips int64
 }
 
@@ -61,7 +61,7 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 			return err
 		}
 		cost = Cost{time.Since(began), w.proxy.roundTrips.Load() - before}
-		return c.awaitClean(ctx, 0) // background work would be missing from the cost
+		return c.awaitClean(ctx, 0) // no waiting: cleanup left to the background would be missing from the cost
 	}, func() {})
 	return cost, v.err()
 }

@@ -18,16 +18,16 @@ type ledger struct {
 	events      map[string]*event
 	order       []string
 	generations map[string]uint64 // last stored generation, by record
-	empty       []string          // records that were executed without an event
+	empty       []string          // records that were written to the store without any event
 	foreign     []string          // events that were stored in a record they were not issued for
 }
 
 // event is the history of one event.
 type event struct {
 	record   string
-	accepted bool // a cache has accepted it
-	merged   bool // a node has confirmed the merge of a payload that contains it
-	orphaned bool // its worker was killed before a flush had returned
+	accepted bool // a client's cache has accepted the event
+	merged   bool // a node has confirmed the merge of a payload with the event
+	orphaned bool // the event's worker was killed before a flush had returned
 	stored   int
 }
 
@@ -83,10 +83,10 @@ type verdict struct {
 	events int
 	unsent int // events lost with the cache of a killed worker, which is allowed
 
-	lost, doubled, foreign []string // events
-	empty                  []string // records
-	stranded               []string // keys
-	hung                   []string // calls
+	lost, doubled, foreign []string // events never stored, stored twice, or stored in the wrong record
+	empty                  []string // records stored without any event
+	stranded               []string // keys that were never cleaned up
+	hung                   []string // client calls that did not return
 	errors                 []string // worker crashes, and failures of the workload itself
 }
 

@@ -18,8 +18,8 @@ type job struct {
 
 func (j job) String() string { return fmt.Sprintf("%s/%s/%s", j.client, j.fault.name, j.point) }
 
-// attempts is how often an experiment is retried until its victim reaches the point. On a busy machine the
-// victim may skip steps, because its session expires or the peer takes over a completion.
+// attempts is how often an experiment is retried until the victim worker reaches the injection point. On a busy
+// machine it may skip steps, because its session expires or its peer takes over a completion.
 const attempts = 4
 
 // With -short, one in shortStride experiments runs. It is odd, so that each fault is injected both before and
@@ -97,12 +97,12 @@ func (l *runner) runMatrix(ctx context.Context) error {
 		leaderJobs = missed
 	}
 	if missed := slices.Concat(jobs, leaderJobs); len(missed) > 0 && ctx.Err() == nil {
-		return fmt.Errorf("points not reached in %d attempts: %v", attempts, missed)
+		return fmt.Errorf("fault injection points not reached in %d attempts: %v", attempts, missed)
 	}
 	return ctx.Err()
 }
 
-// runJobs runs jobs concurrently, and returns those whose fault was not injected. Jobs that kill the leader need a barrier.
+// runJobs runs jobs concurrently, and returns those whose fault was not injected. Leader kills need barrier b.
 func (l *runner) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
 	var mu sync.Mutex
 	var running sync.WaitGroup

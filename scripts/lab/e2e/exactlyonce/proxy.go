@@ -18,9 +18,9 @@ import (
 
 // message is a request on its way to a node, or the reply to it on its way back.
 type message struct {
-	args     []string    // of the request; the command is in upper case
+	args     []string    // the request's arguments, with the command name in upper case
 	multi    [][]string  // for EXEC, the commands of the transaction
-	reply    *resp.Value // nil for a request
+	reply    *resp.Value // the node's reply; nil if the message is a request
 	connPair *connPair
 }
 
@@ -51,7 +51,7 @@ type connPair struct {
 
 	mu         sync.Mutex
 	pending    []message // requests that the node has not answered
-	subscribed bool      // replies cannot be matched with requests any more
+	subscribed bool      // the connection is in Pub/Sub mode, so replies no longer match requests
 	drained    bool      // the last request has been relayed
 }
 
@@ -137,7 +137,7 @@ func (p *proxy) serve(conn net.Conn) {
 
 func (p *proxy) relayRequests(l *connPair) {
 	out := bufio.NewWriterSize(l.node, bufferSize)
-	flush := func() { out.Flush() } // relayReplies notices a broken connection
+	flush := func() { out.Flush() } // ignore the error: relayReplies detects a broken connection
 	var multi [][]string
 	for in := newFrames(l.worker, flush); ; {
 		v, raw, err := in.next()
@@ -215,7 +215,7 @@ func (p *proxy) relayReplies(l *connPair) {
 		for b := range batches {
 			time.Sleep(time.Until(b.due))
 			l.unanswered.Add(-b.replies)
-			l.worker.Write(b.raw) // relayRequests notices a broken connection
+			l.worker.Write(b.raw) // ignore the error: relayRequests detects a broken connection
 		}
 	}()
 	var b batch
@@ -251,7 +251,7 @@ type frames struct {
 	conn   net.Conn
 	idle   func() // called before a read that may block
 	parsed *bufio.Reader
-	raw    []byte // read from conn, and not yet returned by next
+	raw    []byte // bytes read from conn but not yet returned by next
 }
 
 func newFrames(conn net.Conn, idle func()) *frames {

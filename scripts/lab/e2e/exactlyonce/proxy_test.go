@@ -100,7 +100,7 @@ func TestProxyDisconnectsBeforeRequestOrReply(t *testing.T) {
 	}
 }
 
-// Without the reply, an update that the cluster has merged would count as unsent.
+// The proxy must see the reply, or an update that the cluster has merged would count as never sent.
 func TestProxyInspectsMergeReplyAfterWorkerDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
 	p, conn, received := proxied(t, release, func(m message) func() {

@@ -14,7 +14,7 @@ import (
 const (
 	randomWorkers = 3
 	randomRecords = 8
-	// faultOdds is the number of points that a worker passes for each fault, on average.
+	// faultOdds is the average number of injection points that a worker passes between two faults.
 	faultOdds = 40
 	// minFaults keeps an experiment on a busy machine from finishing before any fault was injected.
 	minFaults = 5
@@ -25,9 +25,9 @@ const (
 type random struct {
 	*experiment
 	duration time.Duration
-	// nodelists enables the faults that delete node lists. If the holder of a deleted reference then dies, the
-	// payload stays until the record is used again. Such an experiment therefore touches every record at the
-	// end, and cannot detect stranded payloads.
+	// nodelists enables the faults that delete a resource's nodelist key, and so its references. If the holder
+	// of a deleted reference then dies, the payload stays until the record is used again. Such an experiment
+	// therefore touches every record at the end, and cannot detect leftover payloads.
 	nodelists bool
 
 	state     sync.Mutex
@@ -131,7 +131,7 @@ func (r *random) drive(ctx context.Context, slot int, end time.Time) (err error)
 			err = w.flush(ctx)
 		default:
 			err = w.set(ctx, randomRecord(rand.N(randomRecords)), randomRecord(rand.N(randomRecords)))
-			time.Sleep(rand.N(r.soft / 2)) // some updates reach their soft expiry
+			time.Sleep(rand.N(r.soft / 2)) // the pause lets some cached updates reach their soft expiry
 		}
 	}
 	return err

@@ -9,13 +9,13 @@ import (
 	"sync"
 )
 
-// The records of the scripted scenario, named for the state in which the victim's merge finds them.
+// The records of the scripted scenario, named for the state in which the faulted worker's merge finds them.
 const (
-	alone     = "alone"     // no payload and no other reference
-	shared    = "shared"    // no payload, but the peer's reference
-	changed   = "changed"   // the peer's payload, and no other reference
-	contended = "contended" // the peer's payload and reference
-	queued    = "queued"    // an older completion that is still being executed
+	alone     = "alone"     // the record has no payload and no other reference
+	shared    = "shared"    // the record has no payload, but the peer holds a reference
+	changed   = "changed"   // the record has the peer's payload, and no other reference
+	contended = "contended" // the record has the peer's payload and reference
+	queued    = "queued"    // the record has an older completion that is still being executed
 )
 
 var scriptedRecords = []string{alone, shared, changed, contended, queued}
@@ -37,7 +37,7 @@ func pointsOf(reached map[point]bool) (points []point, _ error) {
 	}
 	for _, s := range steps {
 		if !taken(s) {
-			return nil, fmt.Errorf("the victim has not taken the step %s for the record %s", s.name, s.record)
+			return nil, fmt.Errorf("the victim worker never reached step %s for record %s", s.name, s.record)
 		}
 	}
 	for _, s := range slices.Concat(steps, optionalSteps) {
@@ -52,14 +52,14 @@ func pointsOf(reached map[point]bool) (points []point, _ error) {
 // fault at one point.
 type script struct {
 	*experiment
-	fault *fault // nil for none
+	fault *fault // the fault to inject; nil for a fault-free run
 	point point
 
 	unblock  func() // finishes the older completion of the record "queued"
 	injected chan struct{}
 
 	state    sync.Mutex
-	reached  map[point]bool // by the victim
+	reached  map[point]bool // injection points that the victim has reached
 	fired    bool
 	disarmed bool
 }
@@ -91,7 +91,7 @@ func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (
 		s.fired = true
 		return func() {
 			defer close(s.injected)
-			if p.name != stepAcquire { // at acquire, keep the older completion pending for the flush
+			if p.name != stepAcquire { // a fault at the acquire step leaves the older completion pending until the flush
 				s.unblock()
 			}
 			s.fault.inject(ctx, w, p, l)

@@ -14,14 +14,14 @@ import (
 const (
 	stepAcquire = "acquire"
 	stepProbe   = "probe"   // REF.MERGE without an update, to learn whether the cluster has the command
-	stepMerge   = "merge"   // REF.MERGE that expects no payload
-	stepRemerge = "remerge" // REF.MERGE after the reply "changed"
+	stepMerge   = "merge"   // REF.MERGE that expects the record to have no payload yet
+	stepRemerge = "remerge" // REF.MERGE retried after the reply "changed"
 	stepWatch   = "watch"   // fallback without REF.MERGE: read the payload
 	stepExec    = "exec"    // fallback: commit the transaction
 	stepReceipt = "receipt" // fallback: delete the receipt
 	stepInspect = "inspect" // REF.INFO, before taking a completion
 	stepWait    = "wait"    // REF.WAITLAST
-	stepStore   = "store"   // the write to the store
+	stepStore   = "store"   // the worker's write of a completed record to the store
 	stepDone    = "done"
 )
 

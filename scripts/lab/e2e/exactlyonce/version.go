@@ -22,9 +22,9 @@ const (
 
 // Version is a source tree of phonond, and the binaries built from it.
 type Version struct {
-	source  string // the root of the source
+	source  string // root directory of the source tree
 	workers string // the workers' source, always from this checkout
-	dir     string // for the binaries
+	dir     string // directory for the built binaries
 }
 
 // OpenVersion locates a source tree: name is "" for this checkout, the directory of another checkout, or a

@@ -36,15 +36,15 @@ type worker struct {
 	stdin      *os.File
 
 	ok          chan struct{}
-	interrupted chan struct{} // closed when the worker has noticed a signal
-	gone        chan struct{} // closed when it has exited and its output has been read
-	flushes     atomic.Int64  // that have returned
+	interrupted chan struct{} // closed when the worker has reported a signal
+	gone        chan struct{} // closed when the process has exited and its output has been read
+	flushes     atomic.Int64  // number of flushes that have returned
 	killed      atomic.Bool
-	quitting    atomic.Bool // it was sent a signal or "quit"
+	quitting    atomic.Bool // the worker was sent a signal or the command "quit"
 	faulty      atomic.Bool // a fault is being injected
 
 	mu      sync.Mutex
-	session string   // the one opened last
+	session string   // ID of the worker's most recently opened session
 	cached  []string // events accepted since the last flush
 }
 

@@ -128,7 +128,7 @@ func (s *statefulSet) update(meanwhile func() error) error {
 			return err
 		}
 	}
-	for i := range s.pods { // the timeout applies to each pod
+	for i := range s.pods { // wait pod by pod, so that each gets the full timeout
 		if err := s.run(func() error {
 			if s.count(s.updated) > i {
 				return nil
@@ -159,7 +159,7 @@ func (s *statefulSet) update(meanwhile func() error) error {
 // Kubernetes notices the failure.
 func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
-	s.service.statefulSet(down, false) // otherwise clients could exhaust their retries on the dead pod, regardless of the update
+	s.service.statefulSet(down, false) // remove the dead pod from the Service, or clients could exhaust their retries on it even without an update
 	down.kill()
 	down.process, down.pending = nil, true
 	twoRounds := func() error {

@@ -28,7 +28,7 @@ exit "$code"
 
 // kubectl answers the update script's kubectl calls from the state of a statefulSet.
 type kubectl struct {
-	dir      string // contains the shim
+	dir      string // directory of the fake kubectl script
 	requests chan string
 	replies  *os.File
 	rounds   int // how often the script has listed the pods

@@ -31,9 +31,9 @@ type load struct {
 type writer struct {
 	*redis.Client
 	key     string
-	written int64        // only the writer uses it until it has stopped
+	written int64        // number of acknowledged writes; owned by the writer's goroutine until it stops
 	retried atomic.Int64 // writes that were applied but retried, because the reply was lost
-	longest atomic.Int64 // ns; the longest write since the last report
+	longest atomic.Int64 // duration of the longest write since the last report, in ns
 }
 
 // startLoad starts the clients. Each calls fail on its first failed write.

@@ -26,7 +26,7 @@ import (
 // options holds the command-line flags.
 type options struct {
 	maxMemory string
-	limit     int // MiB
+	limit     int // the container's memory limit in MiB
 	value     int
 }
 
@@ -134,7 +134,7 @@ func awaitSnapshots(ctx context.Context, nodes []*proctest.Node) error {
 		}
 	}
 	return proctest.Until(ctx, func() error {
-		if _, err := nodes[0].Call("DEL", "nothing"); err != nil { // only new entries trigger a snapshot
+		if _, err := nodes[0].Call("DEL", "nothing"); err != nil { // append a log entry: only new entries trigger a snapshot
 			return err
 		}
 		for _, n := range nodes {

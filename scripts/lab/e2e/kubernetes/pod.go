@@ -22,17 +22,17 @@ import (
 // pod models a pod and its volume as the kubelet runs it, with probes and a termination grace period.
 type pod struct {
 	name       string
-	dir        string            // the persistent volume
-	addrs      map[string]string // by port name
+	dir        string            // directory that stands for the persistent volume
+	addrs      map[string]string // listen addresses by port name
 	process    *proctest.Process // nil while the pod has no container
 	ready      atomic.Bool
 	stuck      atomic.Bool        // the liveness probe has failed too often
 	stopProbes context.CancelFunc // stops the probes
 	probing    sync.WaitGroup     // the probes' goroutines
 
-	revision    int        // of the pod's template; 0 if the pod does not exist
-	terminating chan error // set from the deletion until the controller has received its result
-	pending     bool       // cannot be scheduled
+	revision    int        // revision of the template that the pod runs; 0 if the pod does not exist
+	terminating chan error // receives the result of a deletion; nil unless the pod is terminating
+	pending     bool       // the pod cannot be scheduled
 }
 
 // available reports whether the pod is ready and not terminating.
@@ -59,7 +59,7 @@ func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Repla
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own descriptor
+	defer log.Close() // the child process has its own copy of the descriptor
 	limit, err := c.MemoryLimit()
 	if err != nil {
 		return err
@@ -88,14 +88,14 @@ func (p *pod) start(program string, c *kubemanifest.Container, in *strings.Repla
 func (p *pod) runProbe(ctx context.Context, probe kubemanifest.Probe, onChange func(ok bool)) {
 	client := http.Client{
 		Timeout:   time.Duration(probe.Timeout) * time.Second,
-		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}, // as the kubelet does
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}, // like the kubelet, do not verify certificates or reuse connections
 	}
 	url := strings.ToLower(probe.HTTPGet.Scheme) + "://" + p.addrs[probe.HTTPGet.Port] + probe.HTTPGet.Path
 	passed, failed := 0, 0
 	for wait := probe.Delay; proctest.Sleep(ctx, time.Duration(wait)*time.Second); wait = probe.Period {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
-			return // the port has no address
+			return // the URL is invalid: the probe names a port without an address
 		}
 		reply, err := client.Do(request)
 		if err == nil {

@@ -86,7 +86,7 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 		longest, again := l.report()
-		fmt.Printf("%s took %v, a write up to %v; %d replies were lost so far\n", step.what, time.Since(began).Round(time.Second), longest.Round(time.Millisecond), again)
+		fmt.Printf("%s took %v, the longest write %v; %d replies were lost so far\n", step.what, time.Since(began).Round(time.Second), longest.Round(time.Millisecond), again)
 	}
 	written, err := l.end()
 	if err := errors.Join(err, s.failure()); err != nil {
@@ -98,7 +98,7 @@ func (s *statefulSet) runSteps(short bool, mib int) error {
 	}
 	began = time.Now()
 	if err := s.restart(s.pods...); err != nil {
-		return fmt.Errorf("a cold start: %w", err)
+		return fmt.Errorf("restart all pods together: %w", err)
 	}
 	fmt.Printf("all pods were deleted together, and are ready after %v\n", time.Since(began).Round(time.Second))
 	return nil

@@ -75,7 +75,7 @@ func (s *statefulSet) leave(c *redis.Client, p *pod) error {
 	ctx, cancel := context.WithTimeout(s.ctx, proctest.Timeout)
 	defer cancel()
 	if err := c.Do(ctx, "PHONON.NODE", "LEAVE", p.name).Err(); err != nil {
-		return fmt.Errorf("%s cannot leave: %w", p.name, err)
+		return fmt.Errorf("remove %s from the cluster: %w", p.name, err)
 	}
 	if err := s.awaitExit(ctx, p); err != nil {
 		return err
@@ -93,6 +93,6 @@ func (s *statefulSet) awaitExit(ctx context.Context, p *pod) error {
 		p.retire(s.service)
 		return nil
 	case <-ctx.Done():
-		return errors.Join(fmt.Errorf("%s does not leave: %w", p.name, ctx.Err()), s.failure())
+		return errors.Join(fmt.Errorf("%s has not exited after leaving the cluster: %w", p.name, ctx.Err()), s.failure())
 	}
 }

@@ -19,7 +19,7 @@ const serviceDelay = 3 * time.Second
 
 // service models the clients' Service: it routes each new connection to a random pod that it considers ready.
 type service struct {
-	port string // name of the pods' port
+	port string // name of the container port to which the Service routes
 	tls  *tls.Config
 
 	mu    sync.Mutex

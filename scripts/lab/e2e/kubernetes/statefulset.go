@@ -23,13 +23,13 @@ type statefulSet struct {
 	*kubemanifest.Set
 	ctx       context.Context // cancelled by the first failed write
 	fail      context.CancelCauseFunc
-	dir       string // for disks, secrets and logs
+	dir       string // directory for volumes, secrets and logs
 	program   string
 	pods      []*pod
 	service   *service
 	password  string
-	timeout   time.Duration // for a pod to become ready
-	revision  int           // of the template, from 1
+	timeout   time.Duration // how long a pod may take to become ready
+	revision  int           // current revision of the pod template, starting at 1
 	loseDisks bool          // each deleted pod loses its disk
 	kubectl   kubectl
 }

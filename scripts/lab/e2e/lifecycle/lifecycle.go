@@ -54,7 +54,7 @@ type scenario struct {
 	w         *workers
 	spare     []*proctest.Node // nodes that have not joined yet
 	token     uint64           // the highest fencing token in the last backup
-	restores  int              // backups that were restored and compared
+	restores  int              // number of backups that were restored and compared
 }
 
 // step is one operation of the scenario.
@@ -187,7 +187,7 @@ func (l *scenario) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.RESP = l.spare[0].RESP // the address with which the clients are configured
+	n.RESP = l.spare[0].RESP // reuse a spare client address, which the clients already have in their configuration
 	l.spare = l.spare[1:]
 	if err := n.Configure(n.ID, n.Region, ""); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 func (w *workers) runPlainClient(ctx context.Context, addrs []string, p *progress) {
 	rdb := redis.NewClient(&redis.Options{Dialer: dialHealthy(addrs)})
 	defer rdb.Close()
-	whole := context.WithoutCancel(ctx) // the last command is not interrupted
+	whole := context.WithoutCancel(ctx) // let the command in progress finish when ctx is cancelled
 	for known, i := int64(0), 0; ctx.Err() == nil; i++ {
 		n, err := rdb.Incr(whole, "usual:count").Result()
 		if err == nil && n <= known {

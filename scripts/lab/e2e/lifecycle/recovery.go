@@ -19,7 +19,7 @@ var topologies = [][]proctest.Region{{{Name: "b", Nodes: 1}}, {{Name: "x", Nodes
 
 // backup takes a backup of the cluster, and reads it.
 func (l *scenario) backup(ctx context.Context, file string, addrs ...string) (*backupdiff.Content, error) {
-	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // fails while a node is leaving or keys are migrating
+	if err := proctest.Until(ctx, func() error { return l.ctlTo(ctx, addrs, "backup", file) }); err != nil { // retry: a backup fails while a node is leaving or keys are migrating
 		return nil, err
 	}
 	f, err := os.Open(file)
@@ -120,10 +120,10 @@ func (l *scenario) loseQuorum(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	for _, g := range groups { // system comes first
+	for _, g := range groups { // the system group is listed first, and so recovered first
 		if err := proctest.Until(ctx, func() error {
 			err := l.ctl(ctx, "recover", g.Name, "--yes")
-			if err != nil && strings.Contains(err.Error(), "has a leader") { // an earlier attempt has succeeded late
+			if err != nil && strings.Contains(err.Error(), "has a leader") { // an earlier attempt succeeded after it had reported an error
 				return nil
 			}
 			return err

@@ -30,7 +30,7 @@ type workers struct {
 	killing atomic.Bool    // a node is being killed, so replies may be lost
 	counts  []atomic.Int64 // last acknowledged value of each counter client
 
-	progress []*progress // of each client
+	progress []*progress // progress of each client
 
 	mu         sync.Mutex
 	violations []error
@@ -43,8 +43,8 @@ const (
 
 // progress tracks one client's successful operations.
 type progress struct {
-	last      time.Time    // of the last success
-	successes atomic.Int64 // their number
+	last      time.Time    // time of the last successful operation
+	successes atomic.Int64 // number of successful operations
 	worst     atomic.Int64 // longest gap between two successes, in ns
 }
 
@@ -61,7 +61,7 @@ func (p *progress) success() {
 func start(ctx context.Context, addrs []string) (*workers, error) {
 	w := &workers{counts: make([]atomic.Int64, counters)}
 	ctx, w.stop = context.WithCancel(ctx)
-	for range lockers + counters + 1 { // the last one is for the plain client
+	for range lockers + counters + 1 { // the extra entry is for the plain go-redis client
 		w.progress = append(w.progress, &progress{last: time.Now()})
 	}
 	for i := range lockers + counters {

@@ -17,7 +17,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The key prefixes. Only keys with the first one migrate.
+// Prefixes of the keys that migrate and of the keys that stay.
 const (
 	moving  = "m:"
 	staying = "other:"

@@ -13,8 +13,8 @@ import (
 
 // sample accumulates measurements over the periods in which the migration runs, or those in which it is paused.
 type sample struct {
-	took, cpu time.Duration // cpu is summed over all nodes
-	writes    int64         // to keys that do not migrate
+	took, cpu time.Duration // elapsed time, and CPU time summed over all nodes
+	writes    int64         // number of writes to keys that do not migrate
 }
 
 func (s sample) rate() float64 { return float64(s.writes) / s.took.Seconds() }

@@ -54,8 +54,8 @@ func (t *stats) pause() time.Duration { return time.Duration(t.worst.Load()).Rou
 // counterClient is a client with private counters.
 type counterClient struct {
 	name    string
-	values  [counters]int64 // last acknowledged values
-	unknown [counters]int64 // increments of unknown outcome since then
+	values  [counters]int64 // last acknowledged value of each counter
+	unknown [counters]int64 // increments of unknown outcome since each counter's last acknowledgement
 }
 
 func (c *counterClient) key(i int) string { return c.name + strconv.Itoa(i) }

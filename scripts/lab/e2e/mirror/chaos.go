@@ -14,12 +14,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// chaos runs random writes while nodes and targets fail, and then compares the targets with the cluster.
+// chaos runs random writes while nodes and mirrors fail, and then compares each mirror with the cluster.
 type chaos struct {
 	rate     int
 	duration time.Duration
 	every    time.Duration // the time between two kills of a node
-	stopped  time.Duration // how long a target is paused
+	stopped  time.Duration // how long a target redis-server stays suspended
 	seed     uint64
 }
 
@@ -53,13 +53,13 @@ func within(ctx context.Context, d time.Duration, do func(context.Context) error
 // startTimeout is how long a node or a redis-server may take to start.
 const startTimeout = time.Minute
 
-// failNodes repeatedly kills and restarts a writer and transfers leadership, until failing is done. All nodes
-// are running when it returns.
+// failNodes repeatedly kills and restarts a node that writes to a mirror, and transfers leadership, until
+// failing is done. All nodes are running when it returns.
 func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
 		region, group := regions[i%2].Name, regions[i/2%2].Name
 		n, err := l.writer(region, group)
-		if err != nil { // the writer or its target is down: kill any node
+		if err != nil { // no mirror writer is known, because it or its target is down: kill any node
 			n = l.Nodes()[i%len(l.Nodes())]
 		}
 		l.logf("kill %s, the writer of %s for the target of %s", n.ID, group, region)
@@ -132,7 +132,7 @@ func (o chaos) restore(ctx, failing context.Context, t *target) error {
 	if _, err := proctest.Call(t.redis.Addr, "SAVE"); err != nil {
 		return err
 	}
-	proctest.Sleep(failing, o.every/2) // so that the saved state is old
+	proctest.Sleep(failing, o.every/2) // wait, so that the target restarts from a stale saved state
 	if err := t.redis.Kill(); err != nil {
 		return err
 	}

@@ -14,25 +14,25 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// harness is a cluster with two nodes and one target in each region.
+// harness is a cluster with two nodes and one target redis-server in each region.
 type harness struct {
 	*proctest.Cluster
 	targets []*target
 	config  string // the nodes' mirror configuration
 	began   time.Time
-	dir     string // for temporary files
+	dir     string // directory for temporary files
 	groups  int    // number of data groups
 
-	network  *netns.Network // nil on loopback
-	password string         // of the cluster's clients
+	network  *netns.Network // the namespaces' network; nil if the nodes run on loopback
+	password string         // the password with which clients authenticate
 }
 
 // regions is the topology of the clusters on loopback.
 var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}
 
-// withHarness starts a cluster with mirrors, and calls use. West's target has remapped databases, a key prefix,
-// and foreign keys. If namespaces is set, there is a third region, and each node runs in its own network
-// namespace.
+// withHarness starts a cluster with mirrors, and calls use. The target of region west has remapped databases, a
+// key prefix, and unrelated keys. If namespaces is set, there is a third region, and each node runs in its own
+// network namespace.
 func withHarness(ctx context.Context, namespaces bool, use func(*harness) error) (err error) {
 	dir, err := os.MkdirTemp("", "phonond-mirror-")
 	if err != nil {
@@ -115,7 +115,7 @@ func (l *harness) statuses() (list []status, err error) {
 	return nil, errors.Join(errors.New("no node reports the status of the mirrors"), err)
 }
 
-// writer returns the writer of a group for a region's target.
+// writer returns the node that copies a group's keys to a region's target.
 func (l *harness) writer(region, group string) (*proctest.Node, error) {
 	list, err := l.statuses()
 	if err != nil {
@@ -215,7 +215,7 @@ func (l *harness) verify(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	if err := proctest.Until(ctx, func() error { // a takeover may be under way
+	if err := proctest.Until(ctx, func() error { // retry, because another node may be taking over as the mirror's writer
 		_, err := conn.Must("PHONON.MIRROR", "VERIFY")
 		return err
 	}); err != nil {

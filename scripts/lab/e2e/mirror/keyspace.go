@@ -21,8 +21,8 @@ func (p place) String() string { return fmt.Sprintf("db %d %q", p.db, p.key) }
 // value is the value of a key, read with plain commands.
 type value struct {
 	kind     string
-	elements []string  // sorted by name for sets and hashes
-	expires  time.Time // zero for never
+	elements []string  // the value's contents, sorted by name for sets and hashes
+	expires  time.Time // expiry time; zero if the key has no TTL
 }
 
 // keyspace has all keys of a server.
@@ -139,7 +139,7 @@ func elementsOf(kind string, r resp.Value) []string {
 	return list
 }
 
-// ttlSlack is the allowed difference between two deadlines.
+// ttlSlack is the allowed difference between a key's expiry times in the cluster and in the mirror.
 const ttlSlack = time.Second
 
 // difference describes how a target's copy differs from v, or returns "". there reports whether the copy
@@ -155,7 +155,7 @@ func (v value) difference(copy value, there bool) string {
 	case !slices.Equal(v.elements, copy.elements):
 		return "holds " + firstDifference(v.elements, copy.elements)
 	case v.expires.IsZero() != copy.expires.IsZero():
-		return fmt.Sprintf("expires %s, not %s", when(copy.expires), when(v.expires))
+		return fmt.Sprintf("expires %s, want %s", when(copy.expires), when(v.expires))
 	case v.expires.Sub(copy.expires).Abs() > ttlSlack:
 		return fmt.Sprintf("expires %v too late", copy.expires.Sub(v.expires))
 	}
@@ -181,5 +181,5 @@ func firstDifference(want, got []string) string {
 		}
 		return fmt.Sprintf("%.60q (%d bytes)", list[i], len(list[i]))
 	}
-	return fmt.Sprintf("%d elements, not %d; the element %d is %s, not %s", len(got), len(want), i, at(got), at(want))
+	return fmt.Sprintf("has %d elements, want %d; element %d is %s, want %s", len(got), len(want), i, at(got), at(want))
 }

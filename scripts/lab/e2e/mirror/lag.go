@@ -50,7 +50,7 @@ func (o steady) run(ctx context.Context, l *harness) error {
 			return err
 		}
 	}
-	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%v, %d writes/s due", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
+	fmt.Printf("\n%-28s %10s %10s %10s %10s\n", fmt.Sprintf("%v, target rate %d writes/s", o.duration, o.rate), "keys/s", "p50", "p99", "p99.9")
 
 	printRow("answered by the cluster", with.rate(), with.latencies)
 	for i, t := range l.targets {
@@ -83,7 +83,7 @@ func (o steady) measure(ctx context.Context, c *proctest.Cluster) (f measurement
 	return f, (after - before).Seconds(), err
 }
 
-// lagOf returns the age of a value when a target stores it.
+// lagOf returns the mirror's lag for one write: the value's age when the target stored it.
 func lagOf(c call) (time.Duration, bool) {
 	if !strings.EqualFold(c.args[0], "set") || len(c.args) < 3 {
 		return 0, false

@@ -22,7 +22,7 @@ type load struct {
 // measurements are the results of a load.
 type measurements struct {
 	took      time.Duration
-	latencies []time.Duration // of every write, measured from its scheduled time
+	latencies []time.Duration // latency of every write, measured from its scheduled time
 }
 
 // valueSize is the length of the values, about that of phonon's updates.

@@ -25,7 +25,7 @@ import (
 // subcommand is one scenario. Each runs on a cluster of its own.
 type subcommand struct {
 	name       string
-	namespaces bool // see withHarness
+	namespaces bool // run each node in its own network namespace
 	run        func(context.Context, *harness) error
 }
 

@@ -54,7 +54,7 @@ func withoutMirror(ctx context.Context, c *proctest.Cluster) error {
 			return err
 		}
 	}
-	return c.Start(ctx) // this waits until the nodes are ready
+	return c.Start(ctx) // Start returns once the nodes are ready
 }
 
 func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {

@@ -12,9 +12,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// paused kills and immediately restarts a writer. It then suspends a writer, like a paused virtual machine, and
-// resumes it some time after another node has taken over. No late or repeated write of the old writer may
-// change the target.
+// paused is the scenario that kills and immediately restarts a mirror's writer node. It then suspends a writer,
+// like a paused virtual machine, and resumes it some time after another node has taken over. No late or
+// repeated write of the old writer may change the target.
 type paused struct {
 	rate    int
 	stopped time.Duration
@@ -87,7 +87,7 @@ func (o paused) run(ctx context.Context, l *harness) error {
 // restartNode kills and immediately restarts a writer, which then replays entries whose changes it had already
 // copied.
 func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
-	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // let entries accumulate that the node will replay
+	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // let log entries accumulate, which the node will replay after its restart
 		return ctx.Err()
 	}
 	n, err := l.writer(t.region, t.region)

@@ -20,7 +20,7 @@ const (
 	convergeTimeout = time.Minute
 	// stepTimeout bounds one step, including the alert's five-minute delay.
 	stepTimeout = 8 * time.Minute
-	// Migrating keysPerPrefix values of valueBytes takes about a dozen steps.
+	// With keysPerPrefix values of valueBytes each, a migration takes about a dozen steps.
 	keysPerPrefix, valueBytes = 3000, 1000
 )
 
@@ -90,16 +90,16 @@ func (s *scenario) converge(ctx context.Context) error {
 	if err := until(ctx, catchUpTimeout, func(ctx context.Context) error {
 		list, err := s.statuses()
 		if i := slices.IndexFunc(list, func(s status) bool { return s.state != "ok" || s.lagMs > 0 }); i >= 0 {
-			return fmt.Errorf("an idle cluster reports %+v", list[i])
+			return fmt.Errorf("unexpected mirror status on an idle cluster: %+v", list[i])
 		}
 		if want := 2 * s.groups * len(s.targets); err == nil && len(list) != want {
-			return fmt.Errorf("%d replicas can copy, want %d", len(list), want)
+			return fmt.Errorf("%d replicas can write to the mirrors, want %d", len(list), want)
 		}
 		return errors.Join(err, s.alert(ctx, false))
 	}); err != nil {
 		return err
 	}
-	return s.compare() // again, since nodes may have gained replicas meanwhile
+	return s.compare() // compare again, since nodes may have gained replicas while converging
 }
 
 // until polls cond for at most d, at an interval long enough for cond to run external commands.
@@ -130,7 +130,7 @@ func (s *scenario) alert(ctx context.Context, fires bool) error {
 // ctl runs phononctl against a node.
 func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
 	cmd := exec.CommandContext(ctx, s.phononctl, append([]string{"--addr", s.Node(node).RESP}, args...)...)
-	cmd.Dir = s.dir // a restore in place writes a backup there
+	cmd.Dir = s.dir // an in-place restore writes a backup into the working directory
 	cmd.Env = append(os.Environ(), "PHONONCTL_PASSWORD="+s.password)
 	return proctest.Run(cmd)
 }

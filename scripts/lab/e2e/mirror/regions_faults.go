@@ -46,7 +46,7 @@ func (s *scenario) partition(ctx context.Context) error {
 		}
 		s.logf("PhonondMirrorLate fires after %v", time.Since(began).Round(time.Second))
 		return until(ctx, convergeTimeout, func(context.Context) error {
-			least := time.Since(began) - time.Second // a heartbeat may have been in flight
+			least := time.Since(began) - time.Second // allow a second for a heartbeat that was in flight
 			v, err := s.Node("west-1").Call("PHONON.MIRROR", "STATUS", "west")
 			for _, e := range v.Elems {
 				lag := time.Duration(e.Field("lag_ms").Int) * time.Millisecond
@@ -55,7 +55,7 @@ func (s *scenario) partition(ctx context.Context) error {
 					return nil
 				}
 			}
-			return errors.Join(fmt.Errorf("the writer of group east is not stale for %v: %+v", least, v), err)
+			return errors.Join(fmt.Errorf("the mirror status of group east does not report a staleness of at least %v: %+v", least, v), err)
 		})
 	})
 }

@@ -12,7 +12,7 @@ import (
 // mirror itself waits three seconds.
 const minTakeoverDelay = 2500 * time.Millisecond
 
-// takeover is a change of the writer.
+// takeover is a change of the node that writes a group's keys to the mirror.
 type takeover struct {
 	at              time.Time
 	group, from, to string
@@ -29,7 +29,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 	writer, last := map[string]string{}, map[string]time.Time{}
 	client := ""
 	for i, c := range calls {
-		if c.client != "lua" { // the commands of a script belong to the last client before them
+		if c.client != "lua" { // MONITOR reports a script's commands as "lua": attribute them to the preceding client
 			client = c.client
 		}
 		name := strings.ToLower(c.args[0])
@@ -109,7 +109,7 @@ func checkCounters(calls []call, writes map[string]bool) (grown int, wrong []str
 				continue
 			}
 		}
-		wrong = append(wrong, fmt.Sprintf("%s: %.100q after it was %d", c.at.Format(time.StampMicro), c.args, highest[c.args[1]]))
+		wrong = append(wrong, fmt.Sprintf("%s: %.100q decreases or deletes a counter that was %d", c.at.Format(time.StampMicro), c.args, highest[c.args[1]]))
 	}
 	return grown, wrong
 }

@@ -27,7 +27,7 @@ func TestCheckWritesDetectsStaleWriter(t *testing.T) {
 		name      string
 		lines     []string
 		takeovers int
-		wrong     string // "" for nothing
+		wrong     string // expected part of the violation; "" if none is expected
 	}{
 		{"a legitimate takeover", slices.Concat(before, after), 2, ""},
 		{"and back again", slices.Concat(before, after, copied(8, "1", "east-1", "User.1")), 3, ""},

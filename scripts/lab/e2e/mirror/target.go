@@ -10,12 +10,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// target is the redis-server to which a region's nodes copy.
+// target is the redis-server to which a region's nodes mirror the cluster's keys.
 type target struct {
 	region    string
 	redis     *proctest.Redis
-	addr      string      // at which the nodes reach it
-	dir       string      // the directory of its data
+	addr      string      // the address at which the nodes reach the redis-server
+	dir       string      // the redis-server's data directory
 	databases map[int]int // maps the cluster's databases to those of the target; nil for the same numbers
 	prefix    string
 }
@@ -77,7 +77,7 @@ func (t *target) differences(cluster, found keyspace) []string {
 		case t.prefix != "" && slices.Contains(foreignKeys, p.key):
 		case !v.expires.IsZero() && time.Until(v.expires) < ttlSlack: // the key has just expired in the cluster
 		default:
-			list = append(list, fmt.Sprintf("%s: %v should not be there: a %s, expires %s", t.region, p, v.kind, when(v.expires)))
+			list = append(list, fmt.Sprintf("%s: unexpected key %v of type %s, expires %s", t.region, p, v.kind, when(v.expires)))
 		}
 	}
 	slices.Sort(list)
@@ -106,7 +106,7 @@ func (t *target) writeForeignKeys() error {
 func (t *target) changedForeignKeys(found keyspace) (list []string) {
 	for _, key := range foreignKeys {
 		if v := found[place{0, key}]; t.prefix != "" && !slices.Equal(v.elements, []string{"a stranger's"}) {
-			list = append(list, fmt.Sprintf("%s: %q, which is not the mirror's, was changed", t.region, key))
+			list = append(list, fmt.Sprintf("%s: key %q was changed, although it does not belong to the mirror", t.region, key))
 		}
 	}
 	return list

@@ -60,15 +60,15 @@ func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 		plant, repair []string
 		want          string
 	}{
-		{[]string{"SET", "copies:Planted.string", "abd"}, []string{"SET", "copies:Planted.string", "abc"}, `the element 0 is "abd"`},
-		{[]string{"PEXPIRE", "copies:Planted.string", "5000000"}, []string{"PERSIST", "copies:Planted.string"}, "not never"},
+		{[]string{"SET", "copies:Planted.string", "abd"}, []string{"SET", "copies:Planted.string", "abc"}, `element 0 is "abd"`},
+		{[]string{"PEXPIRE", "copies:Planted.string", "5000000"}, []string{"PERSIST", "copies:Planted.string"}, "want never"},
 		{[]string{"RENAME", "copies:Planted.string", "copies:elsewhere"}, []string{"RENAME", "copies:elsewhere", "copies:Planted.string"}, "is missing"},
-		{[]string{"COPY", "copies:Planted.string", "copies:Planted.other"}, []string{"DEL", "copies:Planted.other"}, "should not be there"},
-		{[]string{"COPY", "copies:Planted.string", "Planted.other"}, []string{"DEL", "Planted.other"}, "should not be there"},
-		{[]string{"SET", "copies:User.7.lock", "x"}, []string{"DEL", "copies:User.7.lock"}, "should not be there"},
-		{[]string{"LSET", "copies:Planted.list", "1", "c"}, []string{"LSET", "copies:Planted.list", "1", "b"}, "the element 1"},
-		{[]string{"HSET", "copies:Planted.hash", "b", "1"}, []string{"HSET", "copies:Planted.hash", "b", "2"}, "the element 3"},
-		{[]string{"HSET", "copies:Planted.hash", "c", "1"}, []string{"HDEL", "copies:Planted.hash", "c"}, "6 elements, not 4"},
+		{[]string{"COPY", "copies:Planted.string", "copies:Planted.other"}, []string{"DEL", "copies:Planted.other"}, "unexpected key"},
+		{[]string{"COPY", "copies:Planted.string", "Planted.other"}, []string{"DEL", "Planted.other"}, "unexpected key"},
+		{[]string{"SET", "copies:User.7.lock", "x"}, []string{"DEL", "copies:User.7.lock"}, "unexpected key"},
+		{[]string{"LSET", "copies:Planted.list", "1", "c"}, []string{"LSET", "copies:Planted.list", "1", "b"}, "element 1"},
+		{[]string{"HSET", "copies:Planted.hash", "b", "1"}, []string{"HSET", "copies:Planted.hash", "b", "2"}, "element 3"},
+		{[]string{"HSET", "copies:Planted.hash", "c", "1"}, []string{"HDEL", "copies:Planted.hash", "c"}, "6 elements, want 4"},
 		{[]string{"ZADD", "copies:Planted.zset", "1.5", "a"}, []string{"ZADD", "copies:Planted.zset", "1", "a"}, `"1.5"`},
 		{[]string{"PEXPIRE", "copies:Planted.fleeting", "103000"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "too late"},
 		{[]string{"PERSIST", "copies:Planted.fleeting"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "expires never"},

@@ -28,8 +28,8 @@ type writers struct {
 // clients is how many clients write at the same time.
 const clients = 8
 
-// written are the databases that clients write to; not every target mirrors the last one. spare are additional
-// destinations for MOVE and SWAPDB.
+// written lists the databases that clients write to; not every target mirrors the last one. spare lists
+// additional destinations for MOVE and SWAPDB.
 var (
 	written = []int{0, 1, 5, 7}
 	spare   = []int{2, 6}
@@ -82,7 +82,7 @@ func (w *writers) write(ctx context.Context, r *rand.Rand) {
 				conn.Do("DEL", commands[i][1])
 			}
 		}
-		// A client that is late by more than a second does not catch up.
+		// Pace the writes. A client that falls more than a second behind does not catch up.
 		due = due.Add(time.Duration(len(batch)) * clients * time.Second / time.Duration(w.rate))
 		if late := time.Since(due); late > time.Second {
 			due = time.Now()
@@ -152,7 +152,7 @@ func related(r *rand.Rand) [][]string {
 	a, b := member(f, first), member(f, (first+1+r.IntN(familySize-1))%familySize)
 	switch r.IntN(6) {
 	case 0, 1:
-		// RENAME of a missing key is an error, also in EXEC.
+		// Guard RENAME with a script: it fails for a missing key, even inside EXEC.
 		return [][]string{{"EVAL", "if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('RENAME', KEYS[1], KEYS[2]) end", "2", a, b}}
 	case 2:
 		return [][]string{{"COPY", a, b, "REPLACE"}}

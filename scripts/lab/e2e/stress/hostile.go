@@ -59,7 +59,7 @@ func Hostile(ctx context.Context, args []string) error {
 // HostileClients stresses one node while a well-behaved client measures its latency: first with one slow client
 // of each kind, then with many hostile ones.
 type HostileClients struct {
-	Slow       time.Duration // how long each slow client takes; 0: there are none
+	Slow       time.Duration // how long each slow client takes; 0 disables slow clients
 	Idle       int           // connections that send nothing
 	NonReading int           // clients that request much data and never read the replies
 	Busy       int           // clients that send commands back to back, which is legitimate load
@@ -77,7 +77,7 @@ const (
 	garbageConns = 8
 	// busyTime is how long busy clients work.
 	busyTime = 5 * time.Second
-	// A slow reader reads a list of longItems values of longItem bytes.
+	// A slow reader reads a list of longItems values, each of longItem bytes.
 	longItems = 64
 	longItem  = 1 << 20
 )
@@ -120,7 +120,7 @@ func (s HostileClients) Run(ctx context.Context, n *proctest.Node, report func(P
 			for range s.NonReading {
 				if c := held.join(ctx, n.Addr()); c != nil {
 					nonReading.Add(1)
-					asking.Go(func() { c.Write(asks) }) // as much as the node accepts
+					asking.Go(func() { c.Write(asks) }) // send as many requests as the node accepts
 				}
 			}
 			asking.Wait()
@@ -289,7 +289,7 @@ func (c *connSet) writeSlowly(ctx context.Context, addr string, slow time.Durati
 		return
 	}
 	conn.Write([]byte("*1000000\r\n"))
-	portion := bytes.Repeat([]byte("$1\r\nx\r\n"), 146) // 1 KiB
+	portion := bytes.Repeat([]byte("$1\r\nx\r\n"), 146) // about 1 KiB of arguments
 	spreadOver(ctx, slow, 1<<10, func() error {
 		_, err := conn.Write(portion)
 		return err

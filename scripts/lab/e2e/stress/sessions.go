@@ -70,11 +70,11 @@ type SessionsResult struct {
 	KeepAlives int
 	Kept       time.Duration
 	Entries    int64         // log entries while the sessions were kept alive
-	CPU        time.Duration // CPU time of all nodes meanwhile
+	CPU        time.Duration // CPU time of all nodes while the sessions were kept alive
 	FirstEnd   time.Duration // from the last keep-alive until the first session expired
 	LastEnd    time.Duration // from the last keep-alive until the last session expired
-	Opening    Phase         // what another client measured while the sessions were opened
-	Ending     Phase         // what it measured while they expired
+	Opening    Phase         // another client's latencies while the sessions were opened
+	Ending     Phase         // another client's latencies while the sessions expired
 	Memory     map[string]proctest.Memory
 }
 
@@ -176,7 +176,7 @@ type sessionConn struct {
 	number  int
 	ids     []string
 	renewed []time.Time // when each session was opened or kept alive last
-	sent    int         // how many keep-alives it has sent
+	sent    int         // number of keep-alives sent on the connection
 }
 
 func (x *sessionConn) open(ctx context.Context) error {

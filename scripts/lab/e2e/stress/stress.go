@@ -30,7 +30,7 @@ func withCluster(ctx context.Context, o proctest.Options, clients int, timeout t
 // Phase has the measurements of one phase of a stress test.
 type Phase struct {
 	Name      string
-	Latencies proctest.Latencies // of the well-behaved client's commands
+	Latencies proctest.Latencies // latencies of the well-behaved client's commands
 	Resident  int64              // the node's memory at the end, in bytes
 }
 

@@ -68,8 +68,8 @@ type LockQueue struct {
 // QueueResult has the measurements of a [LockQueue].
 type QueueResult struct {
 	Granted        int
-	Took           time.Duration // from the first release to the last
-	Entries        int64         // log entries of all groups between these releases
+	Took           time.Duration // time from the first release of the lock to the last
+	Entries        int64         // log entries that all groups appended between the first and the last release
 	OutOfOrder     int           // clients that got the lock before another one that was queued earlier
 	LeakedHolders  int           // 1 if the lock is still held after all clients have released it
 	Before         map[string]proctest.Memory

@@ -38,8 +38,8 @@ func transcripts() (commands []string, err error) {
 	return commands, nil
 }
 
-// phonondCommands returns commands that exercise phonond's extensions. Their keys include the round, so that
-// every round starts afresh.
+// phonondCommands returns commands that exercise phonond's extensions. Their keys include the round's number,
+// so that every round uses fresh keys.
 func phonondCommands(session, round string) []string {
 	return strings.Split(strings.NewReplacer("SESSION_ID", session, "ROUND", round).Replace(phonondScript), "\n")
 }

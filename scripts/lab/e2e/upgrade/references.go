@@ -10,11 +10,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Resources that the old release leaves unfinished, each in another state.
+// Resources whose processing starts under the old release and finishes under the new one, each in a different
+// state.
 const (
-	referenced = "Carried.referenced" // has two references and a payload
-	executing  = "Carried.executing"  // its completion has an executor
-	abandoned  = "Carried.abandoned"  // its completion has no executor
+	referenced = "Carried.referenced" // a resource with two references and a payload
+	executing  = "Carried.executing"  // a resource whose completion a client is executing
+	abandoned  = "Carried.abandoned"  // a resource whose completion no client is executing
 
 	oldPayload = "written by the old release"
 )
@@ -25,7 +26,7 @@ var oldDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(oldPayload)))
 type openResources struct {
 	session     string
 	generations map[string]int64
-	token       string // of the executor
+	token       string // fencing token of the client that executes the pending completion
 }
 
 // script sends commands, and does nothing after the first error.

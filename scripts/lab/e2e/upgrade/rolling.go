@@ -24,7 +24,7 @@ type rolling struct {
 	events        *events
 	serial        *serializable
 	openResources openResources
-	ended         bool // the cluster may use the new feature level
+	ended         bool // the upgrade has finished, so the cluster may use the new feature level
 }
 
 // Snapshots are frequent, so that nodes of both versions write and read some.
@@ -56,7 +56,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	if err := r.rotateLeaders(ctx); err != nil {
-		return fmt.Errorf("before the first node: %w", err)
+		return fmt.Errorf("before upgrading the first node: %w", err)
 	}
 	nodes := r.cluster.Nodes()
 	// The first node is downgraded once, as after an upgrade that an operator reverts.
@@ -96,7 +96,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	for _, n := range nodes {
 		for _, load := range r.loads {
 			if err := load.Check(n.RESP); err != nil {
-				return fmt.Errorf("by node %s: %w", n.ID, err)
+				return fmt.Errorf("check counters through node %s: %w", n.ID, err)
 			}
 		}
 		v, err := proctest.Call(n.RESP, "LOCK.CHECK", "held", token)
@@ -133,7 +133,8 @@ func (r *rolling) finish(ctx context.Context) error {
 	return r.serial.summarize()
 }
 
-// underLoad runs f while the caches and the list-append workload work. See [serializable.during] for switched.
+// underLoad runs f while the update caches and the list-append workload are active. f must call switched while
+// a node is down to change its binary.
 func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
 	return r.serial.during(ctx, func(switched func()) error {
 		return r.events.during(ctx, func() error { return f(switched) })
@@ -211,7 +212,7 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 		if err := r.restart(ctx, n, program, switched); err != nil || !r.ended {
 			return err
 		}
-		return r.awaitEnd(ctx) // so that the feature level rises under load
+		return r.awaitEnd(ctx) // wait here, so that the feature level rises under load
 	})
 	if err != nil {
 		return err

@@ -29,15 +29,15 @@ const (
 	localWithin = 15 * time.Second
 )
 
-// serializable checks that reads through upgraded nodes are strictly serializable, including those of
+// serializable checks that reads through upgraded nodes are strictly serializable, including reads of
 // everywhere keys. Reads through old nodes are exempt: release b77a793 exposes a write before all its replicas
 // have it.
 //
-// Replicas can only be compared at rest, so each disruption has its own workload and history.
+// Replicas can only be compared while idle, so each disruption has its own workload and history.
 type serializable struct {
 	cluster *proctest.Cluster
-	old     string // the old release's binary
-	placed  bool   // the everywhere rule is set
+	old     string // path of the old release's binary
+	placed  bool   // the read-everywhere rule has been set for the workload's keys
 	began   time.Time
 
 	histories int
@@ -163,7 +163,7 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 		return wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt
 	}})
 	if len(report.Violations) > 0 {
-		return fmt.Errorf("old nodes at first: %v\n%s", wasOld, strings.Join(report.Violations, "\n"))
+		return fmt.Errorf("history is not strictly serializable (nodes that started on the old release: %v):\n%s", wasOld, strings.Join(report.Violations, "\n"))
 	}
 	if anyOld := slices.Contains(slices.Collect(maps.Values(wasOld)), true); anyOld {
 		s.total.Writes += report.Writes

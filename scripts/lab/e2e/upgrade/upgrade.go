@@ -95,7 +95,7 @@ func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration
 // buildCommit builds phonond from a commit.
 func buildCommit(ctx context.Context, commit, dir string) (string, error) {
 	if err := proctest.Export(ctx, commit, dir); err != nil {
-		return "", fmt.Errorf("%w; -program names an existing build", err)
+		return "", fmt.Errorf("%w; use -program to pass an existing build", err)
 	}
 	program := filepath.Join(dir, "phonond")
 	return program, proctest.BuildFrom(ctx, dir, "./cmd/phonond", program)

@@ -1,5 +1,5 @@
-// bee-queue: jobs through one queue with two workers, one of which is killed in the
-// middle. Every job runs.
+// Runs bee-queue with one queue and two workers, one of which is killed midway.
+// Every job must run.
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -34,7 +34,7 @@ async function run(name) {
       ran.set(n, (ran.get(n) ?? 0) + 1);
       if (!killed && i === 0 && ran.size >= killAfter) {
         killed = true;
-        w.kill('SIGKILL'); // in the middle of its jobs: several are in progress
+        w.kill('SIGKILL'); // kill the worker while it has several jobs in progress
       }
     });
   }
@@ -47,7 +47,7 @@ async function run(name) {
   }
   assert.equal(ids.size, jobs);
 
-  // The check for stalled jobs requeues those of the killed worker.
+  // The check for stalled jobs requeues the killed worker's jobs.
   let health;
   await until(async () => {
     await queue.checkStalledJobs();
@@ -62,7 +62,7 @@ async function run(name) {
   const succeeded = await queue.getJobs('succeeded', { size: jobs });
   assert.deepEqual(new Set(succeeded.map((job) => job.id)), ids);
 
-  workers[1].disconnect(); // makes it exit
+  workers[1].disconnect(); // makes the worker exit
   await queue.destroy();
   await queue.close();
 }

@@ -1,4 +1,4 @@
-// A worker of beequeue.mjs, which starts it and is notified of every job that it runs.
+// A bee-queue worker process. It reports every job that it runs to its parent, beequeue.mjs.
 // It exits with its parent. Arguments: HOST:PORT QUEUE.
 import Queue from 'bee-queue';
 import { node, pause } from './check.mjs';

@@ -14,7 +14,7 @@ if (mode === 'enqueue') {
   const told = new Map(); // queue and job -> result
   for (const name of queues) {
     open[name] = new Queue(name, options);
-    const events = new QueueEvents(name, { ...options, lastEventId: '0-0' }); // from the first event on
+    const events = new QueueEvents(name, { ...options, lastEventId: '0-0' }); // read the event stream from its start
     events.on('completed', ({ jobId, returnvalue }) => told.set(`${name} ${jobId}`, returnvalue));
   }
   const added = [];

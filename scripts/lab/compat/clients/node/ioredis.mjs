@@ -1,4 +1,4 @@
-// ioredis, in both versions of the protocol.
+// Exercises ioredis in RESP2 and RESP3.
 import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 import { check, node, otherNode, until } from './check.mjs';
@@ -11,7 +11,7 @@ for (const protocol of [2, 3]) {
   const say = (name, run) => check(`RESP${protocol} ${name}`, run);
 
   await say('connect', async () => {
-    assert.equal(await client.ping(), 'PONG'); // it looks for loading:0 in INFO first
+    assert.equal(await client.ping(), 'PONG'); // ioredis first waits for loading:0 in INFO
     assert.equal(client.status, 'ready');
     await client.select(1);
     await client.set(key('db'), 'one');

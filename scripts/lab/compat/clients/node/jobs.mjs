@@ -16,8 +16,8 @@ export async function job(name, n) {
   await redis.hincrby(`${name}:done`, n, 1);
 }
 
-// enqueue adds all jobs, waits for finish, and ends the program. add gets a queue, a job, and in
-// how many milliseconds it is due.
+// enqueue adds all jobs, waits for finish, and ends the program. add is called with a queue,
+// a job, and the job's delay in ms.
 export async function enqueue(add, finish = async () => {}) {
   for (let n = 0; n < Number(jobs); n++) await add(queues[n % 3], n, n % 10 === 0 ? 1000 : 0);
   await finish();

@@ -1,4 +1,4 @@
-// node-redis, in both versions of the protocol, and its client-side cache.
+// Exercises node-redis in RESP2 and RESP3, and its client-side cache.
 import assert from 'node:assert/strict';
 import { BasicClientSideCache, createClient, defineScript, WatchError } from 'redis';
 import { check, node, otherNode, until } from './check.mjs';

@@ -1,4 +1,4 @@
-// ioredis's own settings for reading from replicas, in its mode for a Redis Cluster.
+// Exercises ioredis's options for reading from replicas, in Redis Cluster mode.
 import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 import { check, node } from './check.mjs';
@@ -10,9 +10,9 @@ await check('scaleReads slave and all', async () => {
   assert.equal(await clients[0].set('replicas:node', value), 'OK');
   await Promise.all(
     clients.map(async (client) => {
-      const seen = []; // the values in their order
+      const seen = []; // values read so far, in order
       while (!seen.includes('enough')) { // set by replicas.go once replicas have served reads
-        const got = await client.get('replicas:node'); // on another connection than the write
+        const got = await client.get('replicas:node'); // the read uses a different connection than the write
         if (got !== seen.at(-1)) seen.push(got);
       }
       assert.deepEqual(seen.slice(-2), [value, 'enough']);

@@ -1,4 +1,4 @@
-// redis-semaphore: its mutex and its semaphores, which must never exceed their limits.
+// Exercises redis-semaphore's mutex and semaphores, which must never exceed their limits.
 import assert from 'node:assert/strict';
 import Redis from 'ioredis';
 import { Mutex, MultiSemaphore, RedlockMutex, Semaphore } from 'redis-semaphore';
@@ -14,7 +14,7 @@ await check('mutex: held, refreshed and released', async () => {
   const mutex = new Mutex(clients[0], 'semaphore:mutex', { ...options, lockTimeout: 400, refreshInterval: 100 });
   await mutex.acquire();
   const late = new Mutex(clients[1], 'semaphore:mutex', { ...options, acquireTimeout: 700 });
-  await assert.rejects(late.acquire(), /timeout/i); // for longer than the lock lives without refreshes
+  await assert.rejects(late.acquire(), /timeout/i); // waits past the lock's TTL, so refreshes must keep it held
   assert.equal(await watching.get('mutex:semaphore:mutex'), mutex.identifier);
   await mutex.release();
   assert.equal(await late.tryAcquire(), true);

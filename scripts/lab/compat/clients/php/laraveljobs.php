@@ -1,5 +1,5 @@
 <?php
-// Laravel's queues, three of them: see queues.go.
+// Laravel with three queues: see queues.go.
 
 require_once 'Illuminate/Queue/autoload.php';
 require_once 'Illuminate/Events/autoload.php';

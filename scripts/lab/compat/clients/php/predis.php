@@ -59,7 +59,7 @@ $tries = 0;
 $redis->transaction(['cas' => true, 'watch' => 'predis:a', 'retry' => 3], function (Predis\Transaction\MultiExec $t) use ($other, &$tries): void {
     $now = (int) $t->get('predis:a');
     if ($tries++ === 0) {
-        $other->set('predis:a', '10'); // the first try has to fail
+        $other->set('predis:a', '10'); // change the watched key, so that the first attempt fails
     }
     $t->multi();
     $t->set('predis:a', (string) ($now + 1));

@@ -9,7 +9,7 @@ from jobs import QUEUES, job
 mode, address = sys.argv[1:3]
 app = celery.Celery("jobs", broker="redis://%s/0" % address)
 app.conf.update(
-    task_acks_late=True,  # a job whose worker dies is given to another
+    task_acks_late=True,  # a job whose worker dies goes to another worker
     broker_transport_options={"visibility_timeout": 5},
     worker_prefetch_multiplier=1,
 )

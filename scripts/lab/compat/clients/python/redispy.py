@@ -17,7 +17,7 @@ CHECKS = []
 
 
 def check(run):
-    """Registers a check, whose name is its function's."""
+    """Registers a function as a check, under the function's name."""
     CHECKS.append(run)
     return run
 
@@ -28,7 +28,7 @@ def client(addr):
 
 
 def until(condition):
-    """Waits for a condition and returns what it returned."""
+    """Polls a condition until it holds, and returns its value."""
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         if value := condition():

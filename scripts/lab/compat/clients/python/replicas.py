@@ -1,4 +1,4 @@
-"""redis-py's own settings for reading from replicas, in its mode for a Redis Cluster.
+"""Exercises redis-py's options for reading from replicas, in Redis Cluster mode.
 
 Arguments: the nodes, HOST:PORT. Only the first one is used. Exits non-zero at the
 first check that fails.
@@ -9,7 +9,7 @@ import time
 
 from redis.cluster import RedisCluster
 
-TIMEOUT = 20  # seconds until replicas have answered
+TIMEOUT = 20  # seconds within which replicas must serve reads
 
 
 def main(addr):
@@ -21,10 +21,10 @@ def main(addr):
         value = f"v{time.monotonic_ns()}"
         r.set("replicas:python", value)
         deadline = time.monotonic() + TIMEOUT
-        seen = []  # the values in their order
+        seen = []  # values read so far, in order
         while "enough" not in seen:  # set by replicas.go once replicas have served reads
             assert time.monotonic() < deadline, f"replicas do not answer; values: {seen}"
-            got = r.get("replicas:python")  # on another connection than the write
+            got = r.get("replicas:python")  # the read uses a different connection than the write
             if got not in seen[-1:]:
                 seen.append(got)
         assert seen[-2:] == [value, "enough"], seen

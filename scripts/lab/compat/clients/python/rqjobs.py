@@ -1,4 +1,4 @@
-"""RQ with three queues: see queues.go. All of its jobs are due at once: RQ's scheduler keeps
+"""RQ with three queues: see queues.go. No job is delayed, because RQ's scheduler keeps
 its locks for a minute after its worker was killed."""
 
 import logging

@@ -26,8 +26,8 @@ def square(n):
 
 
 def outlive(started):
-    """A job whose worker is killed in the middle of it, as is the job itself. Its second run
-    comes to an end."""
+    """A job that is killed midway, together with its worker. Its second run
+    completes."""
     if rq.get_current_job().connection.incr(started) == 1:
         os.kill(os.getppid(), signal.SIGKILL)
         os.kill(os.getpid(), signal.SIGKILL)
@@ -35,8 +35,8 @@ def outlive(started):
 
 
 def work(address):
-    """Has a worker do all jobs that are due, and returns its exit code."""
-    here = os.path.dirname(__file__)  # from where the worker imports its jobs
+    """Runs a worker until all due jobs are done, and returns its exit code."""
+    here = os.path.dirname(__file__)  # the worker imports its jobs from here
     command = ["/usr/bin/rq", "worker", "--burst", "--quiet", "--path", here, "--url", "redis://" + address]
     return subprocess.run(command, timeout=TIMEOUT).returncode
 
@@ -60,7 +60,7 @@ def main(addresses):
         equal(work(worker), -signal.SIGKILL)
         started = StartedJobRegistry(queue=queue)
         equal(started.get_job_ids(), [job.id])
-        started.cleanup(time.time() + ABANDONED)  # what workers do every ten minutes
+        started.cleanup(time.time() + ABANDONED)  # workers run this cleanup every ten minutes
         if not retry:
             FailedJobRegistry(queue=queue).requeue(job.id)
         equal(work(worker), 0)

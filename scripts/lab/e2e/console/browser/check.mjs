@@ -10,7 +10,7 @@ const fault = text => { faults.push(text); console.log('WRONG: ' + text) }
 function browserInPath() {
   for (const dir of process.env.PATH.split(delimiter)) {
     for (const name of ['chromium', 'chromium-browser', 'google-chrome']) {
-      try { accessSync(join(dir, name)); return join(dir, name) } catch { /* the next one */ }
+      try { accessSync(join(dir, name)); return join(dir, name) } catch { /* try the next path */ }
     }
   }
   throw new Error('no chromium in PATH: install it, or name it in CHROMIUM')
@@ -83,7 +83,7 @@ for (const [width, colorScheme] of views) {
   await visit('default', PASSWORD, { viewport: { width, height: 900 }, colorScheme }, async (page, open) => {
     for (const [name, path] of Object.entries(pages)) {
       await open(path)
-      if (name === 'hour') await page.locator('#charts canvas').first().waitFor({ timeout: 30000 }) // the first values come after ten seconds
+      if (name === 'hour') await page.locator('#charts canvas').first().waitFor({ timeout: 30000 }) // the charts get their first samples after ten seconds
       await look(page, `${name}-${width}-${colorScheme}`)
     }
   })

@@ -34,7 +34,7 @@ var (
 
 const (
 	retryEvery = 50 * time.Millisecond
-	fillers    = 32 // goroutines that execute the command "fill"
+	fillers    = 32 // number of goroutines that execute the command "fill"
 )
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -49,7 +49,7 @@ type worker struct {
 	client  *client.Client
 	process *client.Process
 	cache   *client.Cache[[]string]
-	backlog []update // accepted updates that a lost session has handed back
+	backlog []update // accepted updates recovered from the cache of a lost session
 
 	writes atomic.Int64
 	acks   sync.Map // maps the ID of each unacknowledged write to a channel
@@ -68,7 +68,7 @@ func main() {
 	w.serve(ctx)
 	w.retry(context.Background(), func() error { return w.cache.Close(context.Background()) })
 	if err := w.process.Close(context.Background()); err != nil {
-		log.Print(err) // the session expires instead
+		log.Print(err) // if closing fails, the session expires instead
 	}
 }
 

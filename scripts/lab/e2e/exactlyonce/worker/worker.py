@@ -20,7 +20,7 @@ import phonond
 import phonond.asyncio
 
 RETRY_EVERY = 0.05
-FILLERS = 8  # threads of the command fill
+FILLERS = 8  # number of threads that execute the command "fill"
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("-addr", help="the host:port of a node")
@@ -34,7 +34,7 @@ parser.add_argument("-asyncio", action="store_true", help="use the asyncio API")
 options = parser.parse_args()
 
 writes = itertools.count()
-acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # by the ID of each unacknowledged write
+acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # a queue for each unacknowledged write, by its ID
 
 
 def say(*words: object) -> None:
@@ -144,7 +144,7 @@ def serve(client: phonond.Client) -> None:
 def next_command(commands: "queue.SimpleQueue[List[str]]") -> List[str]:
     while True:
         try:
-            return commands.get(timeout=0.5)  # a signal that another thread receives does not end the wait
+            return commands.get(timeout=0.5)  # poll: a signal delivered to another thread would not end the wait
         except queue.Empty:
             pass
 
