@@ -71,14 +71,14 @@ func Read(file io.Reader) (*Content, error) {
 }
 
 func inspect(m *fsm.Machine, n name) (e entry) {
-	ask := func(args ...string) resp.Value {
+	query := func(args ...string) resp.Value {
 		call := table.Call(append(args, n.key)...)
 		call.DB = n.db
 		return m.Read(call)
 	}
-	e.value = ask("dump").Str
-	e.ttl = max(ask("pttl").Int, 0)
-	info := ask("lock.info")
+	e.value = query("dump").Str
+	e.ttl = max(query("pttl").Int, 0)
+	info := query("lock.info")
 	if info.IsError() {
 		return e // LOCK.INFO rejects a key whose type cannot be a lock
 	}

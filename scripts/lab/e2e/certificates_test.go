@@ -25,8 +25,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// renewed is a cluster with TLS on all ports, to test certificate renewal. Clients reconnect for each command.
-type renewed struct {
+// tlsCluster is a cluster with TLS on all ports, to test certificate renewal. Clients reconnect for each command.
+type tlsCluster struct {
 	*testing.T
 	*proctest.Cluster
 	dir      string
@@ -38,13 +38,13 @@ type renewed struct {
 }
 
 // certify issues a node's certificates, replacing any old ones.
-func (r *renewed) certify(id, region string, v pki.Validity) error {
+func (r *tlsCluster) certify(id, region string, v pki.Validity) error {
 	path := filepath.Join(r.dir, id)
 	return errors.Join(r.ca.Node(path+"-node", transport.Identity{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
 }
 
 // work increments a counter through each node in turn, until ctx is done.
-func (r *renewed) work(ctx context.Context) error {
+func (r *tlsCluster) work(ctx context.Context) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		node := r.Nodes()[i%len(r.Nodes())]
 		r.login.RLock()
@@ -61,7 +61,7 @@ func (r *renewed) work(ctx context.Context) error {
 }
 
 // page fetches a path from a node's HTTPS port.
-func (r *renewed) page(node *proctest.Node, path string) (string, error) {
+func (r *tlsCluster) page(node *proctest.Node, path string) (string, error) {
 	c := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: r.roots}, DisableKeepAlives: true}}
 	reply, err := c.Get("https://" + node.HTTP + path)
 	if err != nil {
@@ -75,7 +75,7 @@ func (r *renewed) page(node *proctest.Node, path string) (string, error) {
 // TestExpiringCertificatesAndPasswordsRotateUnderLoad checks that the cluster warns of certificates that are
 // about to expire, and that they and a password can be replaced without any client failing.
 func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
-	r := &renewed{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
+	r := &tlsCluster{T: t, dir: t.TempDir(), roots: x509.NewCertPool()}
 	var err error
 	r.ca, _, err = pki.Open(filepath.Join(r.dir, "ca"), "renewal", pki.For(time.Hour))
 	must(t, err)

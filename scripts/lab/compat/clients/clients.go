@@ -85,22 +85,22 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}
-	var inTurn, apart []suite
+	var sequential, concurrent []suite
 	for _, s := range suites {
 		switch {
 		case !wanted.MatchString(s.name), *redis && slices.Contains(native, s.name):
 		case s.name == phononPySuite:
-			apart = append(apart, s)
+			concurrent = append(concurrent, s)
 		default:
-			inTurn = append(inTurn, s)
+			sequential = append(sequential, s)
 		}
 	}
 	run := func(list []suite) error {
 		return runAll(ctx, list, *redis, report{programs: *programs, fleet: *lasts, rounds: *rounds})
 	}
-	beside := make(chan error, 1)
-	go func() { beside <- run(apart) }()
-	return errors.Join(run(inTurn), <-beside)
+	concurrentErr := make(chan error, 1)
+	go func() { concurrentErr <- run(concurrent) }()
+	return errors.Join(run(sequential), <-concurrentErr)
 }
 
 // runAll starts servers, and runs suites on them in order. r carries the options.

@@ -80,14 +80,14 @@ func compareOutcomes(steps []step, want, got []outcome, report func(difference) 
 	for i := range got {
 		s := steps[i]
 		w, g := want[i], got[i]
-		told := func(d difference) bool {
+		reportDifference := func(d difference) bool {
 			if d.allowed == nil && d.name == "exec" && absent[s.conn] {
 				d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: s.args, Want: d.want, Got: d.got, Absent: true})
 				return report(d) && d.allowed == nil // stop after an allowed abort: only Redis ran the transaction, so the keys now differ
 			}
 			return report(d)
 		}
-		if !compareStep(steps, i, w.v, g.v, queued[s.conn], nextOf(want, got, i), told) {
+		if !compareStep(steps, i, w.v, g.v, queued[s.conn], nextOf(want, got, i), reportDifference) {
 			return
 		}
 		for k := range max(len(w.served), len(g.served)) {

@@ -13,12 +13,12 @@ import (
 func blockSession(d *generator) (steps []step) {
 	const waiters = 4
 	d.plain = true
-	waits, serves, atOnce := waitsForOne, servesAll, 3
+	waits, serves, maxWrites := waitsForOne, servesAll, 3
 	switch d.IntN(4) {
 	case 0:
-		waits, atOnce = waitsForAny, 1
+		waits, maxWrites = waitsForAny, 1
 	case 1:
-		waits, serves, atOnce = waitsToMove, servesOne, 1
+		waits, serves, maxWrites = waitsToMove, servesOne, 1
 	}
 	for len(steps) < length/4 {
 		switch n := d.IntN(20); {
@@ -31,11 +31,11 @@ func blockSession(d *generator) (steps []step) {
 				args = append(args, d.one("TIMEOUT", "ERROR"))
 			}
 			steps = append(steps, step{args: args})
-		case n < 10 && atOnce > 1:
+		case n < 10 && maxWrites > 1:
 			steps = append(steps, step{args: []string{"SWAPDB", "0", "1"}})
 		case n < 11:
 			steps = append(steps, step{args: []string{"MULTI"}})
-			for range 1 + d.IntN(atOnce) {
+			for range 1 + d.IntN(maxWrites) {
 				steps = append(steps, d.serve(serves)...)
 			}
 			steps = append(steps, step{args: []string{"EXEC"}})

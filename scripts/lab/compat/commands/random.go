@@ -51,7 +51,7 @@ func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 	if o.session >= 0 {
 		return l.runSession(generateSession(o, o.session), o, r)
 	}
-	start, played, sessions := time.Now(), map[string]int{}, 0
+	start, commandsByKind, sessions := time.Now(), map[string]int{}, 0
 	for n := 0; n < o.n && !r.full(); sessions++ {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -61,13 +61,13 @@ func runRandom(ctx context.Context, l *harness, o options, r *report) error {
 			return fmt.Errorf("session %d of %s: %w", s.number, s.kind, err)
 		}
 		n += len(s.steps)
-		played[s.kind] += len(s.steps)
-		played[""] += len(s.steps)
+		commandsByKind[s.kind] += len(s.steps)
+		commandsByKind[""] += len(s.steps)
 	}
-	fmt.Printf("random: %d commands in %d sessions of seed %d, in %v\n", played[""], sessions, o.seed, time.Since(start).Round(time.Second))
+	fmt.Printf("random: %d commands in %d sessions of seed %d, in %v\n", commandsByKind[""], sessions, o.seed, time.Since(start).Round(time.Second))
 	for _, k := range kinds {
-		if played[k.name] > 0 {
-			fmt.Printf("  %-9s %8d\n", k.name, played[k.name])
+		if commandsByKind[k.name] > 0 {
+			fmt.Printf("  %-9s %8d\n", k.name, commandsByKind[k.name])
 		}
 	}
 	return nil

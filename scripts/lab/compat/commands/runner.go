@@ -188,7 +188,7 @@ func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 		out.v, err = restore(c, s.args)
 	case opPop:
 		if out.v, err = c.do(s.args...); err == nil && p.reference != nil {
-			err = follow(c, s.args[1], out.v, p.reference[at].v)
+			err = alignSet(c, s.args[1], out.v, p.reference[at].v)
 		}
 	case opAwaitExpiry:
 		err = waitUntil("wait for the key to expire", func() (bool, error) {
@@ -292,8 +292,8 @@ func restore(c *conn, args []string) (resp.Value, error) {
 	return c.do(slices.Concat([]string{"RESTORE", args[2], args[3], payload}, args[4:])...)
 }
 
-// follow adjusts a set to match the one in Redis, after each server has popped different random members.
-func follow(c *conn, key string, mine, theirs resp.Value) error {
+// alignSet adjusts a set to match the one in Redis, after each server has popped different random members.
+func alignSet(c *conn, key string, mine, theirs resp.Value) error {
 	add, remove := []string{"SADD", key}, []string{"SREM", key}
 	a, b := texts(mine), texts(theirs)
 	if len(a) != len(b) {

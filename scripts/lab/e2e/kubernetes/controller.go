@@ -159,7 +159,7 @@ func (s *statefulSet) update(meanwhile func() error) error {
 // Kubernetes notices the failure.
 func (s *statefulSet) updateDuringOutage() error {
 	down := s.pods[0]
-	s.service.statefulSet(down, false) // remove the dead pod from the Service, or clients could exhaust their retries on it even without an update
+	s.service.setReady(down, false) // remove the dead pod from the Service, or clients could exhaust their retries on it even without an update
 	down.kill()
 	down.process, down.pending = nil, true
 	twoRounds := func() error {

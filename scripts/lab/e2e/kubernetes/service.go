@@ -30,10 +30,10 @@ var errNoPod = errors.New("connection refused: the service has no pod that is re
 
 // setAfterDelay applies a change of readiness after serviceDelay.
 func (s *service) setAfterDelay(p *pod, ready bool) {
-	time.AfterFunc(serviceDelay, func() { s.statefulSet(p, ready) })
+	time.AfterFunc(serviceDelay, func() { s.setReady(p, ready) })
 }
 
-func (s *service) statefulSet(p *pod, ready bool) {
+func (s *service) setReady(p *pod, ready bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ready = slices.DeleteFunc(s.ready, func(q *pod) bool { return q == p })

@@ -153,7 +153,7 @@ func (v value) difference(copy value, there bool) string {
 	case v.kind != copy.kind:
 		return fmt.Sprintf("is a %s, want a %s", copy.kind, v.kind)
 	case !slices.Equal(v.elements, copy.elements):
-		return "holds " + firstDifference(v.elements, copy.elements)
+		return firstDifference(v.elements, copy.elements)
 	case v.expires.IsZero() != copy.expires.IsZero():
 		return fmt.Sprintf("expires %s, want %s", when(copy.expires), when(v.expires))
 	case v.expires.Sub(copy.expires).Abs() > ttlSlack:

@@ -96,7 +96,7 @@ func cursorMove(c call) (group, writer string, ok bool) {
 }
 
 // checkCounters checks that the commands executed by a target never decrease or delete a counter.
-func checkCounters(calls []call, writes map[string]bool) (grown int, wrong []string) {
+func checkCounters(calls []call, writes map[string]bool) (increments int, wrong []string) {
 	highest := map[string]int{}
 	for _, c := range calls {
 		if !writes[strings.ToLower(c.args[0])] || !strings.HasPrefix(c.args[1], counterPrefix) {
@@ -105,11 +105,11 @@ func checkCounters(calls []call, writes map[string]bool) (grown int, wrong []str
 		if len(c.args) > 2 && strings.EqualFold(c.args[0], "set") {
 			if n, err := strconv.Atoi(c.args[2]); err == nil && n >= highest[c.args[1]] {
 				highest[c.args[1]] = n
-				grown++
+				increments++
 				continue
 			}
 		}
 		wrong = append(wrong, fmt.Sprintf("%s: %.100q decreases or deletes a counter that was %d", c.at.Format(time.StampMicro), c.args, highest[c.args[1]]))
 	}
-	return grown, wrong
+	return increments, wrong
 }

@@ -10,8 +10,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Resources whose processing starts under the old release and finishes under the new one, each in a different
-// state.
+// Resources that the old release leaves unfinished for the new one, each in a different state.
 const (
 	referenced = "Carried.referenced" // a resource with two references and a payload
 	executing  = "Carried.executing"  // a resource whose completion a client is executing

@@ -133,8 +133,7 @@ func (r *rolling) finish(ctx context.Context) error {
 	return r.serial.summarize()
 }
 
-// underLoad runs f while the update caches and the list-append workload are active. f must call switched while
-// a node is down to change its binary.
+// underLoad runs f under the cache and list-append workloads. f calls switched when it swaps a node's binary.
 func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
 	return r.serial.during(ctx, func(switched func()) error {
 		return r.events.during(ctx, func() error { return f(switched) })
