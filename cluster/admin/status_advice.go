@@ -43,7 +43,7 @@ func simulate(state *system.State, groups []health.GroupView, change func(*syste
 func restoreWarning(state *system.State, groups []health.GroupView) string {
 	text := backup.RestoreAdvice(state.Settings)
 	if !systemHasLeader(groups) || state.Settings[backup.RestoreSetting] != "" && !allHaveLeaders(groups) {
-		return strings.Replace(text, backup.IfInterrupted, "once all groups have leaders, and "+backup.IfInterrupted, 1)
+		return strings.Replace(text, backup.IfInterrupted, "when all groups have leaders, and "+backup.IfInterrupted, 1)
 	}
 	return text
 }
