@@ -298,7 +298,12 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 		}
 		return err
 	})
-	promptly("the full node to be unready", func() error { return probeFails(full, "/readyz", " disk") })
+	promptly("the full node to be unready", func() error {
+		if probeFails(full, "/readyz", "has a low disk") == nil {
+			return nil
+		}
+		return probeFails(full, "/readyz", "has a full disk")
+	})
 	must(t, probe(stops, "/readyz"))
 
 	must(t, stops.Kill())
