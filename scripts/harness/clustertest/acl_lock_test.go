@@ -89,8 +89,9 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 	}, Region{"us", 3})
 }
 
-// TestLockCommandsHideStringValuesDuringUpgrade checks that below feature level 5, log entries keep their old
-// meaning, yet no value is revealed and the console deletes no data.
+// TestLockCommandsHideStringValuesDuringUpgrade checks that during a rolling upgrade (below feature level 5),
+// when log entries must keep their old meaning, lock commands still reveal no value and the console deletes no
+// data.
 func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")

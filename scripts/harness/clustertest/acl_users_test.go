@@ -53,7 +53,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 				{[]string{"SESSION.CLOSE", session}, "NOPERM "},
 				{[]string{"EVAL", "return redis.call('get', KEYS[1])", "1", "a"}, "me"},
 				{[]string{"EVAL", release, "1", "a", "me"}, command},
-				{[]string{"EVAL", release, "1", "a", "you"}, ""}, // the script does not reach the forbidden command
+				{[]string{"EVAL", release, "1", "a", "you"}, ""}, // this script returns before it calls the forbidden command
 			} {
 				if v := bob.Do(step.args...); !strings.HasPrefix(v.Str, step.want) {
 					t.Errorf("%s: %q: %v", node, step.args, v)
@@ -75,7 +75,8 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		}
 		log.Close()
 
-		// A built-in lock script needs the permissions of the commands that it stands for.
+		// A lock script that the server replaces by native code still needs permission for the commands in its
+		// source.
 		const known = "\n        local token = redis.call('get', KEYS[1])\n        if not token or token ~= ARGV[1] then\n            return 0\n        end\n        redis.call('del', KEYS[1])\n        return 1\n    "
 		bob := c.Client("us-1")
 		defer bob.Close()

@@ -117,7 +117,7 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// countdownConn calls cut once a number of requests have been written.
+// countdownConn calls its cut function after a set number of requests have been written.
 type countdownConn struct {
 	net.Conn
 	left *atomic.Int64
@@ -131,8 +131,8 @@ func (c countdownConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// interrupted runs a restore whose client calls fault before request number at. reached reports whether the
-// restore got that far.
+// interrupted runs a restore whose client calls fault just before the request with the given number. The first
+// result reports whether the restore got that far.
 func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
 	left := new(atomic.Int64)
 	left.Store(at)
@@ -191,8 +191,8 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 	}
 }
 
-// TestRestoreInPlaceBlocksOnlyItsPrefix inspects the cluster while the current keys are being saved, which
-// takes longer than the restore's lease.
+// TestRestoreInPlaceBlocksOnlyItsPrefix checks that other keys stay available while the restore backs up the
+// keys that it will replace, a step that here outlasts the restore's lease.
 func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("SET", "key-lock", "me", "NX", "EX", "1000")

@@ -14,7 +14,8 @@ import (
 	"phonond/client"
 )
 
-// recorder collects the records that a cache has executed, in order, each as "name:updates".
+// recorder collects the records that a cache has passed to its Execute callback, in order, each as
+// "name:updates".
 type recorder struct {
 	mu   sync.Mutex
 	list []string
@@ -47,7 +48,7 @@ func (w *recorder) set(err error) {
 	w.fail = err
 }
 
-// got returns the records executed since the last call.
+// got returns the records that the cache has written out since the last call.
 func (w *recorder) got() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -175,7 +176,7 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheCloseWaitsForExecute checks that Close waits for records that are being executed.
+// TestCacheCloseWaitsForExecute checks that Close waits for running Execute callbacks, which store records.
 func TestCacheCloseWaitsForExecute(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()

@@ -126,8 +126,8 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheExecutesOnceOverFlakyConnections checks that each update that Set accepted is executed exactly once,
-// despite lost replies, cancelled calls and concurrent updates.
+// TestCacheExecutesOnceOverFlakyConnections checks that each update for which Set succeeded reaches the Execute
+// callback exactly once, despite lost replies, cancelled calls and concurrent updates.
 func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
@@ -194,8 +194,8 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheExecutesRecordThatIsAlwaysReferenced checks that updates are executed at their hard expiry although
-// the application holds a reference throughout.
+// TestCacheExecutesRecordThatIsAlwaysReferenced checks that the cache stores a record's updates at their hard
+// expiry, although the application never releases its own reference to the record.
 func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
@@ -242,8 +242,9 @@ func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestProcessEntersJeopardyDuringOutage checks that a process is in jeopardy while no node is reachable. Its
-// locks stay valid until its session expires. Then they are lost for good, and a new process can acquire them.
+// TestProcessEntersJeopardyDuringOutage checks that a client process reports jeopardy (its session may expire)
+// while no node is reachable. Its locks stay valid until the session expires. Then they are lost for good, and
+// a new process can acquire them.
 func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const ttl = 10 * time.Second

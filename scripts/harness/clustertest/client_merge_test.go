@@ -114,9 +114,9 @@ func newStore() (*store, client.Update[record]) {
 	return s, u
 }
 
-// TestMergeIsAppliedOnceUnderFaults tries every combination of request loss, reference loss and other
-// references, against current and older servers. Updates that the cache returns unmerged are passed to another
-// cache.
+// TestMergeIsAppliedOnceUnderFaults flushes a cache under every combination of a lost request, a lost reference
+// to the record and other holders of it, against current and older servers. Updates that the cache gives back
+// are passed to another cache.
 func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
 	transports := map[string]func(send, fault func()) bool{
 		"fault, then delivered":  func(send, fault func()) bool { fault(); send(); return true },
@@ -191,7 +191,8 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			if n := len(maps.Collect(w.All())); n != 100 {
 				t.Errorf("All yields %d of 100 updates", n)
 			}
-			// A second worker drains the leftover completions, which have no payload and so yield no records.
+			// A second worker cleans up the records that the closed session left; they have no value, so
+			// nothing is stored.
 			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {
@@ -203,8 +204,8 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestMergeOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a merge. The client learns the
-// outcome if the receipt still exists, and otherwise reports it as unknown.
+// TestMergeOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
+// outcome if the server still remembers the merge, and otherwise reports it as unknown.
 func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
@@ -298,8 +299,8 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheFlushDoesNotHangOnOlderCompletion checks that a flush returns if another process executes its record, and
-// also if the older executor never finishes.
+// TestCacheFlushDoesNotHangOnOlderCompletion queues a flush behind another process that is storing the same
+// record. The flush must return both if that process stores the new value too, and if it hangs.
 func TestCacheFlushDoesNotHangOnOlderCompletion(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
@@ -313,7 +314,7 @@ func TestCacheFlushDoesNotHangOnOlderCompletion(t *testing.T) {
 
 		token := block("first")
 		w.set("a", "1")
-		time.AfterFunc(time.Second, func() { // finish the older completion in one transaction, so that the cache cannot interleave
+		time.AfterFunc(time.Second, func() { // act as the other process finishing, in one transaction so that the cache cannot interleave
 			pipe := w.cl.Redis().TxPipeline()
 			pipe.Do(context.Background(), "REF.DONE", "phonon_a", token)
 			pipe.Del(context.Background(), "phonon_phonon_a.completions")
@@ -562,8 +563,8 @@ func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheWorksWithACLOfOlderClient uses ACL rules that allow neither REF.MERGE, REF.INFO nor the key of a
-// receipt.
+// TestCacheWorksWithACLOfOlderClient uses ACL rules that forbid REF.MERGE, REF.INFO and the keys that
+// deduplicate merges.
 func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}

@@ -22,7 +22,7 @@ import (
 type killableNet struct {
 	mu    sync.Mutex
 	dead  bool
-	after int // the number of writes until the process dies, 0 for no limit
+	after int // the number of writes until the simulated process dies; 0 for no limit
 	conns []net.Conn
 }
 
@@ -266,7 +266,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		if err := p.WithLock(ctx, "{r}k", func(context.Context, *client.Lock) error { return wrong }); err != wrong {
 			t.Error(err)
 		}
-		// A function that only watches its context gets an error that names the lock.
+		// If the callback only waits for its context, WithLock returns an error that names the lost lock.
 		err = p.WithLock(ctx, "{r}k", func(ctx context.Context, l *client.Lock) error {
 			_, err := cl.Do(ctx, "LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()))
 			check(err)
@@ -289,7 +289,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 // record is the cached value in these tests: the IDs of its updates.
 type record []string
 
-// store executes records. It skips generations that it has already executed.
+// store is a fake database for cached records. It deduplicates writes by their generation number.
 type store struct {
 	mu         sync.Mutex
 	generation map[string]uint64
@@ -319,8 +319,8 @@ var holdersSeeds = flag.Int("holders", 2, "how many clusters TestLocksAreMutuall
 
 var merging = client.Update[record]{Merge: func(before, from record) record { return slices.Concat(before, from) }}
 
-// TestCacheExecutesOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update
-// whose merge was confirmed must be executed, and no update or generation twice.
+// TestCacheExecutesOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update that
+// the cluster confirmed must reach the database, and no update or record version may reach it twice.
 func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
@@ -366,7 +366,7 @@ func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
 		faults.Wait()
 		c.WaitReady()
 
-		// A surviving process executes the remaining completions.
+		// A surviving process stores the records that the dead ones left behind.
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
 		defer cl.Close()
 		cache, err := client.NewCache(p, update, client.CacheOptions{})

@@ -162,7 +162,7 @@ func (c *Cluster) Move() {
 	c.regions = regions
 }
 
-// port returns the current number of the port that was numbered first before any Move.
+// port maps an initial port number to the current one, which changes with each Move.
 func (c *Cluster) port(first int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

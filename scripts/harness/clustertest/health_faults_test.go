@@ -31,8 +31,7 @@ type faultCase struct {
 	fault func(r faultCluster) (repair func())
 	reply string // the prefix of the reply to SET
 	why   string // a substring of the status
-	// serves is whether a load balancer should keep the node: true while reads work, unless other nodes can
-	// serve more.
+	// serves is true if a load balancer should keep the node: its reads work, and no other node can serve more.
 	serves bool
 }
 
@@ -99,8 +98,9 @@ func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 	}
 }
 
-// TestServezProbeReflectsRegionLoss checks that with the placement "primary" no surviving node serves, whether or not
-// it has a replica of the lost group. With spread keys, all of them serve some.
+// TestServezProbeReflectsRegionLoss crashes the primary region. If it owned all keys, /servez must fail on
+// every surviving node, even one with a replica. If keys are spread over the regions, /servez must succeed on
+// all of them.
 func TestServezProbeReflectsRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {
@@ -172,7 +172,7 @@ func (r faultCluster) checkReports(test faultCase) {
 		ok, text := r.get(test.via, path)
 		expect(path, ok, want, text)
 	}
-	if test.reply == "OOM" { // a Kubernetes Service must keep its endpoints, or no client could delete keys
+	if test.reply == "OOM" { // out-of-memory nodes must stay in the Kubernetes Service, or no client could delete keys
 		ok, text := r.get(test.via, "/readyz")
 		expect("/readyz", ok, true, text)
 		expect("the success of DEL", !strings.HasPrefix(r.reply(test.via, "DEL", "k"), "OOM"), true, "")

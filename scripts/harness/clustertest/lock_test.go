@@ -25,7 +25,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 		}
 		grants := make(chan grant, 32)
 		lines := map[int]*Client{}
-		spare := "west-1" // replaces the leader of group east as a client's node, because that leader will crash
+		spare := "west-1" // clients use this node instead of group east's leader, which will crash
 		for i := range 12 {
 			name := c.Names()[i%4]
 			if name == c.Leader("east") {

@@ -24,7 +24,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 		{"crash during writes", func(t *testing.T, c *Cluster) {
 			for round := range 8 {
 				c.writeKeys(victim, 3)
-				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // vary the crash time: before, during and after a report of log positions
+				time.Sleep(time.Duration(round) * 300 * time.Millisecond) // crash before, during and after the nodes exchange their log positions
 				c.Crash(victim)
 				c.writeKeys("east-2", 3)
 				c.Start(victim)
@@ -95,8 +95,8 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 	}
 }
 
-// TestNodeWithStaleDataDirDoesNotVote starts a node alone, and then a peer that saw it acknowledge entries that
-// it lacks. These two of three nodes must not form a quorum.
+// TestNodeWithStaleDataDirDoesNotVote starts a node from an old copy of its data directory, and then a peer
+// that knows that the node had acknowledged later entries. These two of three nodes must not form a quorum.
 func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
 	var ended sync.Map
 	withSetup(t, func(c *Cluster) {

@@ -239,8 +239,9 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 	}, Region{"solo", 4})
 }
 
-// TestLeavingLeaderServesWhileChangesArePaused checks that a leaving leader keeps serving while membership
-// changes are paused, even clients of a node without entries. Crashing it early must not block the others.
+// TestLeavingLeaderServesWhileChangesArePaused checks that a leader that is being removed keeps serving while
+// membership changes are paused, even through a new node with an empty log. Its crash must not block the
+// others.
 func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")

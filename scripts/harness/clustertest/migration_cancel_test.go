@@ -13,8 +13,8 @@ import (
 
 var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their rollbacks at many more points")
 
-// TestCancelMigrationAtEachStep cancels a migration one target log entry later each time, so that the halt
-// catches keys in transit. The rollback is paused before keys return; by then each key must be served, and
+// TestCancelMigrationAtEachStep cancels a key migration after each log entry of the target group in turn, to
+// catch keys in transit. The rollback is paused before keys move back; by then each key must be served, and
 // stored exactly once.
 func TestCancelMigrationAtEachStep(t *testing.T) {
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {

@@ -150,7 +150,7 @@ func (r *migrationCluster) awaitRollback() {
 // holdings are the session locks, references and blocked clients that must survive a rollback.
 type holdings struct {
 	*migrationCluster
-	open, closing string // session ids; closing is closed during the rollback
+	open, closing string // session ids: one stays open, the other is closed during the rollback
 	locks, refs   []resp.Value
 	first, second <-chan resp.Value // the replies of two clients that wait for a lock
 	pop           <-chan resp.Value
@@ -172,7 +172,7 @@ func (r *migrationCluster) hold(via string) *holdings {
 	return h
 }
 
-// check checks the holdings after a rollback, and releases them.
+// check verifies that the locks, references and waiters survived a rollback, and releases them.
 func (h *holdings) check(t *testing.T) {
 	t.Helper()
 	for i := range migrationKeys {
@@ -200,7 +200,8 @@ func (h *holdings) check(t *testing.T) {
 	h.must("SESSION.CLOSE", h.open)
 }
 
-// count increments counters until check is called. check compares them with the acknowledged increments.
+// count increments counters until the returned function is called, which compares them with the acknowledged
+// increments.
 func (r *migrationCluster) count(via string) (check func()) {
 	r.each(func(key string) []string { return []string{"SET", key + ":count", "0"} })
 	var acked, unknown [migrationKeys]int

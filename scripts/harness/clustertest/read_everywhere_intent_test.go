@@ -11,8 +11,9 @@ import (
 	"phonond/fsm"
 )
 
-// TestEveryKindOfWriteIsVisibleEverywhere includes writes whose keys the leader cannot predict. Afterwards,
-// reads must be local again.
+// TestEveryKindOfWriteIsVisibleEverywhere checks that replicas in all regions see each write to a
+// read-everywhere key, even if the leader cannot predict the write's keys. Afterwards, reads must be local
+// again.
 func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
@@ -37,8 +38,8 @@ func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	})
 }
 
-// TestBlockedMovesIntoEverywhereKeyAreServedOnce checks that a push does not wait for the write intents of the
-// waiters that it wakes.
+// TestBlockedMovesIntoEverywhereKeyAreServedOnce checks that RPUSH returns immediately, although the BLMOVEs
+// that it wakes write to a read-everywhere key and so must first notify all regions.
 func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	const waiters = 5
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
@@ -66,8 +67,8 @@ func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	})
 }
 
-// TestSessionExpiryDoesNotWaitForOtherSessionsIntent expires two sessions while the west is partitioned, so
-// that a write intent takes as long as a lease.
+// TestSessionExpiryDoesNotWaitForOtherSessionsIntent expires two sessions during a partition. Releasing one's
+// locks on read-everywhere keys must wait out a read lease; the other's ordinary lock must be released on time.
 func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 	const locks = 2*fsm.DrainLimit + 1
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
@@ -90,8 +91,8 @@ func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 	})
 }
 
-// TestWaiterForEverywhereKeyIsOvertakenOnce lets a later client compete for the ordinary key that the oldest
-// waiter also needs.
+// TestWaiterForEverywhereKeyIsOvertakenOnce blocks a command that needs an ordinary key and a read-everywhere
+// key. Later clients may take the ordinary key ahead of it at most once.
 func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET mutex x")
@@ -118,7 +119,7 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 	})
 }
 
-// TestOrdinaryWritesDoNotRunOutOfRequestIDs sends more writes past a blocked write than a node may have
+// TestOrdinaryWritesDoNotRunOutOfRequestIDs blocks one write, and then sends more writes than a node's limit on
 // unacknowledged requests.
 func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
 	const clients = 400

@@ -18,8 +18,8 @@ import (
 // westRTT is the round-trip time between the regions of an [everywhereCluster].
 const westRTT = 70 * time.Millisecond
 
-// everywhereCluster is a cluster whose keys live in the east. Keys with the prefix "config:" are everywhere
-// keys.
+// everywhereCluster is a cluster whose keys live in region east. Every region reads keys under "config:"
+// locally.
 type everywhereCluster struct {
 	*Cluster
 	home    *Client // client connected to the leader
@@ -27,7 +27,7 @@ type everywhereCluster struct {
 	clients []*Client
 }
 
-// withEverywhereKeys runs a test once the west serves reads locally. prepare may be nil.
+// withEverywhereKeys runs a test once region west serves reads from its own replica. prepare may be nil.
 func withEverywhereKeys(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *everywhereCluster)) {
 	t.Helper()
 	withSetup(t, func(c *Cluster) {
@@ -57,13 +57,13 @@ func (c *everywhereCluster) connect(node string) *Client {
 	return c.clients[len(c.clients)-1]
 }
 
-// follower returns a follower in the east.
+// follower returns a follower in region east.
 func (c *everywhereCluster) follower() string {
 	names := c.Names()
 	return names[slices.IndexFunc(names, func(name string) bool { return name != c.Leader("east") })]
 }
 
-// waitLocal waits until the west answers reads of a key without a round trip.
+// waitLocal waits until region west answers reads of a key without a round trip.
 func (c *everywhereCluster) waitLocal(key string) {
 	c.t.Helper()
 	c.Wait("the west to read "+key+" locally", func() bool {
@@ -203,8 +203,8 @@ func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
 	})
 }
 
-// TestSortPatternsSeeOwnWrite checks that SORT of an everywhere key sees the client's own writes to the
-// ordinary keys that its patterns refer to.
+// TestSortPatternsSeeOwnWrite checks that SORT of a key that is read from a local replica sees the client's own
+// writes to the ordinary keys that its patterns refer to.
 func TestSortPatternsSeeOwnWrite(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("RPUSH config:ids 1 2", "SET weight:2 0")
@@ -262,8 +262,8 @@ func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 	})
 }
 
-// TestOtherKeysDoNotWaitForEverywhereWrite checks that commands on ordinary keys are no slower during a write
-// to an everywhere key.
+// TestOtherKeysDoNotWaitForEverywhereWrite checks that commands on ordinary keys are not slowed by a write to a
+// read-everywhere key, which waits for all regions.
 func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, node := range []string{c.Leader("east"), c.follower()} {
@@ -301,8 +301,8 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 	})
 }
 
-// TestEverywhereWriteAddsOneRoundTrip checks that a write to an everywhere key costs at most one extra round
-// trip, even while other writes are being replicated.
+// TestEverywhereWriteAddsOneRoundTrip checks that a write to a key that all regions read locally costs at most
+// one extra round trip, even while other writes are being replicated.
 func TestEverywhereWriteAddsOneRoundTrip(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		other := c.connect(c.follower())
@@ -341,8 +341,8 @@ func repeat(interval time.Duration, f func()) (stop func()) {
 	}
 }
 
-// TestFullDiskDelaysEverywhereWritesOnce checks that a replica that reaches the leader but cannot append gets
-// no new lease.
+// TestFullDiskDelaysEverywhereWritesOnce checks that a replica with a full disk gets no new read lease, so that
+// only one write waits for its lease to expire.
 func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 	var full atomic.Bool
 	withEverywhereKeys(t, func(c *Cluster) {

@@ -132,8 +132,8 @@ func TestGoClientReadNearReadsLocally(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestEverywhereKeysAreReadLocally checks that reads of everywhere keys are linearizable and need no round trip
-// in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
+// TestEverywhereKeysAreReadLocally checks that reads under a read-everywhere prefix are linearizable and need
+// no round trip in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
 func TestEverywhereKeysAreReadLocally(t *testing.T) {
 	const trip = 70 * time.Millisecond
 	withSetup(t, func(c *Cluster) {

@@ -25,7 +25,7 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness, conf.PlacementRules = time.Minute, rules }
 		c.LeaderReturnDelay = time.Hour // the leaders stay where the test puts them
 		c.Net.Latency("east", "south", 70*time.Millisecond)
-		c.Net.Latency("east", "west", 300*time.Millisecond) // so that the south sees each step of a restore or migration from the west
+		c.Net.Latency("east", "west", 300*time.Millisecond) // slow enough for region south to see each step of a restore or migration from region west
 	}, func(t *testing.T, cluster *Cluster) {
 		c := &staleReads{cluster, cluster.Client("east-1"), cluster.Client("south-1")}
 		defer c.admin.Close()
@@ -57,15 +57,15 @@ func (c *staleReads) replica() (status group.Status) {
 	return status
 }
 
-// stall stops replication to south-1's replica of group east once its status satisfies when.
+// stall stops replication to south-1's replica of group east once the predicate holds for its status.
 func (c *staleReads) stall(what string, when func(group.Status) bool) {
 	c.t.Helper()
 	c.Wait(what, func() bool { return when(c.replica()) })
 	c.Net.Cut("east-2", "south-1")
 }
 
-// expectKeys checks that each command finds a number of keys while the replica is stalled. A command that goes to the leader gets its
-// reply when the partition heals.
+// expectKeys checks that each command finds the expected number of keys while the replica is stalled. A command
+// that goes to the leader gets its reply when the partition heals.
 func (c *staleReads) expectKeys(readers map[string]*Client, want int) {
 	var reading sync.WaitGroup
 	for command, reader := range readers {

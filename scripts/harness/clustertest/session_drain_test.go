@@ -53,7 +53,8 @@ func (s largeSession) released() bool {
 	return v.Kind == resp.Integer && v.Int == 0
 }
 
-// awaitDraining waits until some grants are released, and fails if all are.
+// awaitDraining waits until the closing session has released some of its locks, and fails if it has released
+// all.
 func (s largeSession) awaitDraining() {
 	s.t.Helper()
 	s.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
@@ -86,8 +87,9 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 	return reply
 }
 
-// TestLargeSessionIsReleasedOverSeveralEntries checks that however a session ends, in its own group or as a sub-session, other
-// clients are served between the entries, the session stays closed, and a waiter gets its last lock.
+// TestLargeSessionIsReleasedOverSeveralEntries ends a session with many locks in each possible way, in its own
+// group and in another. Other clients must be served between the log entries that release the locks, the
+// session must stay closed, and a waiter must get its last lock.
 func TestLargeSessionIsReleasedOverSeveralEntries(t *testing.T) {
 	for name, tt := range map[string]struct{ node, end string }{
 		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
@@ -134,7 +136,8 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 	for name, disturb := range map[string]func(s largeSession){
 		"leader crash": func(s largeSession) { s.Crash("east-1") },
 		"restart of all nodes": func(s largeSession) {
-			// Replicas take a snapshot each second, so they restart from one with a draining session.
+			// Replicas take a snapshot each second, so they restart from one in which the session is half
+			// released.
 			s.Wait("half of the locks to be released", func() bool { return lockOwner(s.other, largeLock(largeLocks/2)) == "" })
 			s.crashAll()
 			s.StartAll()
@@ -168,8 +171,8 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 	}
 }
 
-// TestLargeSessionClosesInOneEntryDuringUpgrade checks that a session is not drained during an upgrade, because
-// the previous release lacks the drain commands.
+// TestLargeSessionClosesInOneEntryDuringUpgrade checks that during an upgrade a session's locks are all
+// released in one log entry, because the previous release cannot release them in batches.
 func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")

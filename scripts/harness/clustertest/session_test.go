@@ -94,7 +94,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 }
 
 // TestWaitTimeoutDoesNotLimitSubSessionCreation acquires a lock in another region with a WAIT shorter than the
-// round trip that creates the sub-session.
+// round trip that opens the session there.
 func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 50*time.Millisecond)
@@ -169,8 +169,8 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestReopenedSessionMovesToNewConnection reopens a session on another connection, as after a lost reply, or
-// after the session ended while nodes still cache in which groups its ID held locks.
+// TestReopenedSessionMovesToNewConnection repeats SESSION.OPEN on another connection: as after a lost reply,
+// and after the session has ended while nodes still cache the groups in which it held locks.
 func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
@@ -322,7 +322,7 @@ func TestSessionChannelNotifiesOfLosses(t *testing.T) {
 		}
 		expectMessages(lost, lost)
 		client.Do("SESSION.CLOSE", id)
-		expectMessages(lost, lost, ended, ended) // one "ended" message per sub-session
+		expectMessages(lost, lost, ended, ended) // one "ended" message from each group that the session used
 	}, twoByTwo...)
 }
 

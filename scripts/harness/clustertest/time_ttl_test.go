@@ -116,8 +116,8 @@ func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 	})
 }
 
-// TestTTLPausesWhileClusterIsDown checks that a TTL does not elapse while no node runs. Of the time before the
-// stop, only that since the last entry may be counted again.
+// TestTTLPausesWhileClusterIsDown checks that a TTL does not elapse while no node runs. The TTL may also be
+// extended by the time between the last log entry and the shutdown, but no more.
 func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")

@@ -197,8 +197,8 @@ func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestTrackingInvalidatesAllOnPartition checks that a node that loses its change feed flushes its clients'
-// caches.
+// TestTrackingInvalidatesAllOnPartition checks that a node that stops receiving key changes flushes its
+// clients' caches.
 func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		k := c.caching("west-2")
@@ -224,8 +224,8 @@ func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// maxStale bounds how long a client may cache a stale value: the change feed's timeout, plus time for the
-// invalidation to arrive.
+// maxStale bounds how long a client may cache a stale value: a node's timeout for key changes, plus delivery
+// time.
 const maxStale = 4 * time.Second
 
 // TestTrackingBoundsStalenessUnderFaults reads from caches on all nodes during writes, leader restarts and

@@ -39,8 +39,8 @@ type CheckOptions struct {
 	// LinkDown lists the nodes whose link to clients was down. Because TCP backs off, such a node may learn of
 	// a client's disconnect long after the link is up again.
 	LinkDown []string
-	// SubSessionDelay is added to WakeWithin for a lock with a session, which may first have to open a
-	// sub-session.
+	// SubSessionDelay is added to WakeWithin for a lock whose session may first have to be opened in the lock's
+	// group.
 	SubSessionDelay time.Duration
 	// Recovered lists the times at which groups lost their quorum and were then recovered. Clients lose the
 	// locks and permits granted before such a time.

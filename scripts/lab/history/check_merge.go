@@ -10,7 +10,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// mergeChecker checks a resource of a [MergeWorkload] by counting events, without a search. The guarantees:
+// mergeChecker checks one resource of a [MergeWorkload] by counting events, without a search. Clients merge
+// events into the resource's value, its payload. A generation lasts from the first reference until none is
+// left; a client then executes (stores) its payload. The guarantees:
 //
 //   - A generation has one payload, however often it is executed.
 //   - No event is in two payloads, or twice in one.
@@ -18,20 +20,20 @@ import (
 //   - An event is in no payload if all of its merges are known to have had no effect.
 //   - A retried merge gets the first reply again.
 //
-// A reply that a [Recovery] has withdrawn may come from a lost state. It does not bind the cluster, but the
-// client has acted on it: it may have executed a payload, or resent an event under a new owner.
+// A reply may come from state that a [Recovery] has lost. It does not bind the cluster, but the client has
+// acted on it: it may have executed a payload, or resent an event under a new owner.
 type mergeChecker struct {
 	merges      map[string][]*Op // the REF.MERGE operations of each event
 	events      []string         // all merged events, in call order
 	acquires    map[string][]*Op // the REF.ACQUIRE operations of each owner
 	generations map[int64]payloadRead
-	open        []payloadRead   // payloads read before their generation ended
-	seen        map[string]bool // the events in any payload, including withdrawn replies
-	final       *Op             // the last GET of the payload that was followed by a read of the completions
+	open        []payloadRead   // values of the resource that were read while it was still referenced
+	seen        map[string]bool // events seen in any reply, even one that a recovery invalidated
+	final       *Op             // the last GET of the resource that was followed by HGETALL of its completions
 	violation   *Violation
 }
 
-// payloadRead is a payload and the first operation that returned it.
+// payloadRead is a value of the resource (a list of merged events) and the first operation that returned it.
 type payloadRead struct {
 	payload string
 	op      *Op
@@ -46,8 +48,8 @@ func usesPayloads(args []string) bool {
 	return isMerge(args) || isReference(args) && slices.Contains(args, "DEFER")
 }
 
-// finalPayloadReads returns commands that read all remaining payloads. A payload moves from its key to the
-// completions when a session ends, so the key is read first.
+// finalPayloadReads returns commands that read all merged events still in the cluster. When a session ends,
+// they move from the resource's key to its ".completions" hash, so the key is read first.
 func finalPayloadReads(resource string) [][]string {
 	return [][]string{cmd("GET", resource), cmd("HGETALL", "phonon_"+resource+".completions")}
 }
@@ -170,7 +172,7 @@ func (m *mergeChecker) ended(generation int64, p payloadRead) {
 }
 
 func (m *mergeChecker) countEvents() {
-	stored := map[string]*Op{} // for each event, the operation that showed it in the payload of an ended generation
+	stored := map[string]*Op{} // for each event, the operation that showed it in a resource's final value
 	for _, generation := range slices.Sorted(maps.Keys(m.generations)) {
 		p := m.generations[generation]
 		m.checkPayload(p)
@@ -233,8 +235,8 @@ func (m *mergeChecker) acknowledged(event string) *Op {
 	return nil
 }
 
-// mayHaveMerged reports whether a merge can have taken effect. An unknown outcome is ruled out by a later
-// "noref", unless the owner has acquired another reference since.
+// mayHaveMerged reports whether a REF.MERGE can have taken effect. A later "noref" reply (no reference held)
+// proves that it did not, unless the owner has acquired another reference since.
 func (m *mergeChecker) mayHaveMerged(event string, op *Op) bool {
 	if op.Outcome != Unknown {
 		return mergeStatus(op.Reply) == "merged"

@@ -282,8 +282,9 @@ func (j *queueChecker) checkOnce(e *element) {
 	}
 }
 
-// checkMissing checks that each missing element can have been taken by an operation with an unknown outcome,
-// and that some operation moved each moved element.
+// checkMissing reports lost elements: each pushed element that vanished needs its own unanswered pop to explain
+// it. It also checks that the destination list has exactly the elements that BLMOVE or BRPOPLPUSH can have
+// moved.
 func (j *queueChecker) checkMissing() {
 	done := map[*Op]bool{} // pushes known to have executed in full, because one of their elements was seen
 	for _, e := range j.elements {
@@ -361,7 +362,8 @@ type matching struct {
 	by  []int   // for each operation, 1 plus the index of the element matched to it; 0 if unmatched
 }
 
-// place finds a taker for element i by an augmenting path, and reports whether there is one.
+// place matches missing element i to an operation by finding an augmenting path, and reports whether it
+// succeeded.
 func (m *matching) place(i int) bool {
 	seen := map[int]bool{}
 	var try func(i int) bool

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// sessionBounds bounds the end of a session, as far as its clients can tell: not before from, and not after
-// until.
+// sessionBounds is the interval [from, until] in which a session can have ended, as far as its clients can
+// tell.
 //
 // The guarantee: unless it is closed, a session lives for its TTL, counted from when its client sent the last
 // keepalive that was answered. It may live longer, by the time the group had no leader and by one TTL per new

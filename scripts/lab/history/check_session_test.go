@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SESSION.CLOSE defers a completion, so the reference model must see it even if the session's SESSION.OPEN may
-// have been lost.
+// SESSION.CLOSE affects the replies of REF commands, so the checker must see it even if a recovery may have
+// lost the session's SESSION.OPEN.
 func TestCheckerSeesCloseOfSessionPossiblyLostInRecovery(t *testing.T) {
 	recovery := Recovery{LossFrom: 2 * time.Second, Partitioned: 4 * time.Second, Healed: 20 * time.Second}
 	ops := recovery.Adjust([]Op{

@@ -108,7 +108,7 @@ func (j *consumerGroupChecker) checkAckedOnce(e *element) {
 	}
 }
 
-// mayHave reports whether entry e can be pending for the consumer named in the given reply.
+// mayHave reports whether stream entry e can belong to the consumer for which a reply lists it as pending.
 func (j *consumerGroupChecker) mayHave(e *element, shown pendingReply) bool {
 	var last time.Duration // lower bound on when e was last assigned to a different consumer
 	for _, h := range j.pending[e] {

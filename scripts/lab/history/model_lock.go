@@ -32,9 +32,9 @@ type lockModel struct {
 	// healed is the time after which the group has a leader and no faults, or 0 if unknown. A lock must expire
 	// within its TTL plus grace, counted from its grant or from healed, whichever is later.
 	healed, grace time.Duration
-	// From time stable on, a disconnected client must lose its grants within wakeWithin.
+	// After the time in stable, a disconnected client must lose its locks within wakeWithin.
 	stable, wakeWithin time.Duration
-	subSessionDelay    time.Duration   // extra time allowed for opening a sub-session; see [CheckOptions]
+	subSessionDelay    time.Duration   // extra time allowed for opening a session in a lock's group; see [CheckOptions]
 	recovered          []time.Duration // when groups were recovered after losing their quorum; see [CheckOptions]
 	sessions           map[string]sessionBounds
 	calls              map[*Op][]lockCall
@@ -97,7 +97,7 @@ func (l *lockModel) step(state any, op *Op) (bool, any) {
 	}
 	s.at = max(s.at, l.earliest(op, &calls[0]))
 	if s.at > back {
-		return false, state // an operation linearized earlier certainly executed after op returned
+		return false, state // real-time order is violated: an operation linearized before op ran after op returned
 	}
 	var fits bool
 	var next lockState
@@ -289,7 +289,8 @@ func (l *lockModel) applyDenied(s lockState, c *lockCall, own int, op *Op) (fits
 	return fits || held > 0 && l.queuedDuring(c.key, op, func(*Op) bool { return true }), next
 }
 
-// queuedDuring reports whether another operation that satisfies kind may have been waiting for key during op.
+// queuedDuring reports whether another operation, selected by the predicate kind, may have waited for key
+// during op.
 func (l *lockModel) queuedDuring(key string, op *Op, kind func(*Op) bool) bool {
 	return slices.ContainsFunc(l.waiting, func(w *Op) bool {
 		return w != op && kind(w) && l.calls[w][0].key == key && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)

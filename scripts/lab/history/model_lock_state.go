@@ -36,11 +36,11 @@ type lockHolder struct {
 	ttl    time.Duration // the largest value that PTTL can show; Never if the grant lasts as long as the session
 	from   time.Duration // the earliest time at which the grant can end
 	until  time.Duration // the latest time at which the grant can end
-	// outdated is the time after which a recovery may have revoked the grant, or Never. A revoked grant still
-	// excludes others for a while; see [lockModel.revoked].
+	// outdated is the time after which a forced recovery may have revoked the lock, or Never. A revoked lock
+	// still excludes others for a while; see [lockModel.revoked].
 	outdated time.Duration
-	// undelivered is true while the client may have disconnected before the grant, in which case its node
-	// releases it.
+	// undelivered is true while the client may have disconnected before it got the lock; its node then releases
+	// the lock.
 	undelivered bool
 	// renewed is true if the client has renewed or reacquired the lock. It may then end at a different time
 	// than the other locks of its LOCK.MULTI.
@@ -66,10 +66,11 @@ func (h *lockHolder) mayHave(token uint64) bool {
 	return h.token == token || !h.known && h.token < token
 }
 
-// knows reports whether call c certainly refers to holder h: c names no token, or h's token is known.
+// knows reports whether call c certainly refers to holder h: c has no fencing token, or a reply has shown h's
+// token.
 func (h *lockHolder) knows(c *lockCall) bool { return c.token == 0 || h.known }
 
-// leaves reports whether a release can leave a hold count of n.
+// leaves reports whether n is a valid remaining hold count after h releases its lock once.
 func (h *lockHolder) leaves(n int64) bool {
 	if h.sem {
 		return n == 0
@@ -95,11 +96,11 @@ func (s *lockState) find(c *lockCall) int {
 	return found
 }
 
-// holds reports whether holder i may still have its grant.
+// holds reports whether holder i's lock may still be unexpired.
 func (s *lockState) holds(i int) bool { return s.at <= s.holders[i].until }
 
-// held returns the number of holders that key may have, counting each permit. With an owner, it counts only
-// holders for which GET may return that name.
+// held returns an upper bound on key's current holders, counting each semaphore permit as one. If owner is not
+// "", it counts only that owner and holders of a shared lock, whose name GET may return.
 func (s *lockState) held(key, owner string) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -141,16 +142,16 @@ func (s *lockState) allowsTTL(key string, ttl, at time.Duration) bool {
 	return ttl >= least && ttl <= most
 }
 
-// conflicting returns a predicate for the holders whose grants must have ended for c to succeed.
+// conflicting returns a predicate for the holders that must have lost their locks for acquire c to succeed.
 func (s *lockState) conflicting(c *lockCall, own int) func(*lockHolder) bool {
 	return func(h *lockHolder) bool {
 		return h.key == c.key && (own >= 0 && h == &s.holders[own] || c.permits == 0 && !(c.shared && h.shared))
 	}
 }
 
-// lost returns the state in which the grants of the selected holders have ended by time by. ok is false if one
-// of them cannot have ended that early. If a session-bound grant has ended, so have its session and all its
-// other grants. If an undelivered grant has ended, so have all grants acquired with it.
+// lost returns the state in which the selected holders have lost their locks by the given time. ok is false if
+// one of them cannot have expired that early. Losing a session-bound lock ends the session and all its other
+// locks. Losing a lock whose reply never reached the client frees all locks of the same acquire.
 func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next lockState, ok bool) {
 	next, ended, gone := *s, []string(nil), []string(nil)
 	next.holders = nil
@@ -178,8 +179,8 @@ func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next l
 	return next, true
 }
 
-// after returns s with the keys that have become free since the state before. Nothing is tracked until the
-// faults have ended, because until then waiters may wait indefinitely.
+// after returns s, updated with the keys that were locked in the previous state and are free in s. Nothing is
+// tracked until the faults have ended, because until then waiters may wait indefinitely.
 func (s lockState) after(before *lockState, by, stable time.Duration) lockState {
 	if stable == 0 || by <= stable {
 		return s

@@ -2,7 +2,8 @@ package history
 
 import "time"
 
-// granted returns the state in which c was granted. The new grant starts after the conflicting ones have ended.
+// granted returns the state after acquire c succeeded. The new lock starts after the conflicting ones have
+// ended.
 func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
 	began, with := max(op.Call, s.clock), l.bounds(c.session)
 	h := lockHolder{
@@ -15,7 +16,7 @@ func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration
 	}
 	if c.action == acquire && back == Never {
 		h.undelivered, h.from = true, began
-		if op.Disconnected && c.waits && l.stable > 0 && op.Return >= l.stable { // a node releases an undelivered grant only if the call was blocking
+		if op.Disconnected && c.waits && l.stable > 0 && op.Return >= l.stable { // a node releases a disconnected client's lock only if the call was blocking
 			h.until = min(h.until, op.Return+l.wakeWithin)
 		}
 	}
@@ -61,7 +62,7 @@ func (l *lockModel) extended(s lockState, own int, c *lockCall, op *Op, back tim
 	return s.with(own, h)
 }
 
-// taken returns the number of semaphore permits that other clients certainly still held at time by.
+// taken returns the number of semaphore permits that other clients certainly still held at the given time.
 func (l *lockModel) taken(s *lockState, c *lockCall, by time.Duration) (n int64) {
 	for i := range s.holders {
 		h := &s.holders[i]
@@ -72,7 +73,8 @@ func (l *lockModel) taken(s *lockState, c *lockCall, by time.Duration) (n int64)
 	return n
 }
 
-// recoveredAfter returns the first time from at on when the group lost its quorum and was recovered, or Never.
+// recoveredAfter returns the earliest quorum loss, at or after the given time, that led to a recovery, or
+// Never.
 func (l *lockModel) recoveredAfter(at time.Duration) time.Duration {
 	next := Never
 	for _, t := range l.recovered {
@@ -96,7 +98,7 @@ func (l *lockModel) revoked(s lockState, i int) lockState {
 	return s.with(i, h)
 }
 
-// end returns the earliest expiry of a TTL that starts at began.
+// end returns the earliest time at which a TTL with the given start can expire.
 func (l *lockModel) end(began, ttl time.Duration) time.Duration {
 	if ttl == Never {
 		return Never
@@ -104,12 +106,12 @@ func (l *lockModel) end(began, ttl time.Duration) time.Duration {
 	return began + l.least(ttl)
 }
 
-// least returns the shortest real duration of a TTL.
+// least returns the shortest real time that a TTL can last, allowing for clock drift.
 func (l *lockModel) least(ttl time.Duration) time.Duration {
 	return max(0, time.Duration(float64(ttl)*l.rate)-l.slack)
 }
 
-// latest returns the latest expiry of a lock granted no later than back.
+// latest returns the latest time at which a lock can expire if its reply arrived at the given time.
 func (l *lockModel) latest(back, ttl time.Duration) time.Duration {
 	if back == Never || ttl == Never || l.healed == 0 {
 		return Never

@@ -24,16 +24,16 @@ import (
 type refModel struct {
 	*lockModel // supplies the session bounds and the waiting operations
 	asked      map[*Op]refCall
-	// work is the cost of the steps since it was last reset, in view comparisons. A state may have thousands of
-	// views if many sessions may have ended.
+	// work is the CPU cost since the last reset, counted in comparisons of refViews. A state may have thousands
+	// of them if many sessions may have ended.
 	work int
 }
 
-// viewWork is the cost of applying an operation to a view, in view comparisons.
+// viewWork is the cost of applying an operation to a refView, relative to comparing two of them.
 const viewWork = 10
 
-// minDeferredTTL is the least time that a deferred completion waits for an executor: ten minutes minus a margin
-// for drift.
+// minDeferredTTL is the least time for which the cleanup of a resource (its completion) stays pending after
+// SESSION.CLOSE has deferred it: ten minutes minus a margin for drift.
 const minDeferredTTL = 590 * time.Second
 
 // refCall is a parsed REF command.
@@ -115,7 +115,7 @@ func (r *refModel) step(state any, op *Op) (fits bool, next any) {
 	return true, views
 }
 
-// ends returns the views that v can have become by the given time, as sessions may or must have ended.
+// ends returns the states that v can have reached by the given time through the expiry or closing of sessions.
 func (r *refModel) ends(v refView, by time.Duration) []refView {
 	views := []refView{v}
 	// The loop ends sessions in one order only, but any of them may have held the last reference.
@@ -145,7 +145,7 @@ func (r *refModel) ends(v refView, by time.Duration) []refView {
 		}
 	}
 	for _, v := range views {
-		if v.executor.undelivered { // the executor may have disconnected, in which case its node released the completion
+		if v.executor.undelivered { // the client elected to clean up may have disconnected, which frees the job for others
 			v.executor = executor{}
 			views = append(views, v)
 		}
@@ -162,7 +162,7 @@ func (r *refModel) hadWaiters(op *Op) bool {
 	})
 }
 
-// do applies c to v and matches the result against the reply.
+// do applies REF command c to the candidate state v, and matches the result against the reply.
 func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	if t.known && strings.HasPrefix(t.op.Reply.Str, "NOSESSION ") {
 		t.wrong = c.session == "" || t.op.Return < r.bounds(c.session).from
@@ -194,7 +194,7 @@ func (r *refModel) do(v *refView, c *refCall, t *replyMatcher) {
 	case "waitlast":
 		v.elect(c, t)
 	case "done":
-		tokenFromLostReply := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply that a [Recovery] has withdrawn
+		tokenFromLostReply := !v.executor.token.known && v.executor.name != "" && c.token > v.executor.token.n && (!t.known || t.op.Reply.Int == 1) // the client learned the token from a reply whose effect a [Recovery] may have lost
 		if !tokenFromLostReply && v.executor.token != (serial{true, c.token}) {
 			t.int(0)
 			return

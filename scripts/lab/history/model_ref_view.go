@@ -12,10 +12,10 @@ import (
 type refView struct {
 	at         time.Duration // the earliest possible time of the last operation
 	processes  []process
-	generation generation   // the current generation
-	left       []generation // generations whose completion is due, oldest first
-	deferred   bool         // true if the newest due completion is deferred; see [refModel]
-	executor   executor     // the process that executes the oldest due completion
+	generation generation   // the period from the resource's first current reference until none is left
+	left       []generation // ended reference periods whose cleanup (completion) is pending, oldest first
+	deferred   bool         // true if SESSION.CLOSE deferred the newest pending cleanup; see [refModel]
+	executor   executor     // the process elected to perform the oldest pending cleanup
 	ended      []string     // the sessions that have ended
 	maxSerial  int64        // the largest generation number or fencing token seen in any reply
 }
@@ -28,17 +28,17 @@ type generation struct {
 	last   string // the process that had the last reference
 }
 
-// anyone stands for the last process of a generation that ended by session expiry, where the order of the
-// expiries is unknown.
+// anyone stands for the holder of a resource's last reference if sessions expired in an unknown order.
 const anyone = "*"
 
 func (g *generation) endedWith(process string) bool { return g.last == process || g.last == anyone }
 
-// executor is the process that executes a completion. An empty name means none.
+// executor is the process elected to clean up a resource after its last reference is gone. An empty name means
+// none.
 type executor struct {
 	process
 	token       serial
-	undelivered bool // true while the client may have disconnected before it got the completion
+	undelivered bool // true while the client may have disconnected before learning of its election
 }
 
 // serial is a generation number or a token. If a reply has shown it, known is true and n is its value;
@@ -63,7 +63,7 @@ func (v *refView) String() string {
 	return fmt.Sprintf("processes %v, generation %v, due completions %v (deferred: %v), executor %v, ended sessions %v", v.processes, v.generation, v.left, v.deferred, v.executor, v.ended)
 }
 
-// sessions returns the sessions that hold a reference or the completion.
+// sessions returns the sessions that hold a reference to the resource, or are elected to clean it up.
 func (v *refView) sessions() (list []string) {
 	for _, p := range append(slices.Clip(v.processes), v.executor.process) {
 		if p.session != "" && !slices.Contains(list, p.session) {
@@ -110,8 +110,8 @@ func (v *refView) acquire(c *refCall, i int) {
 	})
 }
 
-// drop removes reference i. It returns its generation, whether it was the last reference, and whether a
-// completion is due.
+// drop removes reference i, and returns its generation. last is true if no reference remains, and left if the
+// resource then awaits cleanup.
 func (v *refView) drop(i int) (g generation, last, left bool) {
 	p := v.processes[i]
 	v.processes = slices.Delete(v.processes, i, i+1)
@@ -125,8 +125,8 @@ func (v *refView) drop(i int) (g generation, last, left bool) {
 	return g, true, p.session != ""
 }
 
-// release removes the reference of a process. If it was the last one, the process becomes the executor, unless
-// older completions are due.
+// release models REF.RELEASE. The process that releases the last reference is elected to clean up the resource,
+// unless older cleanups are pending.
 func (v *refView) release(c *refCall, i int, t *replyMatcher) {
 	held := i >= 0
 	if held {
@@ -152,8 +152,8 @@ func (v *refView) release(c *refCall, i int, t *replyMatcher) {
 	t.released(v, len(v.processes), 1, &v.left[i], i == 0 && v.executor.name == c.process)
 }
 
-// leftBy returns the index of the generation whose last reference belonged to process, or -1. Among several
-// candidates it prefers one whose known number matches the reply.
+// leftBy returns the index of the pending cleanup that process caused by releasing the last reference, or -1.
+// Among several candidates it prefers one whose generation number matches the reply.
 func (v *refView) leftBy(process string, t *replyMatcher) int {
 	at := -1
 	for i, g := range v.left {
@@ -164,7 +164,8 @@ func (v *refView) leftBy(process string, t *replyMatcher) int {
 	return at
 }
 
-// elect makes a process the executor if a completion is due and has no executor.
+// elect assigns the resource's pending cleanup (completion) to the calling process, unless another process has
+// it.
 func (v *refView) elect(c *refCall, t *replyMatcher) {
 	who := process{c.process, c.session}
 	free := len(v.left) > 0 && v.executor.name == ""
@@ -183,11 +184,11 @@ func (v *refView) elect(c *refCall, t *replyMatcher) {
 	t.number(2, &v.executor.token, v)
 }
 
-// replyMatcher matches a view against the reply to an operation, if there is one.
+// replyMatcher compares a candidate state of a resource with the reply to a REF command, if there is one.
 type replyMatcher struct {
 	op         *Op
 	known      bool
-	hadWaiters bool // true if other operations may have been waiting for the completion
+	hadWaiters bool // true if other clients may have been waiting to clean up the resource
 	wrong      bool
 }
 
@@ -206,14 +207,14 @@ func (t *replyMatcher) elem(i int) resp.Value {
 	return resp.Value{}
 }
 
-// mayBe reports whether element i of the reply is compatible with n.
+// mayBe reports whether element i of the reply can be the generation number or token n.
 func (t *replyMatcher) mayBe(i int, n serial) bool {
 	return !n.known || i >= len(t.op.Reply.Elems) || t.op.Reply.Elems[i].Int == n.n
 }
 
 func (t *replyMatcher) is(i, n int) { t.expect(t.elem(i).Int == int64(n)) }
 
-// number matches element i of the reply against n, which thereby becomes known.
+// number matches element i of the reply against the generation number or token n, and records its value in n.
 func (t *replyMatcher) number(i int, n *serial, v *refView) { t.learn(t.elem(i).Int, n, v) }
 
 func (t *replyMatcher) learn(got int64, n *serial, v *refView) {

@@ -21,8 +21,8 @@ type valueModel struct {
 	done  map[transition]result
 }
 
-// transition is an operation applied in a state, and result is its reply and next state. Results are cached,
-// because a search repeats the same steps many times.
+// transition is the cache key for applying an operation to a state; result is the cached reply and next state.
+// A search repeats the same steps many times.
 type transition struct {
 	state string
 	op    *Op

@@ -58,8 +58,8 @@ func (r commandTable) has(args []string, flag command.Flags) bool {
 // unchecked lists commands that have no key or only prepare others. They are counted but not checked.
 var unchecked = wordSet("ping echo script info hello auth select client time dbsize command config watch")
 
-// partitions splits the history into independently checkable partitions, ordered by first call. left lists the
-// operations that belong to none and cannot be checked.
+// partitions splits the history into independently checkable partitions, ordered by first call. The second
+// result lists the operations that belong to none and cannot be checked.
 func (r commandTable) partitions(ops []Op) (parts []*partition, left []*Op) {
 	sets := union{}
 	first := make([]string, len(ops))
@@ -116,7 +116,7 @@ func (u union) root(k string) string {
 
 func (u union) join(a, b string) { u[u.root(b)] = u.root(a) }
 
-// has reports whether any operation of p satisfies kind.
+// has reports whether the predicate is true for any command in p.
 func (p *partition) has(kind func(args []string) bool) bool {
 	return slices.ContainsFunc(p.ops, func(op *Op) bool { return kind(op.Args) })
 }

@@ -23,9 +23,8 @@ type Recovery struct {
 	Rejoined map[string]time.Duration
 }
 
-// An operation sent through a lost node may be forwarded over the partitioned link and arrive after it heals.
-// That is ruled out if it was answered within oneAttempt, and all lost nodes had known their leader for that
-// long.
+// oneAttempt rules out late delivery: an operation sent through a partitioned node cannot arrive after the
+// partition heals if it was answered within this time, and all lost nodes had known their leader for as long.
 const oneAttempt = time.Second
 
 // Adjust returns the history that the recovered groups must satisfy: it removes operations that executed only
@@ -64,7 +63,7 @@ func (r *Recovery) Adjust(ops []Op) []Op {
 	return kept
 }
 
-// lateOps is the number of trailing MaybeLost operations that a lost node may have forwarded to the recovered
+// lateOps is how many of the last possibly lost operations may instead have been forwarded to the recovered
 // group.
 const lateOps = 5
 
@@ -99,8 +98,8 @@ func linearizableWithLostSuffix(m model, ops []*Op, steps int) bool {
 	return false
 }
 
-// subSessionTimeout is how long a node keeps trying to open a sub-session, even after it has replied. A
-// sub-session that exists in only one of the lost and the recovered state ends the session.
+// subSessionTimeout is how long a node keeps trying to extend a session to another group, even after it has
+// replied. If a recovery leaves the groups in disagreement about that sub-session, the whole session ends.
 const subSessionTimeout = 25 * time.Second
 
 // sessionOf returns the session that a command uses, or "".

@@ -39,8 +39,8 @@ type searcher struct {
 	compared           int // state comparisons not yet counted as a step
 }
 
-// comparisonsPerStep is the number of state comparisons that count as one step. They dominate a search in which
-// many states follow the same operations.
+// comparisonsPerStep is the number of state comparisons that count as one search step. Comparisons dominate the
+// cost when the same operations can lead to many states.
 const comparisonsPerStep = 50
 
 // searchState is a state of the search.
@@ -168,7 +168,7 @@ func (j *searcher) step(at searchState, input int) (bool, searchState) {
 	return fits, at
 }
 
-// compare accounts for n state comparisons, or equivalent work.
+// compare charges n state comparisons, or equivalent work, against the search's step limit.
 func (j *searcher) compare(n int) {
 	j.compared += n
 	j.steps += j.compared / comparisonsPerStep

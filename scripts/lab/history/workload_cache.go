@@ -32,7 +32,8 @@ const (
 	// three seconds invalidates all keys, but a deposed leader may keep reporting "no changes" until it notices
 	// its successor.
 	invalidateWithin = 6 * time.Second
-	// invalidatePause is how long a node that was paused may reply before it invalidates all keys.
+	// invalidatePause is how long a node that resumes after a pause may serve clients before it flushes their
+	// caches.
 	invalidatePause = time.Second
 )
 
@@ -148,7 +149,7 @@ func (k *Cache) invalidate(push resp.Value) {
 	}
 }
 
-// check reports values that are still cached although node has answered a request sent at asked.
+// check reports stale values that are still cached although node has answered a request sent at the given time.
 func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

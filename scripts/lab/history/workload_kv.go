@@ -128,8 +128,8 @@ const longShare = 16
 // One in sharedShare commands uses the keys of transactions.
 const sharedShare = 8
 
-// slot holds a key that is replaced from time to time, by one of the slot's kind, or of a random kind if the
-// slot has none.
+// slot holds a key that is periodically replaced by a new one of the slot's data type, or of a random type if
+// unset.
 type slot struct {
 	key  *key
 	kind Kind

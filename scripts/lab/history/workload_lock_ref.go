@@ -7,12 +7,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// referrer is a lock client's state for one resource. It acquires a reference, and executes the completion if
-// its reference was the last.
+// referrer is a client's state for one shared resource. The client acquires a reference and, if it releases the
+// last one, cleans up and sends REF.DONE.
 type referrer struct {
 	resource string
 	process  string // the process name under which the client holds a reference (possibly lost), or ""
-	token    string // the token of the completion that the client must execute, or ""
+	token    string // the token that the client must pass to REF.DONE, or ""
 }
 
 // refer returns the next REF command for resource.

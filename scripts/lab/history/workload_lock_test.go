@@ -86,7 +86,7 @@ func (l *sessionServer) end(id string) resp.Value {
 	if l.defect == endsInParts {
 		if owns := l.run(cmd("SESSION.OWNS", id)).Elems; len(owns) > 1 {
 			l.run(cmd("DEL", owns[0].Elems[3].Str))
-			return resp.Int(0) // the defect: the session's other grants are released only by later calls
+			return resp.Int(0) // planted bug: the session's other locks are released only by later calls
 		}
 	}
 	delete(l.heard, id)

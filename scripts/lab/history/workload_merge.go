@@ -14,8 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// MergeWorkload generates clients that merge numbered events into a few shared payloads with REF.MERGE, and
-// execute the completions. A payload is a comma-separated list of events. [mergeChecker] checks them.
+// MergeWorkload generates clients that add numbered events to a few shared values (payloads) with REF.MERGE,
+// and finish released ones with REF.DONE. A payload is a comma-separated list of events. [mergeChecker] checks
+// them.
 type MergeWorkload struct {
 	name    string
 	seed    uint64
@@ -29,8 +30,8 @@ func NewMergeWorkload(rng *rand.Rand, name string) *MergeWorkload {
 }
 
 const (
-	// mergeResources resources are in use at a time. One is replaced every resourceUpdates updates, which
-	// bounds the payload size.
+	// Clients share mergeResources keys at a time, and replace one every resourceUpdates updates to bound its
+	// size.
 	mergeResources, resourceUpdates = 3, 40
 	// A client has about maxUpdates updates in progress, and delays retries only while it has at most
 	// maxRetrying.
@@ -57,7 +58,7 @@ type Merger struct {
 type update struct {
 	resource, event, owner string
 	acquired               bool      // true once the reference is acquired, so that the next command is REF.MERGE
-	stored                 string    // the payload that the next merge expects
+	stored                 string    // the current value that the next REF.MERGE expects, as in compare-and-swap
 	uncertain              time.Time // when the first merge with an unknown outcome was sent, or zero
 	due                    time.Time // when to send the next command
 }
@@ -171,7 +172,8 @@ func (c *Merger) observe(args []string, u *update, v resp.Value) {
 	}
 }
 
-// execute schedules REF.DONE if the client got a completion's token. The payload is already in the history.
+// execute schedules REF.DONE if a reply gave the client a token for it. The history already has the final
+// value.
 func (c *Merger) execute(resource string, token resp.Value) {
 	if !isNil(token) {
 		c.done = cmd("REF.DONE", resource, strconv.FormatInt(token.Int, 10))
@@ -199,7 +201,7 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		u.acquired = false
 		switch n := c.rng.IntN(4); {
 		case n == 0, !u.uncertain.IsZero() && !receiptsCover(v, time.Since(u.uncertain)):
-			c.remove(u) // give up: the update counts as not merged, or as unknown if its receipt may have expired
+			c.remove(u) // give up: the update is not merged, or unknown if the server's record of it may have expired
 		case n == 1: // the application gets the update back and resubmits it
 			u.owner, u.uncertain = c.name(), time.Time{}
 		}
@@ -218,8 +220,8 @@ func mergeStatus(v resp.Value) string {
 
 var mergeReplyLengths = map[string]int{"merged": 7, "changed": 3, "noref": 2}
 
-// receiptsCover reports whether a "noref" reply proves that an attempt of the given age was not applied. The
-// margin allows for clock drift.
+// receiptsCover reports whether the server remembers merges long enough for a "noref" reply to prove that a
+// REF.MERGE of the given age was not applied. The margin allows for clock drift.
 func receiptsCover(noref resp.Value, age time.Duration) bool {
 	return age < time.Duration(noref.Elems[1].Int)*time.Millisecond*98/100
 }

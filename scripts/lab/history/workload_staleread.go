@@ -115,7 +115,7 @@ func (r *StaleReader) Step(node string, write bool, do func(args ...string) (res
 	return nil
 }
 
-// writtenBy returns the last value of key acknowledged by time at, or 0 if key is not the current key.
+// writtenBy returns the last value of key acknowledged by the given time, or 0 if key is not the current key.
 func (n *StaleReadWorkload) writtenBy(key string, at time.Duration) (value int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

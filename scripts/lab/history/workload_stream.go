@@ -66,7 +66,7 @@ type streamState struct {
 // StreamClients is the number of clients that [StreamWorkload.Clients] returns.
 const StreamClients = 5
 
-// Clients returns two producers, two consumers and a reader. They are numbered from first on, and the numbers
+// Clients returns two producers, two consumers and a reader, with consecutive ids from the given one. The ids
 // must be unique in the history.
 func (s *StreamWorkload) Clients(first int) (list []*StreamClient) {
 	for i := range StreamClients {

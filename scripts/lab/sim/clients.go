@@ -112,8 +112,8 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 }
 
-// runClient runs one client until the run ends. It connects to a random node, performs between
-// least and most steps unless the connection breaks, and moves on. It never retries a command.
+// runClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
+// number of steps in [least, most], unless the connection breaks. It never retries a command.
 func (r *run) runClient(id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
 	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
 	for !r.over() {
@@ -131,8 +131,8 @@ func (r *run) runClient(id, least, most int, pause time.Duration, limited bool, 
 	}
 }
 
-// countLocalReads tracks the highest number of reads of everywhere keys that the nodes report as
-// served locally. It is a lower bound, because a restart resets a node's counter.
+// countLocalReads samples the nodes' counters of reads that a local replica served under a read-everywhere
+// rule, and keeps the highest total. That is a lower bound, because a restart resets a node's counter.
 func (r *run) countLocalReads() {
 	rng := suite.Rand(r.seed, "local reads")
 	for !r.over() {

@@ -264,8 +264,8 @@ func degradeNetwork(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// onDisks injects a fault into the disks of the named nodes for d. why is the fatal error that the fault may
-// cause, or "" if it must cause none.
+// onDisks injects a fault into the disks of the named nodes for d. The parameter why is the fatal error that
+// the fault may cause, or "" if it must cause none.
 func (r *run) onDisks(names []string, why fatalReason, d time.Duration, begin, end func(*simdisk.Disk)) {
 	for _, name := range names {
 		if why != "" {
@@ -338,7 +338,7 @@ func transferLeadership(r *run, rng *rand.Rand) bool {
 	return r.transfer(r.anyNode(rng), groups[rng.IntN(len(groups))], r.anyNode(rng))
 }
 
-// transfer asks a node to transfer leadership of group to another node.
+// transfer sends PHONON.TRANSFER-LEADER for group to a node, and reports whether the node replied.
 func (r *run) transfer(ask, group, to string) bool {
 	_, err := r.reply(ask, "PHONON.TRANSFER-LEADER", group, to)
 	return err == nil

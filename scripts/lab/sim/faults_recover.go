@@ -195,9 +195,9 @@ func (r *run) loseRegion(region string, in []string, rng *rand.Rand) (back func(
 	}
 }
 
-// recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes.
-// It returns the start of the earliest loss window that the nodes announce. marked waits until a node has the
-// recovered state, and returns that time.
+// recoverGroups force-recovers every group without a quorum, the system group first, until all groups accept
+// writes. It returns the earliest time from which the nodes say that writes may be lost, and a function that
+// waits until a node has the recovered state and returns that time.
 func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
 	writes, _ := markers(r.monitor.now())
@@ -236,8 +236,8 @@ func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Durati
 	}
 }
 
-// droppedOldReplicas returns an error while node uses a replica from before the recovery. Markers cannot show
-// that for groups that hold only sessions.
+// droppedOldReplicas returns an error while node uses a replica from before the recovery. Reading marker keys
+// cannot detect that in groups that hold only sessions.
 func (r *run) droppedOldReplicas(node string) error {
 	if n := r.cluster.Node(node); n != nil {
 		for _, s := range n.Statuses() {
@@ -263,7 +263,7 @@ func markers(value time.Duration) (writes, reads [][]string) {
 const (
 	// leaderLossNoticed is the longest it takes the surviving nodes to notice that their leader is gone.
 	leaderLossNoticed = 5 * time.Second
-	// A group whose last write was more than idleAfter before the partition has no keys in use.
+	// A group counts as idle if its last write was more than idleAfter before the partition.
 	idleAfter = 5 * time.Second
 	// replicationLag is how long before the partition an idle group can have acknowledged a write that never
 	// reached the other regions.

@@ -80,7 +80,7 @@ func (r *run) awaitMayRestart(name string, rng *rand.Rand) bool {
 	return false
 }
 
-// mayRestart reports whether the node called name may be restarted, according to the node called ask.
+// mayRestart asks one node whether the named node can be restarted safely.
 func (r *run) mayRestart(ask, name string) bool {
 	c, err := r.cluster.Operator(ask, 0)
 	if err != nil {
@@ -92,8 +92,8 @@ func (r *run) mayRestart(ask, name string) bool {
 	return suite.MayRestart(ctx, c, name) == nil
 }
 
-// checkAvailable checks that all groups accept writes without a node. It checks twice, because a leader that
-// has lost its quorum keeps serving briefly.
+// checkAvailable checks that all groups accept writes while the given node is down. It checks twice, because a
+// leader that has lost its quorum keeps serving briefly.
 func (r *run) checkAvailable(without string, rng *rand.Rand) {
 	if r.awaitWritable(without, rng) {
 		time.Sleep(stepDownWithin)
@@ -101,8 +101,8 @@ func (r *run) checkAvailable(without string, rng *rand.Rand) {
 	}
 }
 
-// awaitWritable waits until all groups accept writes without a node. On timeout it reports a violation and
-// returns false.
+// awaitWritable waits until all groups accept writes while the given node is down. On timeout it reports a
+// violation and returns false.
 func (r *run) awaitWritable(without string, rng *rand.Rand) bool {
 	began, others := time.Now(), r.others(without)
 	for {

@@ -21,7 +21,7 @@ type upgrade struct {
 // heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and b77a793.
 var heldLevels = []int{system.FeatureMembers, system.FeatureChunks}
 
-// holdUpgrade holds the upgrade, unless it has already finished.
+// holdUpgrade pins the cluster at its old feature level, unless the upgrade has already finished.
 func (r *run) holdUpgrade() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()
@@ -31,7 +31,8 @@ func (r *run) holdUpgrade() {
 	}
 }
 
-// finishUpgrade checks that no leader has finished the held upgrade, and then finishes it.
+// finishUpgrade checks that no leader has raised the pinned feature level, and then raises it as an operator
+// would.
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
 	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))
@@ -55,7 +56,7 @@ func (r *run) finishUpgrade() {
 	r.upgrade.done.Store(true)
 }
 
-// holdAgain repeats the hold, which must fail once the upgrade has finished.
+// holdAgain tries to pin the feature level again, which must fail once the upgrade has finished.
 func holdAgain(r *run, rng *rand.Rand) bool {
 	done := r.upgrade.done.Load()
 	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "HOLD")

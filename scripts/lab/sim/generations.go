@@ -20,8 +20,8 @@ type generation struct {
 // belong to either, so it is compared with no other until all nodes know the current generations.
 type generations struct {
 	replicas     map[[2]string]generation // the recovery generation of each replica, by group and replica name
-	current      map[string]int           // the current generation of each group
-	before       map[string]int           // the generation of each group when the region was lost
+	current      map[string]int           // the current recovery generation of each group; each recovery starts a new one
+	before       map[string]int           // each group's recovery generation at the time the region was lost
 	lost         []string
 	returning    bool
 	lastElection time.Duration // when a leader was last elected in the lost region
@@ -74,7 +74,7 @@ func (w *monitor) regionRejoined() {
 	w.generations.lost, w.generations.returning = nil, false
 }
 
-// outdated reports whether a replica belongs to an earlier generation of its group.
+// outdated reports whether a replica dates from before the last forced recovery of its group.
 func (w *monitor) outdated(group, replica string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -25,12 +25,12 @@ type monitor struct {
 	found suite.Violations
 
 	mu          sync.Mutex
-	ahead       time.Duration // how far the wall time of a group may be ahead
+	ahead       time.Duration // how far a group's wall time may be ahead of the true time
 	groups      map[generation]*groupState
 	generations generations
 }
 
-// groupState is what the monitor has observed of one generation of a group.
+// groupState is what the monitor has observed of a Raft group between two forced recoveries.
 type groupState struct {
 	safety    *suite.RaftSafety
 	logs      map[position]uint64 // a hash of each entry that was ever stored
@@ -59,7 +59,7 @@ func newMonitor() *monitor {
 	return &monitor{groups: map[generation]*groupState{}, generations: newGenerations()}
 }
 
-// group returns the state of the generation that a replica belongs to.
+// group returns the observations of a replica's group, which are kept separately for each forced recovery.
 func (w *monitor) group(name, replica string) *groupState {
 	at := w.generations.of(name, replica)
 	g := w.groups[at]
@@ -99,11 +99,11 @@ func (w *monitor) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 	}
 }
 
-// maxWallSkew is how far a group's wall time may be ahead. The clocks that the nodes agree on differ slightly,
-// and so do the clocks that compare them.
+// maxWallSkew is how far a group's wall time may be ahead of the true time. It allows for small differences
+// among the nodes' clocks, and for measurement error.
 const maxWallSkew = 2 * time.Second
 
-// allowAhead tolerates a group wall time that is ahead by the given offset, as most node clocks then are.
+// allowAhead tolerates a group wall time that is ahead by the given offset, for when most nodes' clocks are.
 func (w *monitor) allowAhead(by time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -16,8 +16,8 @@ type node struct {
 	up bool
 	// down is the number of faults that require the node to stay down.
 	down int
-	// activeFaults counts the node's current faults by the fatal error that each may cause. allowed holds the
-	// errors of all faults that the current process has been exposed to.
+	// activeFaults counts the node's current faults by the fatal error that each may cause. The field allowed
+	// lists the fatal errors that any fault since the process started can explain.
 	activeFaults map[fatalReason]int
 	allowed      map[fatalReason]bool
 
@@ -58,7 +58,7 @@ const (
 	diskFull  fatalReason = "no space left" // the disk is too full even for the small writes that elections need
 )
 
-// trackFault records the start (by is 1) or end (by is -1) of a fault that may cause the fatal error why.
+// trackFault records the start (+1) or end (-1) of a fault that may cause the given fatal error.
 func (n *node) trackFault(why fatalReason, by int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

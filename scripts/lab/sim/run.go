@@ -46,8 +46,8 @@ const (
 	// leaderReturnTrips is the number of inter-region round trips added to wakeWithin, because leadership may
 	// still return to the home region. With leases, the transfer first waits for half an election timeout.
 	leaderReturnTrips = 10
-	// subSessionTrips is the number of extra inter-region round trips allowed for a session's first lock, which
-	// takes seven at best.
+	// subSessionTrips is the number of extra inter-region round trips allowed for a session's first lock in
+	// another group, which takes at least seven.
 	subSessionTrips = 10
 	// requeueWithin is how long it may take to requeue elements that were in flight to clients that
 	// disconnected at the end.
@@ -84,7 +84,7 @@ type run struct {
 	settingClocks sync.Mutex // held during the fault "clock-set"
 	wallOffsets   wallOffsets
 	upgrade       upgrade
-	localReads    int // lower bound on the locally served reads of everywhere keys; see countLocalReads
+	localReads    int // lower bound on reads served by a local replica; see countLocalReads
 
 	ended      chan struct{} // closed when the clients must stop
 	ending     atomic.Bool   // set when nodes must not be restarted any more
@@ -326,7 +326,7 @@ func (r *run) stop(name string) bool {
 	return true
 }
 
-// keepDown stops nodes with end, and starts them again after d.
+// keepDown stops nodes with the given function, and starts them again after d.
 func (r *run) keepDown(names []string, end func(name string) bool, d time.Duration) {
 	r.hold(names)
 	var ending sync.WaitGroup

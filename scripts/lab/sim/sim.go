@@ -38,7 +38,7 @@ type Result struct {
 	Plan       string // a description of the run's cluster and fault kinds
 	Virtual    time.Duration
 	Totals     suite.Totals
-	LocalReads int // a lower bound on the reads of everywhere keys served locally, in all workloads
+	LocalReads int // a lower bound on the reads that a local replica served, in all workloads
 	Faults     map[string]int
 	Recovery   time.Duration // the time from the end of the last fault until every node served every group
 	Violations []string

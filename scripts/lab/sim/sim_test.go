@@ -92,11 +92,12 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// minLocalShare is the minimum fraction of reads of everywhere keys that replicas must serve locally, over
+// minLocalShare is the minimum fraction of reads of read-everywhere keys that must be served locally, over
 // several seeds.
 const minLocalShare = 0.1
 
-// checkCoverage fails if runs without a violation have not exercised what they check. A single seed may have no everywhere keys.
+// checkCoverage fails if passing runs have not exercised what they check. A single seed may lack
+// read-everywhere keys.
 func checkCoverage(t *testing.T, sum Result, several bool) {
 	if sum.Totals.Events == 0 && *workload == "" {
 		t.Error("no event was merged")

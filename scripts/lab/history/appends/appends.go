@@ -59,7 +59,7 @@ type Options struct {
 	Now   func() time.Duration // the monotonic time since the start, on the clock of [CheckOptions]
 	Nodes []string
 	Dial  func(node string) (Conn, error)
-	// Interval is the mean time between the starts of two scenarios. Each has a few writes and a few dozen
+	// Interval is the mean time between the starts of two client scenarios, each a few writes and a few dozen
 	// reads.
 	Interval time.Duration
 	// Staleness is the bound for reads after READONLY: max_staleness plus a margin for clock drift.

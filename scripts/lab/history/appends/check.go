@@ -71,9 +71,9 @@ func (t *txn) dropReads(of func(key string) bool) {
 	t.Ops = slices.DeleteFunc(t.Ops, func(op serial.Op) bool { return op.Value == 0 && of(op.Key) })
 }
 
-// allowRecovery relaxes the history as far as recovery r allows. A possibly lost transaction counts only if a
-// later read shows it, and then in full. One that certainly executed in the lost region must not be visible at
-// all.
+// allowRecovery relaxes the history for the writes that forced recovery r may have lost. Such a transaction
+// counts only if a later read shows it, and then in full. One that certainly executed in the lost region must
+// not be visible at all.
 func (w *Workload) allowRecovery(r history.Recovery) {
 	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
 	// rejoined.
@@ -85,7 +85,8 @@ func (w *Workload) allowRecovery(r history.Recovery) {
 	for node := range r.Rejoined {
 		r.Rejoined[node] = rejoined
 	}
-	// mayBeLost reports whether t, if it took effect at time at, may have executed in the lost state.
+	// mayBeLost reports whether the recovery may have discarded t, assuming that t took effect at the given
+	// time.
 	mayBeLost := func(t *txn, at time.Duration) bool {
 		if t.cause != nil {
 			t = t.cause

@@ -15,7 +15,7 @@ import (
 const (
 	// activeCells is the number of key sets (cells) that clients write to at a time.
 	activeCells = 3
-	// cellUses is the number of scenarios after which a cell is replaced, which keeps its lists short.
+	// cellUses is the number of scenarios after which a key set is replaced, which keeps its lists short.
 	cellUses = 24
 )
 
@@ -87,8 +87,8 @@ func (c *cell) together(rng *rand.Rand, keys []key) []key {
 type key struct {
 	cell      *cell
 	tag, name string
-	// An expiring key is written once, with the value in stored. Its expiry counts as appending the value in
-	// expired. It is read only after the write is acknowledged.
+	// An expiring key is written once, with the value k.stored. Its expiry counts as appending the value
+	// k.expired. It is read only after the write is acknowledged.
 	stored, expired int
 }
 
@@ -153,8 +153,8 @@ func (c *cell) mget(tag string) step {
 // indexKey returns the name of a set that contains stringNames.
 func indexKey(tag string) string { return "index{" + tag + "}" }
 
-// sort reads the strings of tag through a SORT pattern. The only key that the command names is the index of the
-// tag in named.
+// sort reads the string keys of tag through a SORT pattern. The only key that the command declares is
+// indexKey(named).
 func (c *cell) sort(rng *rand.Rand, named, tag string) step {
 	pattern := "*{" + tag + "}"
 	args := []string{pick(rng, []string{"SORT", "SORT_RO"}), indexKey(named), "ALPHA", "GET", pattern}

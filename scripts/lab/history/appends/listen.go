@@ -10,13 +10,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// marker returns the name of a key that contains a value of the transaction that writes it. Any event or
-// message with that name thus reveals the transaction.
+// marker returns a key name that embeds a value which the writing transaction appends. Any event or message
+// with that name thus identifies the transaction.
 func (w *Workload) marker(value int) string { return w.markerPrefix() + strconv.Itoa(value) }
 
 func (w *Workload) markerPrefix() string { return "marker:" + w.o.Name + ":" }
 
-// expiringPrefix returns the prefix of expiring keys. It is followed by the value that stands for the expiry.
+// expiringPrefix returns the prefix of expiring keys. The rest of such a key is the number that its expiry
+// "appends".
 func (w *Workload) expiringPrefix() string { return "expiring:" + w.o.Name + ":" }
 
 // listeners has one function per notification channel. Each returns when its connection fails or is closed.
@@ -133,8 +134,8 @@ func (c *client) onKeyChanged(name, prefix, how string) {
 	}
 }
 
-// onNotice records that the client was notified of t at time at, and probes t's keys if t was not revealed
-// before.
+// onNotice records a notification of transaction t. If no client had observed t yet, it reads t's keys on all
+// nodes.
 func (c *client) onNotice(t *txn, at time.Duration, how string) {
 	w := c.w
 	w.notice(t, at, how+" at "+c.node)

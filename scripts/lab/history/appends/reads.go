@@ -89,7 +89,7 @@ func (c *client) finishWrite(r *request) {
 	}
 }
 
-// poll reads the keys of write t for about span, or until t is revealed or rejected.
+// poll reads the keys of write t for about the duration span, or until a client observes t or t is rejected.
 func (c *client) poll(t *txn, span time.Duration) {
 	for range maxPolls {
 		if !c.w.pause(upTo(c.rng, 2*span/maxPolls)) || c.err != nil || c.w.isDecided(t) {

@@ -124,8 +124,8 @@ func (c *client) begin(requests ...*request) {
 	}
 }
 
-// finish sends requests that were passed to begin, records their replies, and probes the writes that these
-// reveal.
+// finish sends requests that were passed to begin, records their replies, and checks newly seen writes on all
+// nodes.
 func (c *client) finish(requests ...*request) {
 	var commands [][]string
 	for _, r := range requests {
@@ -209,8 +209,8 @@ func (r *request) record(now time.Duration, session map[string]*txn) {
 	}
 }
 
-// revealedBy returns the writes that the answered transaction t is the first to reveal, including t itself.
-// w.mu must be held.
+// revealedBy returns the writes that no client had observed before the reply to t, including t itself. w.mu
+// must be held.
 func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
 	if t.written != nil {
 		t.revealed, revealed = true, append(revealed, t)
@@ -225,7 +225,7 @@ func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
 	return revealed
 }
 
-// notice records that a client was notified of t at time at.
+// notice records when and how a client was notified of transaction t.
 func (w *Workload) notice(t *txn, at time.Duration, how string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

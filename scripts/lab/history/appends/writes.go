@@ -158,8 +158,8 @@ func (c *client) serveWaiter() {
 
 const (
 	minTTL, maxTTL = 200 * time.Millisecond, 5 * time.Second
-	// massExpiry is the number of other keys that sometimes expire with the one that is read. It exceeds what
-	// one log entry deletes.
+	// massExpiry is the number of extra keys that sometimes expire with the polled key: more than one log entry
+	// deletes.
 	massExpiry = 300
 )
 

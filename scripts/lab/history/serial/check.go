@@ -37,7 +37,7 @@ type key struct {
 	reader  int   // the transaction whose read returned the longest list
 	broken  bool  // true if the version order is itself invalid, so that no edges follow from it
 	values  []int // all values that transactions tried to append
-	current []int // the transactions that read the complete order before their own appends
+	current []int // transactions that read the key's final list, not counting their own appends
 }
 
 func newChecker(txns []*Txn) *checker {
@@ -174,8 +174,8 @@ func (c *checker) checkRead(txn int, k *key, list, own []int) {
 	}
 }
 
-// addUnreadAppends orders appends that took effect but were never read after all reads of their key, which
-// exposes lost writes. The edges pass through one hub per key, so that their number is linear.
+// addUnreadAppends exposes lost writes: an append that took effect but was never read must follow all reads of
+// its key. The edges pass through one hub vertex per key, so that their number is linear.
 func (c *checker) addUnreadAppends() {
 	for _, k := range c.keyList {
 		if k.broken {
@@ -190,8 +190,8 @@ func (c *checker) addUnreadAppends() {
 		if len(writers) == 0 {
 			continue
 		}
-		// A transaction that both reads and writes would reach itself through an auxiliary hub. It lies between
-		// all other readers and writers, so it serves as the hub.
+		// A transaction that is both a reader and a writer would form a false cycle through an auxiliary hub
+		// vertex. It lies between all other readers and writers, so it serves as the hub itself.
 		var hub int
 		if i := slices.IndexFunc(k.current, func(txn int) bool { _, ok := slices.BinarySearch(writers, txn); return ok }); i >= 0 {
 			hub = k.current[i]

@@ -25,8 +25,8 @@ type Txn struct {
 	Node string // the node that the client was connected to
 	What string // how the transaction was sent, for reports
 	Ops  []Op
-	// Outcome determines what counts. Only answered transactions have reads. One with an unknown outcome took
-	// effect if a read shows one of its values, or if it has a notice.
+	// Outcome determines how the transaction is checked. Only answered transactions have reads. One with an
+	// unknown outcome took effect if a read shows one of its values, or if a client was notified of it.
 	Outcome history.Outcome
 	// If the transaction takes effect, it does so between Call and Return. Return is [history.Never] if there is no such bound.
 	Call, Return time.Duration
@@ -44,7 +44,8 @@ type Notice struct {
 	How string // how the client learned of the effect, such as "a keyspace event at n1"
 }
 
-// end returns the time by which the transaction has taken effect, and the notice that says so, if that came before the reply.
+// end returns the time by which the transaction has taken effect and, if a notification preceded the reply,
+// that notification.
 func (t *Txn) end() (at time.Duration, by *Notice) {
 	at = t.Return
 	for i, n := range t.Notices {
@@ -55,7 +56,7 @@ func (t *Txn) end() (at time.Duration, by *Notice) {
 	return at, by
 }
 
-// Kind is a kind of anomaly.
+// Kind classifies a violation of strict serializability.
 type Kind string
 
 // The kinds of anomalies.

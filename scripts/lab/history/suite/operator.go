@@ -23,10 +23,10 @@ func (do Operator) NoMigration() error {
 	return err
 }
 
-// Recover recovers a group that has lost its quorum, and calls starting with the source replica
-// just before. It returns the time after which writes may be lost, as the node announces it, or the
-// zero time if no recovery was started. It returns no error if the group has a leader. After an
-// error the recovery may still take effect; the next call then finds a leader.
+// Recover force-recovers a group that has lost its quorum. Just before, it passes the source replica to the
+// callback. It returns the time after which writes may be lost, as the node announces it, or the zero time if
+// no recovery was started. It returns no error if the group has a leader. After an error the recovery may still
+// take effect; the next call then finds a leader.
 func (do Operator) Recover(group string, starting func(from string)) (lossFrom time.Time, err error) {
 	plan, err := do("PHONON.RECOVER", group)
 	if err == nil {
@@ -43,7 +43,7 @@ func (do Operator) Recover(group string, starting func(from string)) (lossFrom t
 	return lossFrom, err
 }
 
-// CancelLeave cancels the removal of node from the cluster. left reports whether it was too late.
+// CancelLeave cancels the removal of node from the cluster, and reports whether the node had already left.
 func (do Operator) CancelLeave(node string) (left bool, err error) {
 	switch _, err = do("PHONON.NODE", "STAY", node); {
 	case err == nil, strings.Contains(err.Error(), "is not leaving"):

@@ -201,8 +201,8 @@ func do(conn Conn) func(args ...string) (resp.Value, error) {
 	}
 }
 
-// FinalReads reads every key through every node, in pipelines of batch commands, so that lost
-// writes become visible. Call it after the faults have ended and the clients have stopped.
+// FinalReads reads every key through every node, in pipelines of the given size, so that lost writes become
+// visible. Call it after the faults have ended and the clients have stopped.
 func (s *Suite) FinalReads(batch int) (err error) {
 	reads := history.FinalReads(s.Recorder.Ops())
 	for i, node := range s.o.Nodes {

@@ -82,7 +82,8 @@ func Plant(top string, list []Defect) (map[string]string, error) {
 	return files, nil
 }
 
-// plant prepends the mutated body of each function that d changes to that function's body in planted.
+// plant inserts defect d into planted: each function that d changes gets the mutated body before its original
+// one.
 func (d Defect) plant(source string, original, planted []function) error {
 	for _, e := range d.Edits {
 		if n := strings.Count(source, e.old); n != 1 {

@@ -5,9 +5,10 @@ const (
 	// anomaly matches violations in which clients got replies that no correct cluster gives.
 	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
 	queueAnomaly = `queue anomalies`
-	// mergeAnomaly matches violations in which an event of REF.MERGE is not in exactly one payload.
+	// mergeAnomaly matches violations in which an event sent with REF.MERGE was lost, duplicated or wrongly
+	// applied.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
-	// staleOrAnomaly matches what anomaly does, and also a stale read of an everywhere key.
+	// staleOrAnomaly matches the same violations as anomaly, and also stale reads served by a local replica.
 	staleOrAnomaly = `stale read: |` + anomaly
 	// diverged matches reports, by the simulation or the product, of replicas with different digests.
 	diverged = `diverged at index|this replica's state differs`
