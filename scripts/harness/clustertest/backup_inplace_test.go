@@ -296,9 +296,9 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 	}
 }
 
-// TestPartialCrossGroupWriteDuringRestoreTimesOut checks that a partly applied write does not return LOADING,
+// TestPartlyAppliedWriteDuringRestoreReturnsTimeout checks that a partly applied write does not return LOADING,
 // which would mean that nothing was applied.
-func TestPartialCrossGroupWriteDuringRestoreTimesOut(t *testing.T) {
+func TestPartlyAppliedWriteDuringRestoreReturnsTimeout(t *testing.T) {
 	withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()

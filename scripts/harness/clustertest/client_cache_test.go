@@ -124,9 +124,9 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheHandlesExecuteAndDecodeErrors checks that a record whose Execute fails is retried and reported by
+// TestCacheReportsStoreAndDecodeErrors checks that a record whose Execute fails is retried and reported by
 // name. If a record cannot be decoded, the local copy is kept and the error is returned immediately.
-func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
+func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 4 * time.Second})
@@ -176,8 +176,8 @@ func TestCacheHandlesExecuteAndDecodeErrors(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheCloseWaitsForExecute checks that Close waits for running Execute callbacks, which store records.
-func TestCacheCloseWaitsForExecute(t *testing.T) {
+// TestCacheCloseWaitsForRunningStoreCallbacks checks that Close waits for running Execute callbacks, which store records.
+func TestCacheCloseWaitsForRunningStoreCallbacks(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{})

@@ -50,9 +50,9 @@ func (c flakyConn) Write(b []byte) (int, error) {
 	return 0, errors.New("the connection is broken")
 }
 
-// TestAbandonedAcquireLeaksNothing cancels acquisitions of locks, permits and references at random times, over
+// TestCancelledAcquireLeaksNoLocksOrPermits cancels acquisitions of locks, permits and references at random times, over
 // flaky connections. Whatever the process does not hold must be released soon after.
-func TestAbandonedAcquireLeaksNothing(t *testing.T) {
+func TestCancelledAcquireLeaksNoLocksOrPermits(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("west")
 		c.Net.Latency("process", "east", 10*time.Millisecond)
@@ -126,9 +126,9 @@ func TestAbandonedAcquireLeaksNothing(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheExecutesOnceOverFlakyConnections checks that each update for which Set succeeded reaches the Execute
+// TestCacheStoresEachUpdateOnceOverFlakyConnections checks that each update for which Set succeeded reaches the Execute
 // callback exactly once, despite lost replies, cancelled calls and concurrent updates.
-func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
+func TestCacheStoresEachUpdateOnceOverFlakyConnections(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
 		var mu sync.Mutex
@@ -194,9 +194,9 @@ func TestCacheExecutesOnceOverFlakyConnections(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheExecutesRecordThatIsAlwaysReferenced checks that the cache stores a record's updates at their hard
+// TestCacheStoresRecordInUseAtHardExpiry checks that the cache stores a record's updates at their hard
 // expiry, although the application never releases its own reference to the record.
-func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
+func TestCacheStoresRecordInUseAtHardExpiry(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{})
@@ -242,10 +242,10 @@ func TestCacheExecutesRecordThatIsAlwaysReferenced(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestProcessEntersJeopardyDuringOutage checks that a client process reports jeopardy (its session may expire)
+// TestClientWarnsOfSessionExpiryDuringOutage checks that a client process reports jeopardy (its session may expire)
 // while no node is reachable. Its locks stay valid until the session expires. Then they are lost for good, and
 // a new process can acquire them.
-func TestProcessEntersJeopardyDuringOutage(t *testing.T) {
+func TestClientWarnsOfSessionExpiryDuringOutage(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const ttl = 10 * time.Second
 		ctx := context.Background()

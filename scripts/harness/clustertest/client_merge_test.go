@@ -114,10 +114,10 @@ func newStore() (*store, client.Update[record]) {
 	return s, u
 }
 
-// TestMergeIsAppliedOnceUnderFaults flushes a cache under every combination of a lost request, a lost reference
+// TestCacheFlushAppliesEachUpdateOnceUnderFaults flushes a cache under every combination of a lost request, a lost reference
 // to the record and other holders of it, against current and older servers. Updates that the cache gives back
 // are passed to another cache.
-func TestMergeIsAppliedOnceUnderFaults(t *testing.T) {
+func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 	transports := map[string]func(send, fault func()) bool{
 		"fault, then delivered":  func(send, fault func()) bool { fault(); send(); return true },
 		"delivered, then fault":  func(send, fault func()) bool { send(); fault(); return true },
@@ -204,9 +204,9 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestMergeOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
+// TestCacheReportsFlushOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
 // outcome if the server still remembers the merge, and otherwise reports it as unknown.
-func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
+func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
 			outage       time.Duration
@@ -241,7 +241,7 @@ func TestMergeOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestCancelledFlushLeavesUpdatesUsable(t *testing.T) {
+func TestCancelledCacheFlushLosesNoUpdates(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
@@ -299,9 +299,9 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestCacheFlushDoesNotHangOnOlderCompletion queues a flush behind another process that is storing the same
+// TestCacheFlushDoesNotHangBehindAnotherProcess queues a flush behind another process that is storing the same
 // record. The flush must return both if that process stores the new value too, and if it hangs.
-func TestCacheFlushDoesNotHangOnOlderCompletion(t *testing.T) {
+func TestCacheFlushDoesNotHangBehindAnotherProcess(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
@@ -338,7 +338,7 @@ func TestCacheFlushDoesNotHangOnOlderCompletion(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestCacheExecutesOnlyItsOwnType(t *testing.T) {
+func TestCacheIgnoresRecordsOfOtherTypes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		stored := &recorder{}
@@ -402,7 +402,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
+func TestCacheExpireAllWaitsForRunningStoreCallbacks(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, background := range []bool{true, false} {
 			began, u := make(chan struct{}), merging
@@ -429,7 +429,7 @@ func TestExpireAllWaitsForRunningExecutions(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
+func TestReleaseWithoutCallbackKeepsDataForNextCallback(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		for _, released := range []bool{false, true} {
@@ -463,7 +463,7 @@ func TestReleaseWithoutCallbackLeavesOneCompletion(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestOnCompletionSurvivesALostSession(t *testing.T) {
+func TestCleanupCallbackIsRetriedAfterSessionLoss(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
@@ -485,7 +485,7 @@ func TestOnCompletionSurvivesALostSession(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestCacheAllYieldsEveryUpdateDuringFlush(t *testing.T) {
+func TestCacheIteratorYieldsEveryUpdateDuringFlush(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		_, u := newStore()
 		w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
@@ -534,7 +534,7 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestCachePopUnblocksUnencodableRecord(t *testing.T) {
+func TestCacheFlushSucceedsAfterUnencodableUpdateIsPopped(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored, tooLong := &recorder{}, errors.New("too long")
 		u := stored.update()

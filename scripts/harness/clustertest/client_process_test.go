@@ -319,9 +319,9 @@ var holdersSeeds = flag.Int("holders", 2, "how many clusters TestLocksAreMutuall
 
 var merging = client.Update[record]{Merge: func(before, from record) record { return slices.Concat(before, from) }}
 
-// TestCacheExecutesOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update that
+// TestCacheStoresEachUpdateOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update that
 // the cluster confirmed must reach the database, and no update or record version may reach it twice.
-func TestCacheExecutesOnceDespiteCrashes(t *testing.T) {
+func TestCacheStoresEachUpdateOnceDespiteCrashes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
 		var mu sync.Mutex

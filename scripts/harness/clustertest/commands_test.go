@@ -10,9 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestEveryRedisCommandIsImplementedOrListed compares a node's commands with those of a real Redis. An
+// TestEveryRedisCommandIsImplementedOrListedAsMissing compares a node's commands with those of a real Redis. An
 // unimplemented command must be in command.Missing, and get Redis's reply to an unknown command.
-func TestEveryRedisCommandIsImplementedOrListed(t *testing.T) {
+func TestEveryRedisCommandIsImplementedOrListedAsMissing(t *testing.T) {
 	addr := proctest.RunRedis(t)
 	list, err := proctest.Call(addr, "COMMAND", "LIST")
 	if err != nil {

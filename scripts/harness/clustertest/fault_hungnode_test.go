@@ -66,9 +66,9 @@ func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRetryOnAnotherNodeReceivesGrant checks that a client that waits for a lock through a hung node, and
+// TestLockWaiterRetryingOnAnotherNodeGetsLock checks that a client that waits for a lock through a hung node, and
 // retries through another node, receives the grant there.
-func TestRetryOnAnotherNodeReceivesGrant(t *testing.T) {
+func TestLockWaiterRetryingOnAnotherNodeGetsLock(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, hung, other := c.keyIn("east"), "west-1", "west-2"
 		holder := c.Client(c.Leader("east"))

@@ -9,9 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPartitionedNodeReportsNotApplied partitions each node in turn while its clients increment counters in
+// TestWritesRejectedByPartitionedNodeNeverTakeEffect partitions each node in turn while its clients increment counters in
 // different ways. A write rejected as not applied must never take effect, and the node must soon fail fast.
-func TestPartitionedNodeReportsNotApplied(t *testing.T) {
+func TestWritesRejectedByPartitionedNodeNeverTakeEffect(t *testing.T) {
 	ways := map[string][][]string{ // command sequences by key; the last command of each increments that key
 		"call":        {{"INCR", "call"}},
 		"script":      {{"EVAL", "return redis.call('INCR', KEYS[1])", "1", "script"}},

@@ -136,8 +136,8 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 	}, Region{"east", 2}, Region{"west", 1})
 }
 
-// TestPollingHeldLockWritesNoRequests checks that a failed attempt to acquire a lock is not written to the log.
-func TestPollingHeldLockWritesNoRequests(t *testing.T) {
+// TestFailedLockAttemptsAreNotWrittenToRaftLog checks that a failed attempt to acquire a lock is not written to the log.
+func TestFailedLockAttemptsAreNotWrittenToRaftLog(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond) // the latency makes the clients' polls overlap
 		key := c.keyIn("east")
@@ -239,9 +239,9 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestStopIsBoundedWithoutWritableQuorum checks that a stopping node waits only a limited time for entries in
+// TestShutdownDoesNotHangWhenPeerDisksAreFull checks that a stopping node waits only a limited time for entries in
 // flight that no quorum can append.
-func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
+func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var withSpace atomic.Pointer[string] // the only node with free disk space; nil if all have some
@@ -274,9 +274,9 @@ func TestStopIsBoundedWithoutWritableQuorum(t *testing.T) {
 	})
 }
 
-// TestStopIsBoundedWithUnreachableLeader checks that a stopping node waits only a limited time for the outcome
+// TestShutdownDoesNotHangWhenLeaderIsUnreachable checks that a stopping node waits only a limited time for the outcome
 // of a command that is blocked at an unreachable leader.
-func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
+func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, name := c.keyIn("east"), "west-1"
 		client := c.Client(name)
@@ -296,9 +296,9 @@ func TestStopIsBoundedWithUnreachableLeader(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestStopAbortsSnapshot checks that a node that stops while writing a snapshot transfers leadership and aborts
+// TestShutdownAbortsSnapshotInProgress checks that a node that stops while writing a snapshot transfers leadership and aborts
 // the snapshot.
-func TestStopAbortsSnapshot(t *testing.T) {
+func TestShutdownAbortsSnapshotInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		disks := map[string]*simdisk.Disk{}

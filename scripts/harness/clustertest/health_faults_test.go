@@ -61,9 +61,9 @@ var faultCases = []faultCase{
 // node or group.
 var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION"}
 
-// TestEveryDocumentedErrorHasFaultCase fails if the manual lists an error that
+// TestEveryDocumentedErrorIsProvokedByAFaultTest fails if the manual lists an error that
 // [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.
-func TestEveryDocumentedErrorHasFaultCase(t *testing.T) {
+func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/troubleshoot.md")
 	if err != nil {
 		t.Fatal(err)
@@ -98,10 +98,10 @@ func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 	}
 }
 
-// TestServezProbeReflectsRegionLoss crashes the primary region. If it owned all keys, /servez must fail on
+// TestLoadBalancerProbeReflectsRegionLoss crashes the primary region. If it owned all keys, /servez must fail on
 // every surviving node, even one with a replica. If keys are spread over the regions, /servez must succeed on
 // all of them.
-func TestServezProbeReflectsRegionLoss(t *testing.T) {
+func TestLoadBalancerProbeReflectsRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {
 			withConsole(conf)

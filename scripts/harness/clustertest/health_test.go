@@ -253,8 +253,8 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 	}
 }
 
-// TestStatusReportsRestore checks that status shows all groups as unavailable while a restore rejects clients.
-func TestStatusReportsRestore(t *testing.T) {
+// TestStatusShowsGroupsUnavailableDuringRestore checks that status shows all groups as unavailable while a restore rejects clients.
+func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
 		defer operator.Close()

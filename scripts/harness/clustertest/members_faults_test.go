@@ -29,9 +29,9 @@ func (c *Cluster) members(name string) []string {
 	return slices.Sorted(slices.Values(all[i].Replicas))
 }
 
-// TestNodeStayCancelsLeave checks that after PHONON.NODE STAY a node keeps its replica and vote if they were
+// TestNodeRemovalCanBeCancelled checks that after PHONON.NODE STAY a node keeps its replica and vote if they were
 // not removed yet, and otherwise gets new ones.
-func TestNodeStayCancelsLeave(t *testing.T) {
+func TestNodeRemovalCanBeCancelled(t *testing.T) {
 	for after, left := time.Duration(0), false; !left; after += 500 * time.Millisecond {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-2")

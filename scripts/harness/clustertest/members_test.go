@@ -239,10 +239,10 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 	}, Region{"solo", 4})
 }
 
-// TestLeavingLeaderServesWhileChangesArePaused checks that a leader that is being removed keeps serving while
+// TestLeaderKeepsServingWhileItsRemovalIsPaused checks that a leader that is being removed keeps serving while
 // membership changes are paused, even through a new node with an empty log. Its crash must not block the
 // others.
-func TestLeavingLeaderServesWhileChangesArePaused(t *testing.T) {
+func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)

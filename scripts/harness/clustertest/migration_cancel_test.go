@@ -187,9 +187,9 @@ func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 	})
 }
 
-// TestCancelMigrationWithLostTarget checks that the cancellation reports what it waits for, and finishes once
+// TestCancelMigrationFinishesOnceLostTargetIsRecovered checks that the cancellation reports what it waits for, and finishes once
 // the target is recovered.
-func TestCancelMigrationWithLostTarget(t *testing.T) {
+func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		time.Sleep(4 * migrationRTT)
@@ -210,9 +210,9 @@ func TestCancelMigrationWithLostTarget(t *testing.T) {
 	})
 }
 
-// TestCancelMigrationIsVersionGated checks that CANCEL is rejected during an upgrade, because the previous
+// TestCancelMigrationIsRejectedDuringUpgrade checks that CANCEL is rejected during an upgrade, because the previous
 // release does not support rollbacks.
-func TestCancelMigrationIsVersionGated(t *testing.T) {
+func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()

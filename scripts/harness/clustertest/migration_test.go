@@ -163,9 +163,9 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWholeKeyspaceCommandsDuringMigration checks that commands that need a consistent view of all keys are
+// TestWholeKeyspaceCommandsWaitOrFailDuringMigration checks that commands that need a consistent view of all keys are
 // rejected or wait.
-func TestWholeKeyspaceCommandsDuringMigration(t *testing.T) {
+func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -239,9 +239,9 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestRecoveredGroupDropsMigratedKeys recovers a group from a replica that was down while keys migrated away.
+// TestRecoveredGroupDropsKeysThatMigratedAway recovers a group from a replica that was down while keys migrated away.
 // Only their new group may serve them.
-func TestRecoveredGroupDropsMigratedKeys(t *testing.T) {
+func TestRecoveredGroupDropsKeysThatMigratedAway(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()

@@ -113,9 +113,9 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestPublishWaitsOnceForUnreachableNode checks that only one PUBLISH waits for an unreachable node, and that
+// TestOnlyFirstPublishWaitsForUnreachableNode checks that only one PUBLISH waits for an unreachable node, and that
 // the node receives messages again after the partition heals.
-func TestPublishWaitsOnceForUnreachableNode(t *testing.T) {
+func TestOnlyFirstPublishWaitsForUnreachableNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		far := c.Subscribe("west-2", "SUBSCRIBE", "news")
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")

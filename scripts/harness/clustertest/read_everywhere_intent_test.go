@@ -11,10 +11,10 @@ import (
 	"phonond/fsm"
 )
 
-// TestEveryKindOfWriteIsVisibleEverywhere checks that replicas in all regions see each write to a
+// TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions checks that replicas in all regions see each write to a
 // read-everywhere key, even if the leader cannot predict the write's keys. Afterwards, reads must be local
 // again.
-func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
+func TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, step := range []struct {
@@ -38,9 +38,9 @@ func TestEveryKindOfWriteIsVisibleEverywhere(t *testing.T) {
 	})
 }
 
-// TestBlockedMovesIntoEverywhereKeyAreServedOnce checks that RPUSH returns immediately, although the BLMOVEs
+// TestPushDoesNotWaitForWokenBLMoveToReachAllRegions checks that RPUSH returns immediately, although the BLMOVEs
 // that it wakes write to a read-everywhere key and so must first notify all regions.
-func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
+func TestPushDoesNotWaitForWokenBLMoveToReachAllRegions(t *testing.T) {
 	const waiters = 5
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var blocked sync.WaitGroup
@@ -67,9 +67,9 @@ func TestBlockedMovesIntoEverywhereKeyAreServedOnce(t *testing.T) {
 	})
 }
 
-// TestSessionExpiryDoesNotWaitForOtherSessionsIntent expires two sessions during a partition. Releasing one's
+// TestSessionExpiryIsNotDelayedByAnotherBlockedExpiry expires two sessions during a partition. Releasing one's
 // locks on read-everywhere keys must wait out a read lease; the other's ordinary lock must be released on time.
-func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
+func TestSessionExpiryIsNotDelayedByAnotherBlockedExpiry(t *testing.T) {
 	const locks = 2*fsm.DrainLimit + 1
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		everywhereKey, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
@@ -91,9 +91,9 @@ func TestSessionExpiryDoesNotWaitForOtherSessionsIntent(t *testing.T) {
 	})
 }
 
-// TestWaiterForEverywhereKeyIsOvertakenOnce blocks a command that needs an ordinary key and a read-everywhere
+// TestBlockedWriteToLocallyReadKeyIsNotStarved blocks a command that needs an ordinary key and a read-everywhere
 // key. Later clients may take the ordinary key ahead of it at most once.
-func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
+func TestBlockedWriteToLocallyReadKeyIsNotStarved(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET mutex x")
 		for _, tc := range []struct{ wait, free, take, everywhereKey string }{
@@ -119,9 +119,9 @@ func TestWaiterForEverywhereKeyIsOvertakenOnce(t *testing.T) {
 	})
 }
 
-// TestOrdinaryWritesDoNotRunOutOfRequestIDs blocks one write, and then sends more writes than a node's limit on
+// TestOneBlockedWriteDoesNotExhaustRequestIDs blocks one write, and then sends more writes than a node's limit on
 // unacknowledged requests.
-func TestOrdinaryWritesDoNotRunOutOfRequestIDs(t *testing.T) {
+func TestOneBlockedWriteDoesNotExhaustRequestIDs(t *testing.T) {
 	const clients = 400
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var writers sync.WaitGroup

@@ -175,9 +175,9 @@ func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 	})
 }
 
-// TestLockHandOffGuardsEverywhereKey checks that the next holder of a lock reads what the previous holder wrote
+// TestNextLockHolderReadsPreviousHoldersWrite checks that the next holder of a lock reads what the previous holder wrote
 // in the transaction that released it.
-func TestLockHandOffGuardsEverywhereKey(t *testing.T) {
+func TestNextLockHolderReadsPreviousHoldersWrite(t *testing.T) {
 	const rounds = 5
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET config:n 0")
@@ -230,9 +230,9 @@ func TestSortPatternsSeeOwnWrite(t *testing.T) {
 	})
 }
 
-// TestExpiredEverywhereKeyStaysExpired checks that a replica whose clock lags, because it received the last
+// TestLaggingReplicaDoesNotServeExpiredKey checks that a replica whose clock lags, because it received the last
 // entry late, does not serve an expired key. An entry deletes at most 256 expired keys and only hides the rest.
-func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
+func TestLaggingReplicaDoesNotServeExpiredKey(t *testing.T) {
 	const ttl = 9 * time.Second
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var sets []string
@@ -262,9 +262,9 @@ func TestExpiredEverywhereKeyStaysExpired(t *testing.T) {
 	})
 }
 
-// TestOtherKeysDoNotWaitForEverywhereWrite checks that commands on ordinary keys are not slowed by a write to a
+// TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys checks that commands on ordinary keys are not slowed by a write to a
 // read-everywhere key, which waits for all regions.
-func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
+func TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, node := range []string{c.Leader("east"), c.follower()} {
 			client, blocked, writer := c.connect(node), c.connect(node), c.connect(node)
@@ -301,9 +301,9 @@ func TestOtherKeysDoNotWaitForEverywhereWrite(t *testing.T) {
 	})
 }
 
-// TestEverywhereWriteAddsOneRoundTrip checks that a write to a key that all regions read locally costs at most
+// TestWriteToLocallyReadKeyCostsOneExtraRoundTrip checks that a write to a key that all regions read locally costs at most
 // one extra round trip, even while other writes are being replicated.
-func TestEverywhereWriteAddsOneRoundTrip(t *testing.T) {
+func TestWriteToLocallyReadKeyCostsOneExtraRoundTrip(t *testing.T) {
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		other := c.connect(c.follower())
 		for _, busy := range []bool{false, true} {
@@ -341,9 +341,9 @@ func repeat(interval time.Duration, f func()) (stop func()) {
 	}
 }
 
-// TestFullDiskDelaysEverywhereWritesOnce checks that a replica with a full disk gets no new read lease, so that
+// TestReplicaWithFullDiskLosesItsReadLease checks that a replica with a full disk gets no new read lease, so that
 // only one write waits for its lease to expire.
-func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
+func TestReplicaWithFullDiskLosesItsReadLease(t *testing.T) {
 	var full atomic.Bool
 	withEverywhereKeys(t, func(c *Cluster) {
 		c.Space = func(node string) (free, total uint64, err error) {
@@ -375,9 +375,9 @@ func TestFullDiskDelaysEverywhereWritesOnce(t *testing.T) {
 	})
 }
 
-// TestGracefulRestartDoesNotStallEverywhereKeys checks that no request waits for the lease of a node that stops
+// TestGracefulRestartDoesNotWaitForReadLeaseExpiry checks that no request waits for the lease of a node that stops
 // gracefully. Only writes may wait for a new leader.
-func TestGracefulRestartDoesNotStallEverywhereKeys(t *testing.T) {
+func TestGracefulRestartDoesNotWaitForReadLeaseExpiry(t *testing.T) {
 	const limit = everywhere.LeaseDuration / 4
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, role := range []string{"learner", "follower", "leader"} {

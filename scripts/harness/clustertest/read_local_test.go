@@ -97,9 +97,9 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 3})
 }
 
-// TestGoClientReadNearReadsLocally checks that client.Config.ReadNear enables local reads on the whole
+// TestGoClientReadNearOptionUsesLocalReplica checks that client.Config.ReadNear enables local reads on the whole
 // connection pool.
-func TestGoClientReadNearReadsLocally(t *testing.T) {
+func TestGoClientReadNearOptionUsesLocalReplica(t *testing.T) {
 	const trip = 70 * time.Millisecond
 	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", trip) }, func(t *testing.T, c *Cluster) {
 		near, err := client.New(client.Config{
@@ -132,9 +132,9 @@ func TestGoClientReadNearReadsLocally(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 2})
 }
 
-// TestEverywhereKeysAreReadLocally checks that reads under a read-everywhere prefix are linearizable and need
+// TestReadEverywherePrefixIsReadLocallyInAllRegions checks that reads under a read-everywhere prefix are linearizable and need
 // no round trip in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
-func TestEverywhereKeysAreReadLocally(t *testing.T) {
+func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 	const trip = 70 * time.Millisecond
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {

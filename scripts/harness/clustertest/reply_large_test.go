@@ -8,9 +8,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// TestPipelinedReadsAfterWriteStayOutOfLog checks that a pipeline that reads much data after a write gets all
+// TestPipelinedReadsAfterWriteBypassRaftLog checks that a pipeline that reads much data after a write gets all
 // replies in order.
-func TestPipelinedReadsAfterWriteStayOutOfLog(t *testing.T) {
+func TestPipelinedReadsAfterWriteBypassRaftLog(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		old, changed := strings.Repeat("o", 100<<10), strings.Repeat("n", 100<<10)
 		for _, via := range []string{c.Leader("east"), c.Leader("west")} {

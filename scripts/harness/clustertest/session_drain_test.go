@@ -87,10 +87,10 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 	return reply
 }
 
-// TestLargeSessionIsReleasedOverSeveralEntries ends a session with many locks in each possible way, in its own
+// TestSessionWithManyLocksIsReleasedOverSeveralLogEntries ends a session with many locks in each possible way, in its own
 // group and in another. Other clients must be served between the log entries that release the locks, the
 // session must stay closed, and a waiter must get its last lock.
-func TestLargeSessionIsReleasedOverSeveralEntries(t *testing.T) {
+func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 	for name, tt := range map[string]struct{ node, end string }{
 		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
 	} {
@@ -132,7 +132,7 @@ func TestLargeSessionIsReleasedOverSeveralEntries(t *testing.T) {
 	}
 }
 
-func TestLargeSessionDrainsUnderFaults(t *testing.T) {
+func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 	for name, disturb := range map[string]func(s largeSession){
 		"leader crash": func(s largeSession) { s.Crash("east-1") },
 		"restart of all nodes": func(s largeSession) {
@@ -171,9 +171,9 @@ func TestLargeSessionDrainsUnderFaults(t *testing.T) {
 	}
 }
 
-// TestLargeSessionClosesInOneEntryDuringUpgrade checks that during an upgrade a session's locks are all
+// TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade checks that during an upgrade a session's locks are all
 // released in one log entry, because the previous release cannot release them in batches.
-func TestLargeSessionClosesInOneEntryDuringUpgrade(t *testing.T) {
+func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()

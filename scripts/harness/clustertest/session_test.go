@@ -93,9 +93,9 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWaitTimeoutDoesNotLimitSubSessionCreation acquires a lock in another region with a WAIT shorter than the
+// TestLockInRemoteRegionIsGrantedDespiteShortWait acquires a lock in another region with a WAIT shorter than the
 // round trip that opens the session there.
-func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
+func TestLockInRemoteRegionIsGrantedDespiteShortWait(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 50*time.Millisecond)
 		client := c.Client("east-1")
@@ -107,9 +107,9 @@ func TestWaitTimeoutDoesNotLimitSubSessionCreation(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestConnSessionClosesWithConnection checks that a CONN session closes with its connection, unless another
+// TestConnectionBoundSessionClosesWithConnection checks that a CONN session closes with its connection, unless another
 // connection has taken it over.
-func TestConnSessionClosesWithConnection(t *testing.T) {
+func TestConnectionBoundSessionClosesWithConnection(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		watcher := c.Client("east-2")
@@ -281,9 +281,9 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestSessionChannelNotifiesOfLosses checks that a subscriber to a session's channel, on any node, is notified
+// TestSessionChannelAnnouncesLostLocks checks that a subscriber to a session's channel, on any node, is notified
 // immediately when the session loses a lock in any region, and when it closes.
-func TestSessionChannelNotifiesOfLosses(t *testing.T) {
+func TestSessionChannelAnnouncesLostLocks(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -342,9 +342,9 @@ func TestReopeningSessionRenewsTTL(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestWaitWithExpiredSubSessionFails uses a session that has expired in the key's region but is still open in
+// TestLockWaitFailsIfSessionExpiredInKeysRegion uses a session that has expired in the key's region but is still open in
 // its own. The node must not retry forever.
-func TestWaitWithExpiredSubSessionFails(t *testing.T) {
+func TestLockWaitFailsIfSessionExpiredInKeysRegion(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")

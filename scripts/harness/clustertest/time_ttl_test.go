@@ -139,9 +139,9 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestLeaderExpiresKeysActively checks that the leader writes an entry when keys are due to expire, and none
+// TestLeaderExpiresKeysWithoutClientAccess checks that the leader writes an entry when keys are due to expire, and none
 // otherwise.
-func TestLeaderExpiresKeysActively(t *testing.T) {
+func TestLeaderExpiresKeysWithoutClientAccess(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

@@ -8,10 +8,10 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestHeldUpgradeKeepsOldFeatureLevel checks that an upgraded cluster writes nothing that its old release
+// TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt checks that an upgraded cluster writes nothing that its old release
 // cannot read until the operator finishes the upgrade, across leader changes and restarts. Commands that need
 // the new release fail with an error that says how to finish the upgrade.
-func TestHeldUpgradeKeepsOldFeatureLevel(t *testing.T) {
+func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
 		withSetup(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")

@@ -8,9 +8,9 @@ import (
 	"phonond/fsm/system"
 )
 
-// TestRaiseTokensIsVersionGated checks that PHONON.RAISE-TOKENS is rejected until all nodes are upgraded,
+// TestRaisingFencingTokensIsRejectedDuringUpgrade checks that PHONON.RAISE-TOKENS is rejected until all nodes are upgraded,
 // because release 0.1.0 would halt on its log entry. After the upgrade it works even with a node down.
-func TestRaiseTokensIsVersionGated(t *testing.T) {
+func TestRaisingFencingTokensIsRejectedDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
