@@ -12,7 +12,7 @@ import (
 )
 
 // The digests in these histories are "-", because the checker ignores them.
-func TestCheckMergeHistories(t *testing.T) {
+func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 	const nothingLeft = `
 		9 900-901 GET R = nil
 		9 902-903 HGETALL phonon_R.completions = []`

@@ -143,7 +143,7 @@ func parseWait(t *testing.T, line string) Op {
 }
 
 // RESP2 and RESP3 encode scores differently.
-func TestDeliveriesParsesEveryBlockingPopReply(t *testing.T) {
+func TestQueueCheckerParsesEveryBlockingPopReply(t *testing.T) {
 	pair := resp.List(resp.Str("m"), resp.Str("1"))
 	for _, tt := range []struct {
 		args  []string

@@ -61,7 +61,7 @@ func TestClassifyMapsRepliesAndErrorsToOutcomes(t *testing.T) {
 }
 
 // A reply converted by go-redis has the same canonical text as the raw reply, in RESP2 and RESP3.
-func TestFromRedisMatchesRawReplies(t *testing.T) {
+func TestConvertedGoRedisRepliesMatchRawReplies(t *testing.T) {
 	score := resp.Value{Kind: resp.Double, Str: "3"}
 	for _, tt := range []struct {
 		command string

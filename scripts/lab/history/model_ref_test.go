@@ -142,7 +142,7 @@ var refHistories = []example{
 		2 30-31 REF.WAITLAST R b SESSION u@g = nil`},
 }
 
-func TestCheckReferenceHistories(t *testing.T) {
+func TestCheckerValidatesReferenceCountingHistories(t *testing.T) {
 	const sessions = `
 		9 0-1 SESSION.OPEN 1000 ID s = s@g
 		9 0-1 SESSION.OPEN 1000 ID t = t@g

@@ -39,7 +39,7 @@ func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 }
 
 // A recovered group may have lost its part of a session (the sub-session), which ends the whole session.
-func TestRecoveryMayEndSessionsUsedInLossWindow(t *testing.T) {
+func TestCheckerAllowsRecoveryToEndRecentlyUsedSessions(t *testing.T) {
 	r := &Recovery{LossFrom: 40 * time.Second, Partitioned: 41 * time.Second, Healed: 60 * time.Second, Rejoined: map[string]time.Duration{"a": 61 * time.Second}}
 	for _, c := range []struct {
 		what    string

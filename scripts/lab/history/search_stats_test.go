@@ -9,7 +9,7 @@ import (
 
 // No subset of the possibly lost increments explains the read, but the search hits its step limit before it has
 // tried them all.
-func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
+func TestInconclusiveLinearizabilitySearchesAreCounted(t *testing.T) {
 	var text strings.Builder
 	for i := range 20 {
 		fmt.Fprintf(&text, "%d 1-2 INCRBY n %d = 1\n", i, 1<<i)
@@ -31,7 +31,7 @@ func TestUndecidedSearchesAfterRecoveryAreCounted(t *testing.T) {
 	}
 }
 
-func TestUndecidedSearchLimitGrowsWithRecoveries(t *testing.T) {
+func TestMoreInconclusiveSearchesAreToleratedAfterRecoveries(t *testing.T) {
 	for s, fails := range map[Searches]bool{
 		{Total: 100_000, Recovered: 1000, Undecided: 53}: false,
 		{Total: 100_000, Recovered: 1000, Undecided: 54}: true,
@@ -43,7 +43,7 @@ func TestUndecidedSearchLimitGrowsWithRecoveries(t *testing.T) {
 	}
 }
 
-func TestSearchAfterRecoveryTriesLostLogSuffixes(t *testing.T) {
+func TestLinearizabilitySearchAllowsLogSuffixLostInRecovery(t *testing.T) {
 	var text strings.Builder
 	for i := range 30 {
 		fmt.Fprintf(&text, "1 %d-%d INCRBY n %d = %d\n", 2*i+1, 2*i+2, 1<<i, 2<<i-1)
