@@ -17,7 +17,7 @@ func add(key string, value int) serial.Op { return serial.Op{Key: key, Value: va
 
 func read(key string, list ...int) serial.Op { return serial.Op{Key: key, List: list} }
 
-func TestCheckAllowsOnlyLossAnnouncedByRecovery(t *testing.T) {
+func TestCheckerAllowsLostWritesOnlyInRecoveryLossWindow(t *testing.T) {
 	recovery := history.Recovery{LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second, Rejoined: map[string]time.Duration{"lost": 35 * time.Second}}
 	announced := at(11, "kept", add("x", 1))
 	announced.Notices = []serial.Notice{{At: announced.Return}}
@@ -50,7 +50,7 @@ func TestCheckAllowsOnlyLossAnnouncedByRecovery(t *testing.T) {
 	}
 }
 
-func TestSkipReadsStillChecksWrites(t *testing.T) {
+func TestCheckerStillChecksWritesWhenReadsAreSkipped(t *testing.T) {
 	options := CheckOptions{SkipReads: func(node string, _, _ time.Duration) bool { return node == "old" }}
 	for reader, want := range map[string]int{"old": 0, "new": 1} {
 		w := &Workload{txns: []*txn{at(1, "old", add("x", 1)), at(2, reader, read("x"))}}
