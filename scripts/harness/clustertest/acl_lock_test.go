@@ -90,8 +90,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 }
 
 // TestLockCommandsHideStringValuesDuringUpgrade checks that during a rolling upgrade (below feature level 5),
-// when log entries must keep their old meaning, lock commands still reveal no value and the console deletes no
-// data.
+// when log entries keep their old meaning, lock commands reveal no value and the console deletes no data.
 func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")

@@ -75,8 +75,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		}
 		log.Close()
 
-		// A lock script that the server replaces by native code still needs permission for the commands in its
-		// source.
+		// A lock script that the server runs natively still needs permission for the commands in its source.
 		const known = "\n        local token = redis.call('get', KEYS[1])\n        if not token or token ~= ARGV[1] then\n            return 0\n        end\n        redis.call('del', KEYS[1])\n        return 1\n    "
 		bob := c.Client("us-1")
 		defer bob.Close()

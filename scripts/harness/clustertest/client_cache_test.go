@@ -14,8 +14,7 @@ import (
 	"phonond/client"
 )
 
-// recorder collects the records that a cache has passed to its Execute callback, in order, each as
-// "name:updates".
+// recorder collects the records that a cache passes to its Execute callback, in order, as "name:updates".
 type recorder struct {
 	mu   sync.Mutex
 	list []string

@@ -191,8 +191,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 			if n := len(maps.Collect(w.All())); n != 100 {
 				t.Errorf("All yields %d of 100 updates", n)
 			}
-			// A second worker cleans up the records that the closed session left; they have no value, so
-			// nothing is stored.
+			// A second worker cleans up after the closed session, whose records are empty, so nothing is stored.
 			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
 			next.waitEmpty(c)
 			if got := stored.got(); got != "" {

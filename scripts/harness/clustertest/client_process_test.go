@@ -313,7 +313,7 @@ func (s *store) execute(_ context.Context, name string, done client.Completion, 
 	return nil
 }
 
-var crashes = flag.Int("crashes", 60, "how many processes TestCacheExecutesOnceDespiteCrashes kills")
+var crashes = flag.Int("crashes", 60, "how many processes TestCacheStoresEachUpdateOnceDespiteCrashes kills")
 
 var holdersSeeds = flag.Int("holders", 2, "how many clusters TestLocksAreMutuallyExclusiveUnderFaults breaks")
 

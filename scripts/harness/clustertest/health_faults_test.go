@@ -99,8 +99,7 @@ func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 }
 
 // TestLoadBalancerProbeReflectsRegionLoss crashes the primary region. If it owned all keys, /servez must fail on
-// every surviving node, even one with a replica. If keys are spread over the regions, /servez must succeed on
-// all of them.
+// every surviving node, even one with a replica. With spread keys, it must succeed on all.
 func TestLoadBalancerProbeReflectsRegionLoss(t *testing.T) {
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {

@@ -240,8 +240,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 }
 
 // TestLeaderKeepsServingWhileItsRemovalIsPaused checks that a leader that is being removed keeps serving while
-// membership changes are paused, even through a new node with an empty log. Its crash must not block the
-// others.
+// membership changes are paused, even through a new node with an empty log. Its crash must block nobody.
 func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")

@@ -200,8 +200,7 @@ func (h *holdings) check(t *testing.T) {
 	h.must("SESSION.CLOSE", h.open)
 }
 
-// count increments counters until the returned function is called, which compares them with the acknowledged
-// increments.
+// count increments counters until the returned function compares them with the acknowledged increments.
 func (r *migrationCluster) count(via string) (check func()) {
 	r.each(func(key string) []string { return []string{"SET", key + ":count", "0"} })
 	var acked, unknown [migrationKeys]int

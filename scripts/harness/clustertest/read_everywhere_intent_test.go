@@ -12,8 +12,7 @@ import (
 )
 
 // TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions checks that replicas in all regions see each write to a
-// read-everywhere key, even if the leader cannot predict the write's keys. Afterwards, reads must be local
-// again.
+// read-everywhere key, even if the leader cannot predict the write's keys. Reads then become local again.
 func TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {

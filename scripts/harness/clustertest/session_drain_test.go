@@ -53,8 +53,7 @@ func (s largeSession) released() bool {
 	return v.Kind == resp.Integer && v.Int == 0
 }
 
-// awaitDraining waits until the closing session has released some of its locks, and fails if it has released
-// all.
+// awaitDraining waits until the closing session has released some of its locks, and fails if none is left.
 func (s largeSession) awaitDraining() {
 	s.t.Helper()
 	s.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
@@ -136,8 +135,7 @@ func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 	for name, disturb := range map[string]func(s largeSession){
 		"leader crash": func(s largeSession) { s.Crash("east-1") },
 		"restart of all nodes": func(s largeSession) {
-			// Replicas take a snapshot each second, so they restart from one in which the session is half
-			// released.
+			// Replicas take a snapshot each second, so they restart from one with a half-released session.
 			s.Wait("half of the locks to be released", func() bool { return lockOwner(s.other, largeLock(largeLocks/2)) == "" })
 			s.crashAll()
 			s.StartAll()

@@ -283,8 +283,7 @@ func (j *queueChecker) checkOnce(e *element) {
 }
 
 // checkMissing reports lost elements: each pushed element that vanished needs its own unanswered pop to explain
-// it. It also checks that the destination list has exactly the elements that BLMOVE or BRPOPLPUSH can have
-// moved.
+// it. It also compares the destination list with the BLMOVE and BRPOPLPUSH calls.
 func (j *queueChecker) checkMissing() {
 	done := map[*Op]bool{} // pushes known to have executed in full, because one of their elements was seen
 	for _, e := range j.elements {
@@ -362,8 +361,7 @@ type matching struct {
 	by  []int   // for each operation, 1 plus the index of the element matched to it; 0 if unmatched
 }
 
-// place matches missing element i to an operation by finding an augmenting path, and reports whether it
-// succeeded.
+// place reports whether it could match missing element i to an operation, using an augmenting path.
 func (m *matching) place(i int) bool {
 	seen := map[int]bool{}
 	var try func(i int) bool

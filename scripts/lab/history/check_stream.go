@@ -85,9 +85,8 @@ func (j *streamChecker) recordEntries(op *Op) {
 	}
 }
 
-// recordUndelivered records the stream entries that the consumer group may never have delivered. Delivery is in
-// id order, so an entry was delivered or lost if a later reply has a higher id, or fewer entries than
-// requested.
+// recordUndelivered records the entries that the consumer group may not have delivered. Delivery is in id order, so an
+// entry was delivered or lost if a later reply has a higher id, or fewer entries than requested.
 func (j *streamChecker) recordUndelivered() {
 	for _, e := range j.sorted {
 		passed := func(op *Op) bool {

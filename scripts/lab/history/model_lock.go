@@ -289,8 +289,7 @@ func (l *lockModel) applyDenied(s lockState, c *lockCall, own int, op *Op) (fits
 	return fits || held > 0 && l.queuedDuring(c.key, op, func(*Op) bool { return true }), next
 }
 
-// queuedDuring reports whether another operation, selected by the predicate kind, may have waited for key
-// during op.
+// queuedDuring reports whether another operation matching the predicate may have waited for key during op.
 func (l *lockModel) queuedDuring(key string, op *Op, kind func(*Op) bool) bool {
 	return slices.ContainsFunc(l.waiting, func(w *Op) bool {
 		return w != op && kind(w) && l.calls[w][0].key == key && w.Call < op.Return && (w.Outcome == Unknown || w.Return > op.Call)

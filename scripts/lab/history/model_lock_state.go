@@ -66,8 +66,7 @@ func (h *lockHolder) mayHave(token uint64) bool {
 	return h.token == token || !h.known && h.token < token
 }
 
-// knows reports whether call c certainly refers to holder h: c has no fencing token, or a reply has shown h's
-// token.
+// knows reports whether call c certainly refers to holder h: c has no fencing token, or h's is known.
 func (h *lockHolder) knows(c *lockCall) bool { return c.token == 0 || h.known }
 
 // leaves reports whether n is a valid remaining hold count after h releases its lock once.

@@ -2,8 +2,7 @@ package history
 
 import "time"
 
-// granted returns the state after acquire c succeeded. The new lock starts after the conflicting ones have
-// ended.
+// granted returns the state after acquire c succeeded. The new lock starts after conflicting ones end.
 func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
 	began, with := max(op.Call, s.clock), l.bounds(c.session)
 	h := lockHolder{
@@ -73,8 +72,7 @@ func (l *lockModel) taken(s *lockState, c *lockCall, by time.Duration) (n int64)
 	return n
 }
 
-// recoveredAfter returns the earliest quorum loss, at or after the given time, that led to a recovery, or
-// Never.
+// recoveredAfter returns the first quorum loss from the given time on that led to a recovery, or Never.
 func (l *lockModel) recoveredAfter(at time.Duration) time.Duration {
 	next := Never
 	for _, t := range l.recovered {

@@ -33,8 +33,7 @@ const anyone = "*"
 
 func (g *generation) endedWith(process string) bool { return g.last == process || g.last == anyone }
 
-// executor is the process elected to clean up a resource after its last reference is gone. An empty name means
-// none.
+// executor is the process elected to clean up a resource that has no references left. An empty name means none.
 type executor struct {
 	process
 	token       serial
@@ -164,8 +163,7 @@ func (v *refView) leftBy(process string, t *replyMatcher) int {
 	return at
 }
 
-// elect assigns the resource's pending cleanup (completion) to the calling process, unless another process has
-// it.
+// elect assigns the resource's pending cleanup (completion) to the caller, unless it is already assigned.
 func (v *refView) elect(c *refCall, t *replyMatcher) {
 	who := process{c.process, c.session}
 	free := len(v.left) > 0 && v.executor.name == ""

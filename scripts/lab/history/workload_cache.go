@@ -32,8 +32,7 @@ const (
 	// three seconds invalidates all keys, but a deposed leader may keep reporting "no changes" until it notices
 	// its successor.
 	invalidateWithin = 6 * time.Second
-	// invalidatePause is how long a node that resumes after a pause may serve clients before it flushes their
-	// caches.
+	// invalidatePause is how long a node may serve clients after a pause before it flushes their caches.
 	invalidatePause = time.Second
 )
 

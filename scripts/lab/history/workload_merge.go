@@ -15,8 +15,7 @@ import (
 )
 
 // MergeWorkload generates clients that add numbered events to a few shared values (payloads) with REF.MERGE,
-// and finish released ones with REF.DONE. A payload is a comma-separated list of events. [mergeChecker] checks
-// them.
+// and finish released ones with REF.DONE. A payload is a comma-separated list of events; see [mergeChecker].
 type MergeWorkload struct {
 	name    string
 	seed    uint64
@@ -172,8 +171,7 @@ func (c *Merger) observe(args []string, u *update, v resp.Value) {
 	}
 }
 
-// execute schedules REF.DONE if a reply gave the client a token for it. The history already has the final
-// value.
+// execute schedules REF.DONE if a reply gave the client a token for it. The final value is already recorded.
 func (c *Merger) execute(resource string, token resp.Value) {
 	if !isNil(token) {
 		c.done = cmd("REF.DONE", resource, strconv.FormatInt(token.Int, 10))

@@ -31,8 +31,7 @@ func (r *run) holdUpgrade() {
 	}
 }
 
-// finishUpgrade checks that no leader has raised the pinned feature level, and then raises it as an operator
-// would.
+// finishUpgrade checks that no leader has raised the pinned feature level, and then raises it.
 func (r *run) finishUpgrade() {
 	rng := suite.Rand(r.seed, "upgrade")
 	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))

@@ -96,8 +96,7 @@ func TestSeeds(t *testing.T) {
 // several seeds.
 const minLocalShare = 0.1
 
-// checkCoverage fails if passing runs have not exercised what they check. A single seed may lack
-// read-everywhere keys.
+// checkCoverage fails if passing runs have not exercised what they check. One seed may have no local reads.
 func checkCoverage(t *testing.T, sum Result, several bool) {
 	if sum.Totals.Events == 0 && *workload == "" {
 		t.Error("no event was merged")

@@ -85,8 +85,7 @@ func (w *Workload) allowRecovery(r history.Recovery) {
 	for node := range r.Rejoined {
 		r.Rejoined[node] = rejoined
 	}
-	// mayBeLost reports whether the recovery may have discarded t, assuming that t took effect at the given
-	// time.
+	// mayBeLost reports whether the recovery may have discarded t, if t took effect at the given time.
 	mayBeLost := func(t *txn, at time.Duration) bool {
 		if t.cause != nil {
 			t = t.cause

@@ -16,8 +16,7 @@ func (w *Workload) marker(value int) string { return w.markerPrefix() + strconv.
 
 func (w *Workload) markerPrefix() string { return "marker:" + w.o.Name + ":" }
 
-// expiringPrefix returns the prefix of expiring keys. The rest of such a key is the number that its expiry
-// "appends".
+// expiringPrefix returns the prefix of expiring keys. The suffix is the number that stands for the expiry.
 func (w *Workload) expiringPrefix() string { return "expiring:" + w.o.Name + ":" }
 
 // listeners has one function per notification channel. Each returns when its connection fails or is closed.

@@ -44,8 +44,7 @@ type Notice struct {
 	How string // how the client learned of the effect, such as "a keyspace event at n1"
 }
 
-// end returns the time by which the transaction has taken effect and, if a notification preceded the reply,
-// that notification.
+// end returns when t was first known to have taken effect, and the notification if one preceded the reply.
 func (t *Txn) end() (at time.Duration, by *Notice) {
 	at = t.Return
 	for i, n := range t.Notices {

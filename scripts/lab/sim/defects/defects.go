@@ -82,8 +82,7 @@ func Plant(top string, list []Defect) (map[string]string, error) {
 	return files, nil
 }
 
-// plant inserts defect d into planted: each function that d changes gets the mutated body before its original
-// one.
+// plant adds defect d to planted: each function that d changes gets its mutated body before the original.
 func (d Defect) plant(source string, original, planted []function) error {
 	for _, e := range d.Edits {
 		if n := strings.Count(source, e.old); n != 1 {

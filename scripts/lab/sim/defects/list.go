@@ -5,8 +5,7 @@ const (
 	// anomaly matches violations in which clients got replies that no correct cluster gives.
 	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
 	queueAnomaly = `queue anomalies`
-	// mergeAnomaly matches violations in which an event sent with REF.MERGE was lost, duplicated or wrongly
-	// applied.
+	// mergeAnomaly matches violations in which a REF.MERGE was lost, duplicated or wrongly applied.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
 	// staleOrAnomaly matches the same violations as anomaly, and also stale reads served by a local replica.
 	staleOrAnomaly = `stale read: |` + anomaly
