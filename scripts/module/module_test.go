@@ -223,7 +223,7 @@ func TestPublishBranchFollowsNewCommits(t *testing.T) {
 	}
 }
 
-func TestPublishLeavesForeignBranchUntouched(t *testing.T) {
+func TestPublishDoesNotOverwriteBranchItDidNotCreate(t *testing.T) {
 	u := newUser(t)
 	u.do("branch", branch)
 	u.module("was not created by make module")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestSlowdownStretchIsCapped(t *testing.T) {
+func TestTimeoutScalingForCPUContentionIsCapped(t *testing.T) {
 	for _, tt := range []struct {
 		name              string
 		ran, waited, want time.Duration

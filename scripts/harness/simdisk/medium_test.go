@@ -11,7 +11,7 @@ import (
 )
 
 // A meta page is never durable before the pages that it refers to.
-func TestTornBoltFileKeepsWriteOrder(t *testing.T) {
+func TestSimulatedCrashNeverPersistsBoltMetaPageBeforeData(t *testing.T) {
 	const page = 4096
 	rng := rand.New(rand.NewPCG(1, 0))
 	seen := map[string]int{}

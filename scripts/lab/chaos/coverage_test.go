@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-func TestFaultClassesNameExistingFaults(t *testing.T) {
+func TestFaultClassesListOnlyDefinedFaults(t *testing.T) {
 	for _, c := range faultClasses {
 		for _, name := range c.faults {
 			if !slices.ContainsFunc(nemeses(), func(n *nemesis) bool { return n.name == name }) {
@@ -18,7 +18,7 @@ func TestFaultClassesNameExistingFaults(t *testing.T) {
 	}
 }
 
-func TestLongRunAddsOneFaultPerUncoveredClass(t *testing.T) {
+func TestLongChaosRunAddsFaultTypesNotYetInjected(t *testing.T) {
 	injected := map[string]int{"pause-some": 1, "transfers": 2, "place": 0, "region-apart": 1, "clock": 3}
 	if got, want := title(newSchedule(1, nemeses()).uncovered(injected)), "halves + place + restore"; got != want {
 		t.Errorf("all faults: got %q, want %q", got, want)
@@ -28,7 +28,7 @@ func TestLongRunAddsOneFaultPerUncoveredClass(t *testing.T) {
 	}
 }
 
-func TestRunWithoutWritesOrLocalReadsFails(t *testing.T) {
+func TestChaosRunFailsIfItCheckedNoWritesOrReplicaReads(t *testing.T) {
 	regions := []proctest.Region{{Name: "east"}, {Name: "west"}}
 	both := map[string]int64{"east": 1, "west": 1}
 	for _, c := range []struct {
@@ -51,7 +51,7 @@ func TestRunWithoutWritesOrLocalReadsFails(t *testing.T) {
 	}
 }
 
-func TestLocalReadsSurviveCounterReset(t *testing.T) {
+func TestLocalReadTotalAccumulatesAcrossCounterReset(t *testing.T) {
 	s := newStats()
 	for _, counter := range []int64{100, 150, 20, 50} {
 		s.sampleLocalReads(map[string]int64{"east": counter})

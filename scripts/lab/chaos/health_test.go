@@ -59,7 +59,7 @@ func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 	}
 }
 
-func TestRequiredAvailabilityRestartsWhenNodeRecovers(t *testing.T) {
+func TestAvailabilityTimerResetsWhenNodeRecovers(t *testing.T) {
 	h := fourNodes()
 	first, _ := h.since(accessPath{"w2", "west"})
 	h.impair("e1", stopped) // node w2 still reaches a quorum without e1
@@ -73,7 +73,7 @@ func TestRequiredAvailabilityRestartsWhenNodeRecovers(t *testing.T) {
 	}
 }
 
-func TestOnlyImpairedNodesMayBeSilentOrExit(t *testing.T) {
+func TestOnlyNodesWithInjectedFaultMayHangOrExit(t *testing.T) {
 	h := fourNodes()
 	start := time.Now()
 	h.impair("e1", stopped)

@@ -57,7 +57,7 @@ func TestResourceUsageOfOwnProcessIsMeasured(t *testing.T) {
 }
 
 // The checks match on log messages, so rewording one in the product would disable its check silently.
-func TestMatchedLogMessagesExistInProduct(t *testing.T) {
+func TestLogMessagesThatCheckersExpectExistInSource(t *testing.T) {
 	var source strings.Builder
 	for _, dir := range []string{"cluster", "cmd/phonond", "fsm"} {
 		err := filepath.WalkDir(filepath.Join("../../..", dir), func(path string, _ fs.DirEntry, err error) error {

@@ -64,7 +64,7 @@ func TestFaultScheduleUsesEveryKindEvenly(t *testing.T) {
 	}
 }
 
-func TestChooseSelectsFaultsThatTopologySupports(t *testing.T) {
+func TestOnlyFaultsSupportedByTopologyAreSelected(t *testing.T) {
 	all := len(nemeses())
 	four := []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}}
 	three, two, one := []proctest.Region{{Name: "a", Nodes: 3}}, []proctest.Region{{Name: "a", Nodes: 2}}, []proctest.Region{{Name: "a", Nodes: 1}}

@@ -10,7 +10,7 @@ import (
 
 // After the faults, the final reads must reveal a lock that did not expire in time, and every
 // operation must be answered.
-func TestFinalReadsDetectUnexpiredLockAndUnavailability(t *testing.T) {
+func TestCheckerRejectsOverdueLockOrFailedReadAfterFaultsEnd(t *testing.T) {
 	w := &window{healed: 30 * time.Second}
 	taken := history.Op{
 		Args: []string{"SET", "l", "token", "NX", "PX", "1000"}, Reply: resp.Str("OK"),

@@ -10,9 +10,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestProbesAndMetricsAcrossRegionLoss checks the metrics of a healthy cluster, and that the probes of one
+// TestHealthProbesKeepPassingWhenOtherRegionIsLost checks the metrics of a healthy cluster, and that the probes of one
 // region's nodes keep passing when the other region is lost.
-func TestProbesAndMetricsAcrossRegionLoss(t *testing.T) {
+func TestHealthProbesKeepPassingWhenOtherRegionIsLost(t *testing.T) {
 	t.Parallel()
 	c := start(t, spreadKeys)
 	east, west := c.Nodes()[:2], c.Nodes()[2:]

@@ -7,9 +7,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestLoadDetectsLostAndDuplicateIncrements checks that a Load detects an extra increment, a lost increment and
+// TestLoadGeneratorDetectsLostAndDuplicateIncrements checks that a Load detects an extra increment, a lost increment and
 // a closed connection.
-func TestLoadDetectsLostAndDuplicateIncrements(t *testing.T) {
+func TestLoadGeneratorDetectsLostAndDuplicateIncrements(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "alone", Nodes: 1}})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)

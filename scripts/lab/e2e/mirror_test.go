@@ -85,9 +85,9 @@ func (r *mirrorHarness) copies(node string) map[string]resp.Value {
 	return all
 }
 
-// TestMirrorVerifyResyncAndWriterFailover checks that any node can inspect, verify and resync a region's
+// TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash checks that any node can inspect, verify and resync a region's
 // mirror, and that the region's other node takes over when the writer is killed.
-func TestMirrorVerifyResyncAndWriterFailover(t *testing.T) {
+func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 	r := newMirrorHarness(t)
 	for i := range 20 { // write enough keys that both groups get some
 		r.write(fmt.Sprint("User.", i), "a")

@@ -13,10 +13,10 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// TestPhononRecordingsGetSameRepliesAsRedis replays recordings of phonon clients against a node of the second
+// TestReplayedClientTrafficGetsSameRepliesAsOnRedis replays recordings of phonon clients against a node of the second
 // region: first undisturbed, then while every group's leadership moves once a second, PHONOND_MOVES times. It
 // uses the recordings in PHONOND_VECTORS, or else the excerpts in testdata.
-func TestPhononRecordingsGetSameRepliesAsRedis(t *testing.T) {
+func TestReplayedClientTrafficGetsSameRepliesAsOnRedis(t *testing.T) {
 	c := start(t, spreadKeys)
 	node := c.Nodes()[2]
 	paths := recordings(t)

@@ -27,10 +27,10 @@ func probe(n *proctest.Node, path string) error {
 	return err
 }
 
-// TestRollingReplacementGatedByReadyzFailsNoWrite replaces each node with one on an empty disk, while clients
+// TestNoWriteFailsInRollingReplacementThatWaitsForReadyz replaces each node with one on an empty disk, while clients
 // write through the others. Like an orchestrator, it stops the next node as soon as the previous one's /readyz
 // passes.
-func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
+func TestNoWriteFailsInRollingReplacementThatWaitsForReadyz(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	writer, value := dial(t, c.Nodes()[0].RESP), strings.Repeat("v", 1<<10)
@@ -64,9 +64,9 @@ func TestRollingReplacementGatedByReadyzFailsNoWrite(t *testing.T) {
 	}
 }
 
-// TestRollingRestartGatedByStatusFailsNoWrite restarts each node twice, while clients write through the next
+// TestNoWriteFailsInRollingRestartThatWaitsForStatus restarts each node twice, while clients write through the next
 // one. Like "phononctl node may-restart --wait", it waits only until no group needs the node.
-func TestRollingRestartGatedByStatusFailsNoWrite(t *testing.T) {
+func TestNoWriteFailsInRollingRestartThatWaitsForStatus(t *testing.T) {
 	t.Parallel()
 	c := startRegions(t, []proctest.Region{{Name: "eu", Nodes: 3}})
 	cl, err := client.New(client.Config{Addrs: proctest.Addrs(c.Nodes())})

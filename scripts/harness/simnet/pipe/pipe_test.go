@@ -110,7 +110,7 @@ func TestWriteBlocksWhilePipeIsFull(t *testing.T) {
 	})
 }
 
-func TestCloseReadUnblocksWriterOnlyAfterHoldEnds(t *testing.T) {
+func TestWriterSeesClosedReaderOnlyAfterDeliveryResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(4)
 		write(t, p, "full", 0)

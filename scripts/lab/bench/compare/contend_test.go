@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestContendMeasuresSharedLock(t *testing.T) {
+func TestContentionBenchmarkMeasuresLockHandoffs(t *testing.T) {
 	var mu sync.Mutex
 	open := func(context.Context, int, string) (locker, error) {
 		lock := func(context.Context) error { mu.Lock(); return nil }
@@ -23,7 +23,7 @@ func TestContendMeasuresSharedLock(t *testing.T) {
 	}
 }
 
-func TestPercentilesAndMedian(t *testing.T) {
+func TestBenchmarkComputesPercentilesAndMedian(t *testing.T) {
 	var times []time.Duration
 	for i := range 100 {
 		times = append(times, time.Duration(100-i))

@@ -4,7 +4,7 @@ package main
 
 import "testing"
 
-func TestRatioTableComparesWithBaseline(t *testing.T) {
+func TestBenchmarkTableShowsRatiosToBaselineWorkload(t *testing.T) {
 	got := ratioTable([]int{1, 64}, []line{
 		{"phonond", "xadd", []float64{0.25, 0.3}},
 		{"phonond", "incr", []float64{0.2, 0.4}},

@@ -59,7 +59,7 @@ func TestReplyComparisonRules(t *testing.T) {
 }
 
 // The replies in EXEC are compared by the rules of the queued commands.
-func TestExecRepliesUseRulesOfQueuedCommands(t *testing.T) {
+func TestExecRepliesAreComparedPerQueuedCommand(t *testing.T) {
 	steps := []step{{args: []string{"MULTI"}}, {args: []string{"KEYS", "*"}}, {args: []string{"LRANGE", "l", "0", "-1"}}, {args: []string{"EXEC"}}}
 	outs := func(exec ...resp.Value) []outcome {
 		return []outcome{{v: resp.OK}, {v: resp.Status("QUEUED")}, {v: resp.Status("QUEUED")}, {v: resp.List(exec...)}}

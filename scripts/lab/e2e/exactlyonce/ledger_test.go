@@ -43,7 +43,7 @@ func TestLedgerDetectsLostAndDuplicateEvents(t *testing.T) {
 	}
 }
 
-func TestGenerationsOutOfOrderLoseEvents(t *testing.T) {
+func TestLedgerReportsOutOfOrderWriteAsLost(t *testing.T) {
 	l := newLedger()
 	first, second, other := l.issue("a"), l.issue("a"), l.issue("b")
 	l.accept(first, second, other)
@@ -55,7 +55,7 @@ func TestGenerationsOutOfOrderLoseEvents(t *testing.T) {
 	}
 }
 
-func TestReportFailsOnStrandedKeysHangsAndCrashes(t *testing.T) {
+func TestReportFailsOnLeftoverKeysHangsAndCrashes(t *testing.T) {
 	for _, v := range []verdict{{stranded: []string{"key"}}, {hung: []string{"flush"}}, {errors: []string{"exit 1"}}} {
 		var r report
 		r.traces = t.TempDir()

@@ -77,7 +77,7 @@ func TestProxyCountsPipelineAsOneRoundTrip(t *testing.T) {
 	}
 }
 
-func TestProxyDisconnectsBeforeRequestOrReply(t *testing.T) {
+func TestProxyCanDropConnectionBeforeRequestOrReply(t *testing.T) {
 	for after, want := range map[bool][]string{false: {"A"}, true: {"A", "B"}} {
 		paused, resume := make(chan struct{}), make(chan struct{})
 		p, conn, received := proxied(t, closed(), func(m message) func() {
@@ -101,7 +101,7 @@ func TestProxyDisconnectsBeforeRequestOrReply(t *testing.T) {
 }
 
 // The proxy must see the reply, or an update that the cluster has merged would count as never sent.
-func TestProxyInspectsMergeReplyAfterWorkerDisconnects(t *testing.T) {
+func TestProxyStillSeesReplyAfterClientDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
 	p, conn, received := proxied(t, release, func(m message) func() {
 		if m.reply != nil {

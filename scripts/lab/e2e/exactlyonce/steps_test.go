@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestMessagesMapToMergeProtocolSteps(t *testing.T) {
+func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 	merged, changed := resp.List(resp.Str("merged")), resp.List(resp.Str("changed"), resp.Str(`["#7"]`))
 	committed, aborted := resp.List(resp.Str("OK")), resp.NullArray
 	merge := []string{"REF.MERGE", "c.a", "owner", "", `["#1"]`}

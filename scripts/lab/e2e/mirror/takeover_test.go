@@ -18,9 +18,9 @@ func copied(second float64, client, node, key string) (lines []string) {
 	return lines
 }
 
-// TestCheckWritesDetectsStaleWriter runs the checker on MONITOR logs with and without a write from a deposed
+// TestMirrorCheckerDetectsWriteFromReplacedNode runs the checker on MONITOR logs with and without a write from a deposed
 // writer.
-func TestCheckWritesDetectsStaleWriter(t *testing.T) {
+func TestMirrorCheckerDetectsWriteFromReplacedNode(t *testing.T) {
 	before := slices.Concat(copied(0, "1", "east-1", "User.1"), copied(0.1, "1", "east-1", "User.2"))
 	after := slices.Concat(copied(4, "2", "east-2", "User.1"), copied(4.1, "2", "east-2", "User.2"))
 	for _, c := range []struct {
@@ -65,7 +65,7 @@ func TestParseMonitorLine(t *testing.T) {
 	}
 }
 
-func TestCheckCountersDetectsDecrease(t *testing.T) {
+func TestMirrorCheckerDetectsDecreasingCounter(t *testing.T) {
 	writes := map[string]bool{"set": true, "del": true}
 	for _, c := range []struct {
 		calls [][]string
