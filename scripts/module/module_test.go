@@ -101,8 +101,7 @@ func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 	}
 }
 
-// before and after are the files of a module before and after it is renamed from phonond to
-// git.example.net/~me/hub.
+// The files of a test module before and after it is renamed from phonond to git.example.net/~me/hub.
 var before, after = map[string]string{
 	"go.mod":     "module phonond\n\ngo 1.26.0\n",
 	"lab/go.mod": "module phonond/lab\n\ngo 1.26.0\n\nreplace phonond => ../\n\nrequire (\n\tgithub.com/a/b v1.0.0\n\tgithub.com/c/d/v2 v2.0.0\n\tphonond v0.0.0\n)\n",
@@ -323,7 +322,7 @@ func TestPublishCleansUpAfterBrokenPipe(t *testing.T) {
 	u.do("rev-parse", branch)
 }
 
-// user is a test repository that starts with the files in before.
+// user is a temporary git repository with the files of a module that has not been renamed yet.
 type user struct {
 	repository
 	t *testing.T
@@ -375,8 +374,8 @@ func (u user) commit(file, text string) {
 	u.do("commit", "-q", "--all", "-m", "change "+file)
 }
 
-// module runs the command in a subdirectory, and returns its output or error text. The command must succeed if
-// why is empty, and otherwise fail with an error that contains why. It must leave no worktree.
+// module runs the command in a subdirectory, and returns its output or error text. The argument is a substring
+// of the expected error, or "" if the command must succeed. The command must leave no worktree.
 func (u user) module(why string) string {
 	u.t.Helper()
 	var out strings.Builder

@@ -98,8 +98,8 @@ func debian(version string) string {
 	return strings.ReplaceAll(number, "-", "+")
 }
 
-// isRelease reports whether HEAD is the commit of release last: it either raised the release number or carries
-// the release's tag.
+// isRelease reports whether HEAD is the commit of the given release: it raised the release number or carries
+// the tag.
 func isRelease(last string) (bool, error) {
 	tags, err := git("tag", "--points-at", "HEAD")
 	if err != nil {

@@ -205,7 +205,7 @@ func (r *repo) number(last string) {
 	r.write("cmd/release/release.go", "package release\n\nconst Last = \""+last+"\"\n")
 }
 
-// commit creates a commit with the given time, which sets the constant release.Last to last.
+// commit creates a commit with the given time, in which the constant release.Last has the given value.
 func (r *repo) commit(at, last string) {
 	r.t.Helper()
 	r.number(last)
@@ -226,7 +226,7 @@ func (r *repo) hash() string {
 	return string(out[:7])
 }
 
-// is checks the version of the current directory, and returns it.
+// is checks that the current directory has the given version, and returns that version.
 func (r *repo) is(version string) string {
 	r.t.Helper()
 	v, err := find(true)
@@ -236,7 +236,7 @@ func (r *repo) is(version string) string {
 	return v
 }
 
-// want is like is, and also records the version for the check that versions increase.
+// want checks the version of the current directory, and records it for the check that versions increase.
 func (r *repo) want(version string) {
 	r.t.Helper()
 	r.order = append(r.order, r.is(version))

@@ -88,14 +88,14 @@ func inspect(m *fsm.Machine, n name) (e entry) {
 			e.ttl = ends
 		}
 		if h.Field("session").Str != "" && e.ttl == 0 {
-			e.ttl = 1 // a session's grant expires soon after a restore, because no client keeps the session alive
+			e.ttl = 1 // treat as expiring: after a restore, no client keeps the holder's session alive
 		}
 	}
 	return e
 }
 
-// Differences lists the keys that differ in restored, a later backup of the restored cluster. It ignores keys
-// that have expired meanwhile.
+// Differences lists the keys that differ between c and a later backup, taken from the restored cluster. It
+// ignores keys that have expired meanwhile.
 func (c *Content) Differences(restored *Content) (list []string) {
 	passed := restored.TimeMs - c.TimeMs
 	for n, e := range c.keys {

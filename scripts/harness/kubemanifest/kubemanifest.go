@@ -134,9 +134,9 @@ func (c *Container) MemoryLimit() (mib int, err error) {
 	return mib * unit, nil
 }
 
-// Secrets runs the "phonond cert" command quoted in the kustomization in the directory files, and copies the
-// Secret's files from the output directory certs into dir. The callback cert runs that command; more lists
-// additional nodes as REGION/NODE=HOST.
+// Secrets runs the "phonond cert" command quoted in the kustomization under files, and copies the Secret's
+// files from the command's output directory (certs) into dir. The cert callback runs the command; the last
+// arguments list additional nodes as REGION/NODE=HOST.
 func Secrets(files, certs, dir string, cert func(args ...string) error, more ...string) error {
 	text, err := os.ReadFile(filepath.Join(files, "kustomization.yaml"))
 	if err != nil {

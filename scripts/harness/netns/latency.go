@@ -19,8 +19,8 @@ type delayedRegion struct {
 	inputs    []io.Closer // the processes' standard inputs; closing them makes the processes exit
 }
 
-// BridgeOf returns the bridge for a host in region. The first region shares the main bridge with this process;
-// distance is the round-trip time from there to each other region.
+// BridgeOf returns the bridge for a host in the given region. The first region shares the main bridge with this
+// process; every other region's bridge adds the given round-trip time.
 func (l *Network) BridgeOf(region, dir string, distance time.Duration) (string, error) {
 	if l.home == "" {
 		l.home = region

@@ -65,7 +65,7 @@ type Network struct {
 // Direction is a pair of hosts: the packets from the first to the second.
 type Direction [2]string
 
-// Addresses come from an unused /24 subnet, in which this process has the first one.
+// Addresses come from an unused /24 subnet. This process takes the subnet's first address.
 const (
 	labNet      = "10.119.%d."
 	gatewayHost = 1

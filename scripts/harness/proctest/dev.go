@@ -24,7 +24,7 @@ type Dev struct {
 	port int // client port of the first node
 }
 
-// Addr returns the client address of the node with index at.
+// Addr returns the client address of the node with the given index.
 func (d *Dev) Addr(at int) string { return loopback(d.port + at) }
 
 // StartDev runs "phonond dev", and waits until it is ready. Its log goes to a file in dir.

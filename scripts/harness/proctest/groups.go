@@ -71,7 +71,7 @@ func (n *Node) Group(name string) (Group, error) {
 // errNoLeader is returned if a group has no leader, or not the expected one.
 var errNoLeader = errors.New("has no leader")
 
-// Leader waits until this node reports a leader of the group, other than the excluded node, and returns it.
+// Leader waits until this node reports a leader of the group other than the excluded node, and returns it.
 func (n *Node) Leader(ctx context.Context, group string, not *Node) (*Node, error) {
 	var leader *Node
 	err := Until(ctx, func() error {

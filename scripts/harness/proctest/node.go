@@ -260,7 +260,7 @@ func (n *Node) StartAndWait(ctx context.Context) error {
 	return n.Ready(ctx)
 }
 
-// Fill stores keys through the node. pair returns the name and value of key i.
+// Fill stores the given number of keys through the node. pair(i) returns the name and value of key i.
 func (n *Node) Fill(keys int, pair func(i int) (name, value string)) error {
 	c, err := n.Dial()
 	if err != nil {

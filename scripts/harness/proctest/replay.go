@@ -50,8 +50,8 @@ func bytesOf(v any) (string, bool) {
 	return "", false
 }
 
-// Replay sends the commands of the recording at path to a server without keys or scripts, and compares the
-// replies with the recorded ones. It stops at the first difference, and returns the number of replies compared.
+// Replay sends the commands recorded in a file to a server without keys or scripts, and compares the replies
+// with the recorded ones. It stops at the first difference, and returns the number of replies compared.
 func Replay(addr, path string) (n int, err error) {
 	f, err := os.Open(path)
 	if err != nil {

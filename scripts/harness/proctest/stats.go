@@ -124,8 +124,8 @@ func (l Latencies) String() string {
 	return fmt.Sprintf("p50 %v  p99 %v  p99.9 %v  max %v", at(0.5), at(0.99), at(0.999), at(1))
 }
 
-// MeasureDuring runs work while a number of closed-loop clients, spread over addrs, each send command(client, 0),
-// command(client, 1) and so on, at least one. It returns the latencies of all commands. An error reply is an error.
+// MeasureDuring calls work while closed-loop clients, spread over addrs, each send command(client, i) for i =
+// 0, 1, ..., at least once. It returns the latencies of all commands, and fails on an error reply.
 func MeasureDuring(addrs []string, clients int, command func(client, i int) []string, work func() error) (Latencies, error) {
 	var over atomic.Bool
 	all := make([]Latencies, clients)

@@ -21,7 +21,7 @@ type Supervisor struct {
 	changed  chan struct{} // closed and replaced on each notification, to wake waiters
 }
 
-// NewSupervisor returns a supervisor with the watchdog timeout limit, and its socket in dir.
+// NewSupervisor returns a supervisor with the given watchdog timeout. Its socket is created in dir.
 func NewSupervisor(dir, node string, limit time.Duration) (*Supervisor, error) {
 	path := filepath.Join(dir, node+".notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})

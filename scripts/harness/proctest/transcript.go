@@ -38,8 +38,8 @@ var port = regexp.MustCompile(`(127\.0\.0\.1):\d+`)
 
 const hour = 60 * 60 * 1000 // one hour in ms
 
-// normalize formats a reply without client ports. If time is set, an integer is a duration in ms, and is
-// rounded up to hours.
+// normalize formats a reply without client ports. If the time flag is set, integers are taken as durations in
+// ms, and rounded up to hours.
 func normalize(v resp.Value, time bool) string {
 	switch {
 	case v.Kind == resp.Integer && time && v.Int > 0:

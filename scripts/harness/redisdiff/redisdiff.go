@@ -22,8 +22,8 @@ type Difference struct {
 	Commands []string // command names as in the command specs, such as "client|list"
 	What     string   // the difference, as a sentence for the docs
 	Why      string   // the reason, as a sentence for the docs
-	// Is reports whether this difference alone explains two unequal replies. It is nil for differences that the
-	// differential test never triggers.
+	// Is reports whether this known difference fully explains why the two replies in c are unequal. It is nil
+	// for differences that the differential test never triggers.
 	Is func(c Case) bool
 }
 

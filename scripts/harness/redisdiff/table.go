@@ -340,7 +340,7 @@ var Table = []Difference{
 		Why:      "Several scripts and functions may run concurrently.",
 	},
 	{
-		Commands: []string{"pfcount"}, // no Is: the differential test runs PFCOUNT only on copies of keys
+		Commands: []string{"pfcount"}, // needs no Is function: the differential test runs PFCOUNT only on copies of keys
 		What:     "The estimated cardinality is not cached in the value. In Redis, `GET` shows it afterwards in bytes 9 to 16, and `EXEC` fails for clients that watch the key.",
 		Why:      "A read changes nothing, and needs no entry in the log. An estimate already cached by Redis is still used.",
 	},

@@ -79,7 +79,7 @@ func tornBolt(before, after []byte, page int, rng *rand.Rand) []byte {
 	return image
 }
 
-// mix copies a random subset of the sectors of from to the same offsets in to.
+// mix copies a random subset of the source's sectors to the same offsets in the destination.
 func mix(to, from []byte, rng *rand.Rand) {
 	likely := rng.Float64()
 	for i := 0; i < len(from); i += sector {

@@ -132,14 +132,14 @@ func (d *Disk) Wipe() error {
 	return nil
 }
 
-// crash closes all volumes and reduces them to what survives a power failure. when applies to the write in
-// progress.
+// crash closes all volumes and discards what a power failure would lose. The Tear decides the fate of the write
+// in progress.
 func (d *Disk) crash(when Tear) {
 	d.armed = 0
 	for _, name := range slices.Sorted(maps.Keys(d.volumes)) { // sorted for reproducibility, because each volume's crash draws from rng
 		v := d.volumes[name]
-		// A bbolt file's length varies, and with it the amount of randomness consumed. A separate source keeps
-		// that from affecting later choices.
+		// A bbolt file's length varies, and so does the count of random numbers that its crash consumes. A
+		// separate generator keeps later random choices reproducible.
 		rng := rand.New(rand.NewPCG(d.rng.Uint64(), d.rng.Uint64()))
 		more := d.rng.IntN(secondCrashOdds) == 0
 		v.log.crash(rng, when)
@@ -154,16 +154,16 @@ func (d *Disk) crash(when Tear) {
 // One in secondCrashOdds power failures is followed by another one while the store recovers.
 const secondCrashOdds = 4
 
-// Arm makes the power fail during the n-th write from now. A write is a call of StoreLogs, DeleteRange, Set or
-// SetUint64, or of a snapshot's Create, Write or Close, for any group. That write returns ErrGone, and then is
-// called once in a new goroutine to stop the node. An earlier crash cancels Arm.
+// Arm schedules a power failure during the n-th write from now. A write is a call of StoreLogs, DeleteRange,
+// Set or SetUint64, or of a snapshot's Create, Write or Close, for any group. That write returns ErrGone, and
+// the callback runs once in a new goroutine to stop the node. An earlier crash cancels the schedule.
 func (d *Disk) Arm(n int, when Tear, then func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.armed, d.when, d.then = max(n, 1), when, then
 }
 
-// Disarm cancels Arm, if the power has not failed yet.
+// Disarm cancels the power failure scheduled by Arm, if it has not happened yet.
 func (d *Disk) Disarm() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -149,8 +149,8 @@ func (w *writer) open() {
 	w.storage = s
 }
 
-// reopen reopens the storage after a failed write, which must be present exactly if the observer was notified
-// of it. notified is the number of notifications before the write.
+// reopen reopens the storage after a failed write, and checks that the write survived if and only if the
+// observer saw it. notified is the observer's notification count before the write.
 func (w *writer) reopen(notified int, would content) {
 	w.t.Helper()
 	w.open()
@@ -180,7 +180,7 @@ func (w *writer) step() (would content, err error) {
 		var logs []*raft.Log
 		for range 1 + w.rng.IntN(8) {
 			c.last++
-			// Half of the entries have the same length, so that stale data from an old batch can line up.
+			// Half of the entries have equal length, so that an old batch's bytes can pass for new entries.
 			size := 40
 			if w.rng.IntN(2) == 0 {
 				size = 1 << w.rng.IntN(13)

@@ -22,8 +22,8 @@ func forKinds(t *testing.T, test func(t *testing.T, w *writer)) {
 	}
 }
 
-// Whether a failed write took effect shows only after a restart. What is visible then must survive a later
-// crash, although after a failed fsync the page cache holds data that no later fsync writes.
+// Whether a failed write took effect shows only after a restart. If it is visible then, it must survive a later
+// crash, even though a failed fsync leaves data in the page cache that no later fsync writes.
 func TestFailedWriteVisibleAfterRestartIsDurable(t *testing.T) {
 	forKinds(t, func(t *testing.T, w *writer) {
 		done := map[bool]int{}

@@ -74,14 +74,14 @@ func (fs *files) record() {
 	fs.states = []*files{fs.clone()}
 }
 
-// step is called after every change.
+// step saves a copy of the state while recording. It is called after every change.
 func (fs *files) step() {
 	if fs.states != nil {
 		fs.states = append(fs.states, fs.clone())
 	}
 }
 
-// end makes fs unusable, and returns the states since record, the current one last.
+// end makes fs unusable, and returns the states saved since fs.record was called, the current one last.
 func (fs *files) end() []*files {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()

@@ -39,7 +39,7 @@ const (
 	keyTerm = "CurrentTerm"
 	keyVote = "PhononVote" // value: eight bytes of term, then the candidate
 	// Raft stores a vote under two keys, which package raftshim combines into one. If they are written
-	// separately, their values between the two writes count as a vote.
+	// separately, the half-updated pair is reported as a vote too.
 	keyVoteTerm = "LastVoteTerm"
 	keyVoteCand = "LastVoteCand"
 )

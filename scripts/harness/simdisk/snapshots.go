@@ -108,7 +108,7 @@ func (s *sink) Close() error {
 	return err
 }
 
-// Cancel removes the snapshot, unless the storage was lost and the files belong to its successor.
+// Cancel removes the snapshot, unless this storage has crashed: the files then belong to the reopened storage.
 func (s *sink) Cancel() error {
 	d := s.h.volume.disk
 	d.mu.Lock()
@@ -120,8 +120,8 @@ func (s *sink) Cancel() error {
 	return s.SnapshotSink.Cancel()
 }
 
-// abandon closes the files without removing them. Only Cancel closes them, and it removes the directory, so the
-// directory is renamed first.
+// abandon closes an unfinished snapshot's files but leaves them on disk. Only Cancel closes them, and it also
+// removes their directory, so the directory is renamed first.
 func (s *sink) abandon() {
 	dir := filepath.Join(s.h.volume.snapshots.dir, s.ID())
 	os.Rename(dir+unfinished, dir+"-left"+unfinished)
@@ -156,8 +156,8 @@ func (f *snapshotFiles) crash(rng *rand.Rand, when Tear) {
 	must(tear(f.dir, rng))
 }
 
-// merge hard-links the files of from into to. With a random source it links only a random subset, and skips
-// unfinished snapshots.
+// merge hard-links the files of the source directory into the destination. Given a random generator, it links
+// only a random subset, and skips unfinished snapshots.
 func merge(to, from string, some *rand.Rand) error {
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {

@@ -23,7 +23,7 @@ type part interface {
 
 // medium holds the log and the votes of a store.
 type medium interface {
-	// part's crash is called before the store is closed; closing the store then has no further effect.
+	// The embedded crash method is called before the store is closed, so that closing writes nothing more.
 	part
 	path() string
 	// open opens the log store and the snapshot store.
@@ -58,7 +58,7 @@ func newVolume(d *Disk, name string) (*volume, error) {
 	case Bolt:
 		v.log, v.growProb = &boltFile{dir: dir}, 1
 	case WAL:
-		v.log = newSegments(dir) // raft-wal preallocates its segments and reports ENOSPC itself, so growProb stays 0
+		v.log = newSegments(dir) // growProb stays 0: raft-wal preallocates its segments, and reports ENOSPC itself
 	default:
 		return nil, fmt.Errorf("simdisk: unknown store kind %q", d.kind)
 	}

@@ -12,7 +12,7 @@ import (
 type change struct {
 	on       part                        // the part of the volume that the write changes
 	growProb float64                     // the probability that the write needs more space from the file system
-	do       func() error                //
+	do       func() error                // performs the write
 	half     func()                      // if not nil, called instead of do to leave a partial write
 	done     func(*storage.Storage) bool // reports whether a reopened storage contains the write
 	notify   func(Observer)              // reports the write to the observer

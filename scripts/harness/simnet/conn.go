@@ -35,7 +35,7 @@ func newConn(from, to *Host, local, remote address) (here, there *conn) {
 // delay returns the one-way delay to the peer.
 func (c *conn) delay() time.Duration { return c.host.net.delay(c.host, c.peer.host) }
 
-// hold suspends or resumes what c sends, depending on whether its link is cut.
+// hold suspends delivery of c's outgoing data while its link is partitioned, and resumes it otherwise.
 func (c *conn) hold() {
 	n := c.host.net
 	c.out.Hold(n.isCut(c.host, c.peer.host), c.delay())

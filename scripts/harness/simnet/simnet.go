@@ -227,7 +227,7 @@ func (n *Network) members(name string) []*Host {
 	return members
 }
 
-// holdCut suspends or resumes every connection according to the state of its links.
+// holdCut suspends delivery on every partitioned connection, and resumes it on all others.
 func (n *Network) holdCut() {
 	for c := range n.conns {
 		c.hold()

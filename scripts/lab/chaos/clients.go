@@ -39,11 +39,11 @@ type clients struct {
 	// gate is read-locked during every operation, including those of probes. Holding the write lock therefore
 	// guarantees that none is in flight.
 	gate   sync.RWMutex
-	window *window // the current window; changed only with gate write-locked
+	window *window // the history of the current round; changed only with gate write-locked
 }
 
 func newClients(r *harness) *clients {
-	c := &clients{r: r, window: r.newWindow(0)} // window 0 is a placeholder that only supplies the list of actors
+	c := &clients{r: r, window: r.newWindow(0)} // a placeholder until the first round; only its list of clients is used
 	c.gate.Lock()                               // blocks all clients until the first round starts
 	return c
 }
@@ -231,7 +231,7 @@ func (c *redisCaller) Close() error { return errors.Join(c.conn.Close(), c.clien
 
 var _ caller = (*proctest.Conn)(nil)
 
-// awaitWritable waits until the probes on the given nodes have written to every group after since.
+// awaitWritable waits until a write to every group has succeeded through each given node after the given time.
 func (r *harness) awaitWritable(ctx context.Context, through []*supervisor, since time.Time) error {
 	return proctest.Until(ctx, func() error {
 		for _, k := range through {

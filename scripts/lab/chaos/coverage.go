@@ -57,7 +57,7 @@ func describeCoverage(injected map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-// sampleLocalReads takes the result of [proctest.Node.LocalReads] while all nodes are up.
+// sampleLocalReads adds a sample of the counts of reads served by replicas, taken while all nodes are up.
 func (m *stats) sampleLocalReads(counters map[string]int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

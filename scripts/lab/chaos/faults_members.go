@@ -47,8 +47,8 @@ var memberFaults = []*nemesis{
 // placeWithin is how long a placement change is retried.
 const placeWithin = 20 * time.Second
 
-// migrateAppends migrates the keys of the list-append workload, including its everywhere keys, to one region.
-// The cluster rejects their current region, so each attempt picks one at random.
+// migrateAppends migrates all keys of the list-append workload to one region, including those that every region
+// reads locally. The cluster rejects the keys' current region, so each attempt picks one at random.
 func (s *injection) migrateAppends(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, placeWithin)
 	defer cancel()
@@ -77,8 +77,8 @@ func (s *injection) randomPlacement() []string {
 	return []string{"PREFIX", prefix, where[s.rng.IntN(len(where))]}
 }
 
-// operator returns an operator who tries the healthy nodes other than except, which may be nil, in
-// random order until one replies.
+// operator returns a function that sends an admin command to the healthy nodes, in random order, until one
+// replies. It skips the excluded node, which may be nil.
 func (s *injection) operator(except *supervisor) suite.Operator {
 	return func(args ...string) (v resp.Value, err error) {
 		err = errNotReady

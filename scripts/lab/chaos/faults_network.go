@@ -68,7 +68,7 @@ var networkFaults = []*nemesis{
 	}},
 }
 
-// others returns all nodes except not, in random order.
+// others returns all nodes except the given one, in random order.
 func (s *injection) others(not *supervisor) (list []*supervisor) {
 	for _, k := range s.some(len(s.supervisors)) {
 		if k != not {
@@ -78,7 +78,7 @@ func (s *injection) others(not *supervisor) (list []*supervisor) {
 	return list
 }
 
-// between returns the directed links from every node in from to every node in to.
+// between returns the directed links from every node of the first list to every node of the second.
 func between(from, to []*supervisor) (list []direction) {
 	for _, a := range from {
 		for _, b := range to {

@@ -36,13 +36,13 @@ var operatorFaults = []*nemesis{
 	}},
 }
 
-// savedKeys is the prefix of the keys that are restored. They are everywhere keys.
+// savedKeys is the prefix of the keys that are backed up and restored. Every region can read them locally.
 const savedKeys = "saved:"
 
 const (
-	// allowedWithin is the time within which the cluster must allow the next restart.
+	// allowedWithin is how soon the cluster must report that the next node is safe to restart.
 	allowedWithin = 2 * time.Minute
-	// electedWithin is the time within which all groups must accept writes again after an allowed restart.
+	// electedWithin is how soon all groups must accept writes after a restart that was reported as safe.
 	electedWithin = 15 * time.Second
 	// restoredWithin limits all attempts of a restore or rule change. Other faults may keep nodes down
 	// meanwhile.
@@ -158,9 +158,9 @@ func (s *injection) checkThrough(k *supervisor, reads [][]string) error {
 	return nil
 }
 
-// toggleEverywhere removes and restores the read-everywhere rule of the list-append workload.
+// toggleEverywhere disables and re-enables local reads in every region for the list-append workload's keys.
 func (s *injection) toggleEverywhere(ctx context.Context) error {
-	// A retry is rejected if an attempt with an unknown outcome took effect.
+	// Each step has the error that a retry gets if an earlier attempt with an unknown outcome took effect.
 	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
 		s.logf("PLACE PREFIX %s %s", appends.Everywhere, step.where)

@@ -39,7 +39,7 @@ var processFaults = []*nemesis{
 	{"restart-all", "SIGTERM of all nodes at once", nothing, false, func(ctx context.Context, s *injection) error { return s.restartSimultaneously(ctx) }},
 }
 
-// kill kills nodes simultaneously and restarts them after a while. In between it calls dead, if not nil.
+// kill kills nodes together and restarts them after a while. The optional callback runs while they are down.
 func (s *injection) kill(ctx context.Context, list []*supervisor, dead func([]*supervisor) error) error {
 	s.logf("kill %s", names(list))
 	for _, k := range list {

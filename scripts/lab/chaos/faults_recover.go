@@ -16,8 +16,8 @@ import (
 	"phonond/scripts/lab/history/suite"
 )
 
-// recoveryFaults take a region away and recover its groups in the other regions, as an operator would. They are
-// never combined with other faults, which could change the clocks that date the announced loss window.
+// recoveryFaults make a region fail, and run PHONON.RECOVER in the others, as an operator would. They run
+// alone: other faults could shift the clocks, and so falsify the reported period of lost writes.
 var recoveryFaults = []*nemesis{
 	{"region-lost", "a region is killed, recovered elsewhere, and comes back, with or without its disks", otherRegion, true, func(ctx context.Context, s *injection) error {
 		return s.recoverInOtherRegions(ctx, func(in, _ []*supervisor) (back func() error, err error) {
@@ -65,7 +65,7 @@ const (
 	returnTimeout = time.Minute
 )
 
-// recoverInOtherRegions takes a region away with lose, recovers its groups in the other regions, and brings it back.
+// recoverInOtherRegions makes a region fail (by calling lose), recovers its groups elsewhere, and restores it.
 func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out []*supervisor) (back func() error, err error)) error {
 	if !s.changing.CompareAndSwap(false, true) {
 		return errNoEffect
@@ -111,7 +111,7 @@ func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out
 	s.logs.poll()
 	s.safety.Reset()
 	s.splits.Add(1)
-	if !lost.IsZero() { // lost is zero if no data group had to be recovered
+	if !lost.IsZero() { // the time is zero if no data group had to be recovered
 		w.recoveries = []history.Recovery{split}
 	}
 	return err
@@ -156,8 +156,8 @@ func (s *injection) caughtUp() error {
 }
 
 // recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes
-// through the nodes in out. It returns the start of the earliest announced loss window, which is zero if no
-// data group was recovered, and the names of the recovered groups.
+// through the surviving nodes. It returns the earliest time from which writes are reported as possibly lost
+// (zero if no data group was recovered), and the names of the recovered groups.
 func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, recovered []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
@@ -221,8 +221,8 @@ func tokenIn(v resp.Value) string {
 	return strconv.FormatInt(v.Elems[0].Int, 10)
 }
 
-// takeOver forces the locks over to a second client, as an operator would who knows that the first is gone. In
-// the recovered groups, the first client's tokens must already be invalid.
+// takeOver forcibly reassigns the locks to a second client, as an operator would once the first is known to be
+// gone. In the recovered groups, the first client's fencing tokens must already be invalid.
 func (h *heldLocks) takeOver(through *proctest.Node, recovered []string) error {
 	for group, key := range h.keys {
 		v, err := through.Call("LOCK.CHECK", key, h.old[key])

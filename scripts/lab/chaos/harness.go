@@ -40,8 +40,8 @@ type harness struct {
 	clients    *clients
 
 	changing atomic.Bool // set once a fault of this round changes the replicas of groups
-	// splits is incremented at the start and end of each recovery. While it is odd, the regions' states may
-	// diverge.
+	// splits is incremented at the start and end of each forced recovery of a region. While it is odd, the
+	// regions' states may diverge.
 	splits atomic.Int64
 
 	cancel  context.CancelFunc
@@ -131,7 +131,7 @@ func (r *harness) makeCluster(ctx context.Context) (err error) {
 		return err
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
-	// The rule for the prefix "w1" turns the keys of rounds 1, 10-19 and so on into everywhere keys.
+	// The rule for the prefix "w1" lets every region read the keys of rounds 1, 10-19 and so on locally.
 	rules := []string{suite.FreshPrefix + "=everywhere", "w1=everywhere", appends.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)

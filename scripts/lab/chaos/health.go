@@ -10,7 +10,7 @@ import (
 // impairment is the effect of a fault on a node whose process exists.
 type impairment string
 
-// The impairments. A slow node still works. With any other impairment, its groups cannot count on it.
+// The effects of faults on a node. Only a slow node still counts toward a quorum.
 const (
 	stopped      impairment = "stopped"
 	disconnected impairment = "disconnected"
@@ -34,7 +34,7 @@ var fatalReasons = map[impairment]string{
 	leaving: "was removed",
 }
 
-// fatalGrace is how long after an impairment has ended it may still cause a process to exit.
+// fatalGrace is how long after a fault has ended it may still cause a process to exit.
 const fatalGrace = 30 * time.Second
 
 // health tracks the active faults, and derives which nodes must serve clients, which may be silent, and which
@@ -44,7 +44,7 @@ type health struct {
 	nodes   map[string]*condition
 	groups  map[string][]string // the voters of each group
 	dropped map[direction]int
-	served  map[accessPath]time.Time // the access paths that must currently be available, and since when
+	served  map[accessPath]time.Time // the (node, group) pairs that must currently be available, and since when
 	quiet   bool                     // set while availability is not measured
 }
 
@@ -55,7 +55,7 @@ type condition struct {
 	ended       map[impairment]time.Time // when each impairment last ended
 }
 
-// accessPath is a group as reached through one node.
+// accessPath is a node and a Raft group that clients reach through that node.
 type accessPath struct{ node, group string }
 
 func newHealth(nodes []string) *health {
@@ -66,7 +66,7 @@ func newHealth(nodes []string) *health {
 	return h
 }
 
-// change calls f, and then recomputes which paths must be available.
+// change calls f, and then recomputes which groups must be available through which nodes.
 func (h *health) change(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -86,9 +86,9 @@ func (h *health) change(f func()) {
 	}
 }
 
-// mustServe reports whether a path must be available. Its node must be healthy and reach every voter that could
-// lead, and there must be at least one. A voter could lead if it is healthy and reaches a quorum of healthy
-// voters, itself included. Two nodes reach each other only if both directions work.
+// mustServe reports whether a group must be available through a node. That requires a healthy node, at least
+// one potential leader, and that the node reaches all potential leaders: healthy voters that reach a quorum of
+// healthy voters, themselves included. Two nodes reach each other only if both directions work.
 func (h *health) mustServe(s accessPath) bool {
 	voters := h.groups[s.group]
 	leaders := 0
@@ -169,7 +169,7 @@ func (h *health) recover(node string, a impairment) {
 	})
 }
 
-// drop records packet loss in the listed directions. by is 1 at the start of a fault and -1 at its end.
+// drop records packet loss in the listed directions: pass 1 when a fault starts, and -1 when it ends.
 func (h *health) drop(list []direction, by int) {
 	h.change(func() {
 		for _, d := range list {
@@ -178,7 +178,7 @@ func (h *health) drop(list []direction, by int) {
 	})
 }
 
-// since returns the time since which a path must be available, or false if it need not be.
+// since returns since when a group must be available through a node, or false if it need not be.
 func (h *health) since(s accessPath) (time.Time, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -186,7 +186,7 @@ func (h *health) since(s accessPath) (time.Time, bool) {
 	return t, ok
 }
 
-// silentSince reports whether node was allowed to be silent at any time since start.
+// silentSince reports whether a fault has excused the node from replying at any time since start.
 func (h *health) silentSince(node string, start time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -199,7 +199,7 @@ func (h *health) silentSince(node string, start time.Time) bool {
 	return false
 }
 
-// readySince reports whether the node's current process was already ready at time at.
+// readySince reports whether the node's current process was already ready at the given time.
 func (h *health) readySince(node string, at time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

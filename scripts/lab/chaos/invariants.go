@@ -150,7 +150,7 @@ type footprint struct {
 	disk  int64 // the size of the node's data directory, in bytes
 }
 
-// checkGrowth returns an error if p exceeds first by more than files descriptors or spareDisk bytes.
+// checkGrowth returns an error if descriptors or disk use have grown too much since the first sample.
 func (p footprint) checkGrowth(first footprint, files int) error {
 	if p.files > first.files+files {
 		return fmt.Errorf("descriptor leak: %d open, up from %d", p.files, first.files)
@@ -252,7 +252,7 @@ func (r *harness) recordPeakUsage() {
 	}
 }
 
-// checkIdle compares all replicas while there are no writes, and checks for leaks. The gate must be held.
+// checkIdle compares all replicas and checks for leaks. The caller must have paused the clients.
 func (r *harness) checkIdle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()

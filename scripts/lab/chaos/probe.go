@@ -12,8 +12,8 @@ import (
 // probeInterval is how often a probe writes.
 const probeInterval = 150 * time.Millisecond
 
-// probe measures write availability on one path by incrementing its own counter, without retries. The counter
-// also shows whether every acknowledged increment was applied exactly once.
+// probe measures whether one group accepts writes through one node, by incrementing a counter without retries.
+// The counter also shows whether every acknowledged increment was applied exactly once.
 type probe struct {
 	accessPath
 	r     *harness
@@ -21,9 +21,9 @@ type probe struct {
 	key   string
 	acked int64
 	maybe int64 // increments with an unknown outcome
-	split int64 // the value of [harness.splits] before the last increment
+	split int64 // [harness.splits] before the last increment, to detect a forced recovery
 
-	from time.Time // start of the current pause: the last successful write, or when the path had to become available
+	from time.Time // start of the current write outage: the last successful write, or when availability became required
 }
 
 // probes returns a probe for each node and group.

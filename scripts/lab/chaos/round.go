@@ -38,7 +38,7 @@ func (r *harness) runRounds(ctx context.Context, s *schedule) error {
 	if !r.o.keepGoing {
 		defer context.AfterFunc(r.violated, cancel)()
 	}
-	var checking sync.WaitGroup // one window is checked while the next round runs
+	var checking sync.WaitGroup // one round's history is checked while the next round runs
 	rounds := 0
 	run := func(plan ...planned) {
 		if ctx.Err() == nil {
@@ -73,8 +73,8 @@ func (r *harness) runRounds(ctx context.Context, s *schedule) error {
 	return errors.Join(err, r.stats.checkNotVacuous(r.o.topology))
 }
 
-// round opens a window, injects faults, waits until the cluster has recovered, and returns the
-// closed window.
+// round runs the clients, injects the planned faults, waits until the cluster has recovered, and returns the
+// history.
 func (r *harness) round(ctx context.Context, n int, plan []planned) *window {
 	c := r.clients
 	c.window = r.newWindow(n)

@@ -105,7 +105,7 @@ func describeNemeses() string {
 	return b.String()
 }
 
-// After every aloneInRow single faults, the schedule combines between leastMixed and mostMixed faults.
+// After every aloneInRow rounds with one fault, one round combines leastMixed to mostMixed faults.
 const (
 	aloneInRow = 2
 	leastMixed = 2
@@ -163,8 +163,7 @@ func title(plan []planned) string {
 	return strings.Join(names, " + ")
 }
 
-// hold sleeps for the duration of a fault: a random time between least and most, or a fifth of that with
-// -short.
+// hold sleeps for the duration of a fault: a random time in the given range, or a fifth of that with -short.
 func (s *injection) hold(ctx context.Context, least, most time.Duration) {
 	wait(ctx, s.between(least, most))
 }
@@ -180,7 +179,7 @@ func (s *injection) between(least, most time.Duration) time.Duration {
 // anyNode returns a random node.
 func (s *injection) anyNode() *supervisor { return s.supervisors[s.rng.IntN(len(s.supervisors))] }
 
-// some returns a random subset of at least least nodes, in random order.
+// some returns a random subset of the nodes, in random order, with the given minimum size.
 func (s *injection) some(least int) []*supervisor {
 	list := slices.Clone(s.supervisors)
 	s.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })

@@ -36,18 +36,18 @@ type stats struct {
 	lastCounters map[string]int64 // the last sample of each node's counter of local reads
 }
 
-// availability holds the availability statistics of one path.
+// availability holds the availability statistics of one group through one node.
 type availability struct {
 	last    time.Time // the time of the last write
-	seconds int       // the seconds in which the path had to be available
-	served  int       // the required seconds in which a write succeeded
+	seconds int       // the number of seconds in which writes were required to succeed
+	served  int       // how many of those required seconds had a successful write
 }
 
 // faultStats holds the statistics of one fault kind, or of combinations.
 type faultStats struct {
 	count      int
-	pause      time.Duration // the longest write pause on a path that had to be available
-	at         accessPath    // the path on which the longest pause occurred
+	pause      time.Duration // the longest gap between writes while availability was required
+	at         accessPath    // the node and group with the longest gap between writes
 	recovery   time.Duration // the longest time from the end of the fault until writes succeeded through all nodes
 	recoveries []time.Duration
 }
@@ -139,7 +139,7 @@ func (m *stats) countStep(commands [][]string, replies []resp.Value, err error, 
 	}
 }
 
-// pause records how long no write succeeded on a path.
+// pause records how long no write to a group succeeded through a node.
 func (m *stats) pause(s accessPath, d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -148,7 +148,7 @@ func (m *stats) pause(s accessPath, d time.Duration) {
 	}
 }
 
-// wrote records an acknowledged write on a path.
+// wrote records an acknowledged write to a group through a node.
 func (m *stats) wrote(s accessPath) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -195,15 +195,15 @@ func (m *stats) recordIdle(node string, now footprint) {
 	m.latest[node] = now
 }
 
-// lastWrite returns when the last write on a path was acknowledged.
+// lastWrite returns when the last write to a group through a node was acknowledged.
 func (m *stats) lastWrite(s accessPath) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.path(s).last
 }
 
-// count samples availability once a second: for each path that had to be available for the whole second, it
-// records whether a write was acknowledged.
+// count samples availability once a second: for each node and group that had to be available for the whole
+// second, it records whether a write was acknowledged.
 func (m *stats) count(ctx context.Context, h *health) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -232,7 +232,7 @@ func (m *stats) second(now time.Time, since func(accessPath) (time.Time, bool)) 
 	}
 }
 
-// availability returns the seconds with a write and the seconds counted, summed over all paths.
+// availability returns the seconds with a successful write, and all sampled seconds, over all nodes and groups.
 func (m *stats) availability() (served, seconds int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

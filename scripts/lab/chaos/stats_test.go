@@ -16,9 +16,9 @@ func TestAvailabilityCountsSecondsWithAcknowledgedWrite(t *testing.T) {
 	m.path(other)
 	long := func(accessPath) (time.Time, bool) { return start, true }
 	for i, step := range []struct {
-		last            time.Duration // the age of the first path's last write at the end of the second
+		last            time.Duration // time since the last write through the first node, at the end of the second
 		since           func(accessPath) (time.Time, bool)
-		served, seconds int // the expected totals over both paths after this second
+		served, seconds int // expected totals after this second: seconds with a write, and all sampled seconds
 	}{
 		{100 * time.Millisecond, long, 1, 2},
 		{1100 * time.Millisecond, long, 1, 4}, // the write was in the previous second

@@ -272,7 +272,7 @@ var exitMessages = []string{"fatal error; exiting", "failed to start node", late
 const left = "exiting after leaving the cluster"
 
 // exitReason returns the error with which a process exited or, failing that, its last logged error. It reads
-// the log from offset from.
+// the log starting at the given offset.
 func exitReason(file string, from int64) string {
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -80,8 +80,8 @@ const (
 // maxSpin is the maximum number of iterations of a slow script, about 10 ms.
 const maxSpin = 60_000
 
-// wakeWithin is how long, without faults, a blocked client may wait for an available element, and a
-// disconnected client may still be given one. It is less than coolDown.
+// wakeWithin is how long, without faults, a blocked client may take to get an available element, and how long a
+// disconnected client may still be served one. It is less than coolDown.
 const wakeWithin = 3 * time.Second
 
 // checkOptions returns the tolerances for checking w. After the faults, every operation must be answered,
@@ -90,7 +90,7 @@ func (w *window) checkOptions() history.CheckOptions {
 	return history.CheckOptions{Slack: clockSlack, Healed: w.healed, Grace: expiryGrace, Stable: w.healed, WakeWithin: wakeWithin, LinkDown: w.linksDown, Workers: 1}
 }
 
-// check runs the checkers on a finished window.
+// check runs the checkers on the history of a finished round.
 func (r *harness) check(w *window) {
 	report := w.Check(w.checkOptions(), w.recoveries)
 	r.stats.checked(report.Totals)

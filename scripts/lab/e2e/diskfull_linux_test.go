@@ -49,8 +49,8 @@ func smallDisks(t *testing.T, flags ...string) *proctest.Cluster {
 	})
 }
 
-// fillDisk takes up the space that is currently free on a node's disk. The node then deletes its reserve file;
-// that space stays free until the next call.
+// fillDisk takes up the free space on a node's disk. The node reacts by deleting its reserve file (space set
+// aside for emergencies), which frees some space until the next call.
 func fillDisk(t *testing.T, n *proctest.Node) {
 	t.Helper()
 	f, err := os.OpenFile(filler(n), os.O_CREATE|os.O_WRONLY, 0o600)
@@ -170,7 +170,7 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 			do(t, conn, "SET", fmt.Sprintf("one-%d-%d", i, j), "v")
 		}
 	}
-	awaitDiskLevel(t, leader, "low") // low rather than full, because the node has released its reserve file
+	awaitDiskLevel(t, leader, "low") // low rather than full, because the node has freed space by deleting its reserve file
 	freeDisk(t, leader)
 	awaitDiskOK(t, leader)
 	awaitConvergence(t, c)

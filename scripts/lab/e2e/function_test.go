@@ -17,7 +17,7 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 	leader, other := c.Nodes()[0], c.Nodes()[1]
 	must(t, leader.TakeLeadership(within(t, timeout), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
-	must(t, proctest.Until(within(t, timeout), func() error { // retry until all nodes have reported their feature level
+	must(t, proctest.Until(within(t, timeout), func() error { // retry: functions are rejected until all nodes have reported that they support them
 		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
 		if err == nil && v.IsError() {
 			err = errors.New(v.Str)

@@ -77,7 +77,7 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 	must(t, hung.Signal(syscall.SIGCONT))
 }
 
-// processAt opens a client process that prefers the node first and can fail over to the others.
+// processAt opens a client process that prefers the given node and can fail over to the others.
 func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, client.Admin) {
 	t.Helper()
 	cl, err := client.New(client.Config{Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))}, Region: "here"})

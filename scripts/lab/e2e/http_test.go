@@ -53,7 +53,7 @@ func TestHealthProbesKeepPassingWhenOtherRegionIsLost(t *testing.T) {
 		t.Errorf("phonond_commands_total counts %v SETs, want 1", n)
 	}
 
-	// A node becomes ready only after it has caught up with every leader once.
+	// Wait for readiness first: a node is ready only once it has caught up with each group's leader.
 	for _, n := range east {
 		until(t, n.ID+" to be ready", func() error {
 			if code, text := get(t, n, "/readyz"); code != http.StatusOK {

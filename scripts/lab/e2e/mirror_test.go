@@ -167,7 +167,7 @@ func TestMirrorCommandsRejectRemovedRegion(t *testing.T) {
 	}
 }
 
-// TestHungMirrorDoesNotDelayShutdown stops the mirror's writer, and then its standby, while the mirror is
+// TestHungMirrorDoesNotDelayShutdown stops both nodes that can write to a mirror, while the mirror is
 // unresponsive.
 func TestHungMirrorDoesNotDelayShutdown(t *testing.T) {
 	r := newMirrorHarness(t)

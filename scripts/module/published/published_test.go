@@ -18,11 +18,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// host never resolves. The module names end in .git, because the go command would otherwise query the host for
-// the repository's address.
+// host is a git host name that never resolves. The module names end in .git, because the go command would
+// otherwise query the host for the repository's address.
 const host = "git.phonond.invalid"
 
-// unoptimized compiles phonond without optimizations, which take most of the time.
+// unoptimized is a build flag that disables compiler optimizations, which would take most of the build time.
 const unoptimized = "-gcflags=" + host + "/...=-N -l"
 
 // program is a format string for a Go program that imports the client from the given module.

@@ -222,8 +222,8 @@ func (p *Pipe) put(b []byte, at time.Time) {
 	p.wake.Broadcast()
 }
 
-// dropUnread discards bytes for a closed reader. While the pipe is held they stay, because the writer cannot
-// have learned of the close.
+// dropUnread discards the bytes in transit if the reader has closed. While delivery is suspended it keeps them,
+// because the writer cannot have learned of the close.
 func (p *Pipe) dropUnread() {
 	if p.readErr != nil && !p.held {
 		p.chunks, p.size = nil, 0
@@ -249,7 +249,7 @@ func (p *Pipe) awaitArrival(now time.Time) {
 	p.wake.Wait()
 }
 
-// deadline is a time limit with the timer that wakes the waiters.
+// deadline is a read or write deadline, with the timer that wakes blocked calls.
 type deadline struct {
 	at    time.Time
 	timer *time.Timer

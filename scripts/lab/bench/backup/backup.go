@@ -38,7 +38,7 @@ func Run(ctx context.Context, args []string) error {
 		return err
 	}
 	one := proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}, Host: func(node, _ string) (h proctest.Host, err error) {
-		if node == newcomer { // the joining node would have its own CPUs in production
+		if node == newcomer { // exclude the joining node, which would have its own CPUs in production
 			h.Enter = []string{"nice", "-n", "19"}
 		}
 		return h, nil

@@ -19,7 +19,7 @@ type locker struct {
 	close        func() error
 }
 
-// noUnlock is the unlock of a locker whose whole operation is its lock function.
+// noUnlock is a no-op unlock function, for workloads that do all their work in the lock function.
 func noUnlock(context.Context) error { return nil }
 
 // opener returns client i's locker for the named lock.
@@ -62,7 +62,7 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 	}
 	defer closeAll()
 	var (
-		handoffs []time.Duration // the lock under test guards handoffs, last and by
+		handoffs []time.Duration // this slice and the next two variables are guarded by the lock under test
 		last     time.Time
 		by       int
 	)

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connection is one benchmark client. A single goroutine drives them all: with one each, the clients would use
-// more CPU than the servers.
+// connection is one benchmark client. A single goroutine drives all clients: with a goroutine each, they would
+// use more CPU than the servers.
 type connection struct {
 	fd       int
 	requests []request

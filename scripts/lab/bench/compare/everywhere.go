@@ -16,7 +16,7 @@ import (
 // region), and the writes' effect on other clients.
 const everywhere = "everywhere"
 
-// Key prefixes with and without a read-everywhere rule. Both are led from the region "near".
+// Key prefixes with and without local reads in every region. Both have their leader in the region "near".
 const (
 	everywhereKeys = "config:"
 	ordinaryKeys   = "plain:"
@@ -24,10 +24,10 @@ const (
 
 const (
 	writeSamples = 15
-	// isolatedWriteDelay separates isolated writes, so that none shares a round trip with the previous one.
+	// isolatedWriteDelay is the pause between measured writes, so that no two share a round trip.
 	isolatedWriteDelay = 150 * time.Millisecond
-	// writeInterval paces the background writer. It exceeds roundTrip, so everywhere keys and ordinary keys
-	// both sustain this rate.
+	// writeInterval paces the background writer. It exceeds the inter-region round trip, so the writer sustains
+	// this rate even on keys whose writes wait for every region.
 	writeInterval = 100 * time.Millisecond
 )
 
@@ -45,7 +45,7 @@ var unrelatedWorkloads = []struct {
 	}},
 }
 
-// compareEverywhere prints tables of read latency, write latency and unrelated throughput for each binary.
+// compareEverywhere prints each binary's costs and benefits of keys that every region reads locally.
 func (s *servers) compareEverywhere(ctx context.Context, o options) error {
 	for _, program := range append([]string{o.program}, o.beside...) {
 		fmt.Printf("%s, with %v between two regions:\n\n", program, roundTrip)

@@ -11,12 +11,12 @@ import (
 	"phonond/scripts/lab/e2e/exactlyonce"
 )
 
-// flushing names the workload in which an update cache (Go or Python) flushes all its entries.
+// flushing names the workload in which the Go or Python client's write-back cache flushes all its entries.
 const flushing = "flush"
 
 const flushedEntries = 10_000
 
-// compareFlushes prints the cost of a flush, compared with the client and server of a release.
+// compareFlushes prints the cost of flushing a client's cache, compared with an earlier release.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// contended is the workload in which clients contend for one lock, and each keeps it for [hold].
+// The workload in which clients contend for one lock, and how long each client keeps the lock.
 const (
 	contended  = "lock"
 	contenders = 16

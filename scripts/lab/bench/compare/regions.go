@@ -11,7 +11,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// regions is the workload whose clients are in another region than their keys' home.
+// regions names the workload in which clients use keys whose leader is in another region.
 const regions = "regions"
 
 const (
@@ -20,8 +20,8 @@ const (
 	nodesOfRegion = 3
 )
 
-// farWorkloads are the pipelines that a client in the region "far" sends. A key's home is "near" unless its
-// name starts with "far:".
+// farWorkloads are the pipelines that a client in the region "far" sends. A key's leader is in the region
+// "near", unless its name starts with "far:".
 var farWorkloads = []struct {
 	name     string
 	commands func(client string) [][]string

@@ -15,7 +15,7 @@ import (
 type request struct {
 	bytes []byte
 	reply string
-	// build, if set, encodes the command at run time. before is the reply to the client's previous request.
+	// build, if set, encodes the command at run time, given the reply to the client's previous request.
 	build func(before []byte) []byte
 }
 
@@ -57,8 +57,8 @@ var workloads = map[string]work{
 			}},
 		}
 	},
-	// Over as many keys as the INCR workload uses, each HyperLogLog stays so small that nearly every new
-	// element changes it. A PFADD that changes nothing would measure only a read.
+	// The elements are spread over as many keys as in the INCR workload, so each HyperLogLog stays small and
+	// nearly every PFADD changes it. A PFADD that changes nothing would measure only a read.
 	sketchAdd: func(int) []request {
 		return []request{{reply: ":", build: func([]byte) []byte {
 			return respclient.AppendCommand(nil, "PFADD", someKey("visitors"), strconv.FormatUint(rand.Uint64(), 36))

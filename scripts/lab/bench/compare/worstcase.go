@@ -107,7 +107,7 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 	return nil
 }
 
-// bytesPerItem executes number commands, and returns the growth of used_memory per command.
+// bytesPerItem runs the given number of commands, and returns the growth of used_memory per command.
 func bytesPerItem(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
 	before, err := proctest.LiveMemory(addr)
 	if err != nil {
@@ -157,7 +157,7 @@ func pipe(c *proctest.Conn, commands [][]string) error {
 	return nil
 }
 
-// number returns the number that follows the first occurrence of place in text, or 0.
+// number returns the number that follows the first occurrence of a substring in text, or 0.
 func number(text, place string) float64 {
 	_, text, _ = strings.Cut(text, place)
 	end := strings.IndexFunc(text+"\n", func(r rune) bool { return r < '0' || r > '9' })
@@ -165,7 +165,7 @@ func number(text, place string) float64 {
 	return n
 }
 
-// fill stores keys named by applying format to their numbers.
+// fill stores the given number of keys. Key i is named fmt.Sprintf(format, i).
 func fill(ctx context.Context, addr string, keys int, format, value string) error {
 	c, err := proctest.Dial(addr)
 	if err != nil {

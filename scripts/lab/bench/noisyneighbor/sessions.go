@@ -19,8 +19,8 @@ const (
 	byExpiry     endKind = "expiry"
 )
 
-// sessionEnd returns a workload that ends sessions with n references each, all to distinct resources. It lasts
-// until all references are released.
+// sessionEnd returns a workload that ends sessions, each holding n references (REF.ACQUIRE) to distinct
+// resources. It lasts until all references are released.
 func sessionEnd(how endKind, sessions, n int) work {
 	name := fmt.Sprintf("%s, %d x %d references", how, sessions, n)
 	resource := func(session, i int) string { return fmt.Sprintf("%s/%d/%07d", name, session, i) }

@@ -128,7 +128,7 @@ func (w *writer) write(o options, over <-chan time.Time) (proctest.Latencies, er
 		default:
 			due := began.Add(time.Duration(sent) * gap)
 			time.Sleep(time.Until(due))
-			// Acknowledge only old requests, so that the state machine retains all outstanding replies.
+			// Acknowledge only old requests, so that the state machine keeps the replies still awaited.
 			w.send(w.next(max(w.seq, 1<<15)-1<<15+1, o.set(rand.N(o.keys))), due, out)
 			sent++
 		}

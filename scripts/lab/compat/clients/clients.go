@@ -168,7 +168,7 @@ type report struct {
 	program  string // the path of phonond
 	client   string
 	fleet    time.Duration // how long clients of different libraries contend for one lock
-	rounds   int           // rounds of taking and dropping references in lastSuite
+	rounds   int           // how many rounds the test of shared references (lastSuite) runs
 	programs string        // the directory of programs in other languages
 	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }

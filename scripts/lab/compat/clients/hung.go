@@ -18,7 +18,7 @@ const hungSuite = "hung node"
 const (
 	// watchdogTimeout is how long a node may miss its watchdog notifications before the supervisor kills it.
 	watchdogTimeout = 3 * time.Second
-	// handoffLimit bounds the time from a release until the next holder has the lock.
+	// handoffLimit bounds the time from a lock's release until the next client holds it.
 	handoffLimit = 5 * time.Second
 	// upTime is how long the start of a node may take.
 	upTime = 30 * time.Second
@@ -134,8 +134,8 @@ func (h *hungNode) moveLeadership(ctx context.Context) error {
 	})
 }
 
-// hang suspends the first node, and releases all locks concurrently. who ("holder" or "waiter") selects the
-// clients that are connected to that node. hang also acts as the node's supervisor.
+// hang suspends the first node, and releases all locks concurrently. Its string argument ("holder" or "waiter")
+// says which clients are connected to that node. hang also acts as the node's supervisor.
 func (h *hungNode) hang(ctx context.Context, who string, results []handoffResult) error {
 	node := h.cluster.Nodes()[0]
 	atNode := []string{node.RESP, h.healthy, h.cluster.Nodes()[2].RESP}

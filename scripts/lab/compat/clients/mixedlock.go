@@ -90,7 +90,7 @@ func (f *fleet) over(ctx context.Context) bool {
 	return ctx.Err() != nil || !time.Now().Before(f.until)
 }
 
-// hold briefly holds a lock that a client has just acquired. If token is 0, it is read with LOCK.INFO.
+// hold briefly holds a lock that a client has just acquired. A fencing token of 0 is looked up with LOCK.INFO.
 func (f *fleet) hold(ctx context.Context, kind string, rdb *redis.Client, token int64) error {
 	if token == 0 {
 		v, err := rdb.Do(ctx, "LOCK.INFO", fleetKey).Result()

@@ -34,16 +34,16 @@ const (
 // worker takes and drops references to one resource.
 type worker interface {
 	take(ctx context.Context) error
-	drop(ctx context.Context) error // calls lastReference.last if it dropped the last reference
+	drop(ctx context.Context) error // drops the reference, and runs the last-holder callback if none remain
 }
 
-// lastReference shares one resource among legacy phonon clients, the Go client and the Python package. In each
-// round all take a reference, some are killed, and the others drop theirs. Exactly one must run the completion,
-// as the last holder or on behalf of a killed one.
+// lastReference tests reference counting on one shared resource, with legacy phonon clients, the Go client and
+// the Python package. In each round all take a reference, some are killed, and the others drop theirs. Exactly
+// one must run the final callback (the completion), as the last holder or on behalf of a killed one.
 type lastReference struct {
 	*report
 	mu    sync.Mutex
-	lasts []string // the clients that ran the completion in this round
+	lasts []string // the clients that ran the last-holder callback in this round
 }
 
 func (l *lastReference) last(who string) {
@@ -131,7 +131,7 @@ func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonW
 	if err != nil {
 		return err
 	}
-	// The sessions of the killed clients expire, and the completion passes to a survivor.
+	// Once the killed clients' sessions expire, a surviving client must run the last-holder callback.
 	return proctest.Until(ctx, func() error {
 		n, err := countReferences(l.node())
 		l.mu.Lock()
@@ -143,7 +143,7 @@ func (l *lastReference) round(ctx context.Context, all []worker, kill []*pythonW
 	})
 }
 
-// countReferences returns how many references there are.
+// countReferences returns how many clients hold a reference to the shared resource.
 func countReferences(addr string) (int, error) {
 	rdb := redis.NewClient(&redis.Options{Addr: addr, DB: phononDB})
 	defer rdb.Close()

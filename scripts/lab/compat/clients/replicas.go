@@ -67,9 +67,9 @@ func (r *report) goRedisReads(ctx context.Context, change func(o *redis.ClusterO
 	})
 }
 
-// programReads runs a script that sets a key and reads it until its value is "enough". That value is set once
-// replicas have served some reads; they cannot serve the first ones, because they apply a write slightly after
-// the leader.
+// programReads runs a script that sets a key, and then reads it until it has the value "enough". The test sets
+// that value once replicas have served some reads; they cannot serve the first ones, because they apply a write
+// slightly after the leader.
 func (r *report) programReads(ctx context.Context, interpreter, path, key string) error {
 	before, err := r.localReads()
 	if err != nil {
@@ -92,7 +92,7 @@ func (r *report) programReads(ctx context.Context, interpreter, path, key string
 	return <-near
 }
 
-// checkLocalReads returns an error unless the number of local reads has grown by at least ten since before.
+// checkLocalReads returns an error unless replicas have served at least ten more reads than the given count.
 func (r *report) checkLocalReads(before int64) error {
 	now, err := r.localReads()
 	if err == nil && now < before+10 {

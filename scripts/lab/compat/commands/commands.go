@@ -25,8 +25,8 @@ import (
 // options holds the command-line flags.
 type options struct {
 	n       int    // the number of random commands
-	seed    uint64 // seed from which all random sessions are generated
-	session int    // number of the only session to run; -1 runs all
+	seed    uint64 // seed from which all random command sequences (sessions) are generated
+	session int    // number of the only random command sequence to run; -1 runs all
 	only    string // run only this kind of random session, or "cts", "recorded" or "transcripts"
 	addrs   []string
 	vectors string

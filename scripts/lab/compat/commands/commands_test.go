@@ -58,7 +58,7 @@ func TestReplyComparisonRules(t *testing.T) {
 	}
 }
 
-// The replies in EXEC are compared by the rules of the queued commands.
+// Each element of an EXEC reply is compared in the same way as the reply to its command outside a transaction.
 func TestExecRepliesAreComparedPerQueuedCommand(t *testing.T) {
 	steps := []step{{args: []string{"MULTI"}}, {args: []string{"KEYS", "*"}}, {args: []string{"LRANGE", "l", "0", "-1"}}, {args: []string{"EXEC"}}}
 	outs := func(exec ...resp.Value) []outcome {

@@ -15,7 +15,7 @@ type rule struct {
 	unordered   int   // if above 0, tuples of this many elements may come in any order
 	within      int64 // integers may differ by this much
 	counted     bool  // only the type and the number of elements are compared
-	sampled     bool  // the random elements must be a subset of the next step's reply
+	sampled     bool  // the reply is a random sample, and must be a subset of the next command's reply
 	kind        bool  // only the type is compared
 	deep        bool  // all lists in the reply are in any order
 	scan        int   // if above 0, the reply is a SCAN cursor and unordered tuples of this size
@@ -83,7 +83,7 @@ func compareOutcomes(steps []step, want, got []outcome, report func(difference) 
 		reportDifference := func(d difference) bool {
 			if d.allowed == nil && d.name == "exec" && absent[s.conn] {
 				d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: s.args, Want: d.want, Got: d.got, Absent: true})
-				return report(d) && d.allowed == nil // stop after an allowed abort: only Redis ran the transaction, so the keys now differ
+				return report(d) && d.allowed == nil // stop if phonond aborted EXEC for a known reason: only Redis ran it, so the keys differ
 			}
 			return report(d)
 		}

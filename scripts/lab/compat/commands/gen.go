@@ -162,7 +162,7 @@ func (d *generator) word(word string) string {
 }
 
 // pools has one letter for each pool of keys; the keys of a pool usually have one type. The HyperLogLog pool P
-// is excluded: PFCOUNT rewrites their strings in Redis, so string commands on them would get different replies.
+// is excluded: in Redis, PFCOUNT rewrites those values, so string commands on them would get different replies.
 const pools = "shlezbigx"
 
 // key returns a random key, usually from the given pool, and always if the pool's letter is upper case.

@@ -46,8 +46,8 @@ func blockSession(d *generator) (steps []step) {
 	return steps
 }
 
-// serve returns a random write that may wake blocked clients. If it stores a result, the destination is deleted
-// first, because Redis would not wake clients on an overwrite.
+// serve returns a random write that may wake blocked clients. If the write has a destination key, that key is
+// deleted first, because Redis does not wake clients on an overwrite.
 func (d *generator) serve(serves []node) []step {
 	args := d.command(serves[d.IntN(len(serves))])
 	var to string

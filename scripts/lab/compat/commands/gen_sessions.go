@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// kind is a kind of random session.
+// kind is a category of random command sequence, such as scripts or Pub/Sub, with its generator.
 type kind struct {
 	name     string
-	weight   int // relative frequency of this kind of session
+	weight   int // how often this category is chosen, relative to the others
 	generate func(d *generator) []step
 }
 
@@ -26,7 +26,7 @@ var kinds = []kind{
 	{"large", 4, largeSession},
 }
 
-// length is about how many commands a session has.
+// length is the approximate number of commands in one random sequence.
 const length = 400
 
 // pick returns a random command from one of the lists.
@@ -230,7 +230,7 @@ func multiSession(d *generator) (steps []step) {
 		case n < 25 && in[conn]:
 			control(conn, d.one("EXEC", "EXEC", "EXEC", "DISCARD"))
 			in[conn] = false
-		case n < 33: // compareOutcomes needs to know whether a watched key was missing: see package redisdiff
+		case n < 33: // send EXISTS before WATCH: a missing watched key is a known difference (package redisdiff)
 			keys := d.expand(nil, watched)
 			control(conn, append([]string{"EXISTS"}, keys...)...)
 			control(conn, append([]string{"WATCH"}, keys...)...)
@@ -242,7 +242,7 @@ func multiSession(d *generator) (steps []step) {
 			control(conn, d.one("MULTI", "EXEC", "DISCARD", "nosuch", "PING", "SELECT"), d.one("x", "0"))
 		case n < 50:
 			steps = append(steps, step{conn: conn, args: pick(d, waiting).args})
-		case n < 51 && !in[conn]: // not inside MULTI, where whole-keyspace reads would span all groups
+		case n < 51 && !in[conn]: // only outside MULTI: a whole-keyspace read would make the transaction span all groups
 			steps = append(steps, step{conn: conn, args: pick(d, reading).args})
 		default:
 			for range 1 + d.IntN(4) {

@@ -96,7 +96,7 @@ func (l *harness) dropCrossGroup(s *session) error {
 	return nil
 }
 
-// keysInOneGroup reports whether the keys of a command are in the group of the session.
+// keysInOneGroup reports whether all keys of a command are in the Raft group that this command sequence uses.
 func (s *session) keysInOneGroup(st step, keys resp.Value) bool {
 	if keys.Kind != resp.Array {
 		return true // the command has no keys, or is invalid
@@ -106,7 +106,7 @@ func (s *session) keysInOneGroup(st step, keys resp.Value) bool {
 	}
 	apart := slices.ContainsFunc(keys.Elems, func(k resp.Value) bool { return !strings.HasPrefix(k.Str, "{t}") })
 	if apart && strings.HasPrefix(strings.ToLower(st.args[0]), "sort") {
-		return false // SORT's patterns have the hash tag, so its key needs it too
+		return false // SORT's BY and GET patterns carry the hash tag, so the sorted key must carry it too
 	}
 	return !apart || (s.kind == "data" || s.kind == "server") && len(keys.Elems) == 1
 }

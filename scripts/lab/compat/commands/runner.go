@@ -117,7 +117,7 @@ func (p *runner) conn(n int) (*conn, error) {
 	return c, err
 }
 
-// steps executes one step, or several for one connection. at is the number of the first.
+// steps executes one step, or pipelines several on one connection, given the index of the first.
 func (p *runner) steps(at int, steps []step) ([]outcome, error) {
 	s := steps[0]
 	c, err := p.conn(s.conn)
@@ -199,8 +199,7 @@ func (p *runner) special(at int, s step, c *conn) (out outcome, err error) {
 	return out, err
 }
 
-// receive collects the messages that a connection has received, and waits until there are n since the last
-// opReceive.
+// receive collects a subscriber connection's messages, waiting until n have arrived since the last collection.
 func (p *runner) receive(c *conn, number, n int) error {
 	p.nonce++
 	list, err := c.stream(n-len(p.received[number]), p.nonce)

@@ -138,8 +138,8 @@ func watch(ctx context.Context, c *proctest.Cluster, dir string, disks map[strin
 	return nil
 }
 
-// slowDisk delays every fsync of n until it exits. Meanwhile a client writes through via, slowly enough for n
-// to keep up.
+// slowDisk delays every fsync of node n until it exits. Meanwhile a client writes through the other node,
+// slowly enough for n to keep up.
 func slowDisk(n, via *proctest.Node) error {
 	c, err := via.Dial()
 	if err != nil {

@@ -24,8 +24,8 @@ type cluster struct {
 	restoring sync.WaitGroup
 }
 
-// AwaitFeatures waits until a new cluster has reached its feature level, so that clients do not switch
-// protocols later.
+// AwaitFeatures waits until a new cluster has enabled all its features, so that clients do not switch protocols
+// during a test.
 func AwaitFeatures(ctx context.Context, node string) error {
 	return proctest.Within(ctx, proctest.Timeout, func() error {
 		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")

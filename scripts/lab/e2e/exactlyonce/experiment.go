@@ -25,7 +25,7 @@ type settings struct {
 
 	ttl, soft, hard time.Duration
 	size            int
-	noWait          bool // for benchmarks: workers do not wait for the store, and no faults are injected
+	noWait          bool // for benchmarks: workers do not wait for database writes, and no faults are injected
 }
 
 // never is an expiry longer than any experiment.
@@ -38,7 +38,7 @@ type experiment struct {
 	ledger *ledger
 	began  time.Time
 	// reach is called when a worker arrives at a fault injection point. If it returns a function, the worker is
-	// paused until that function returns. The connPair is nil for writes to the store.
+	// paused until that function returns. The connection is nil for database writes.
 	reach func(*worker, point, *connPair) (pause func())
 	// killLeader kills the leader of the records' group, and returns its address.
 	killLeader func(context.Context) (string, error)
@@ -57,7 +57,7 @@ func newExperiment(s settings) *experiment {
 	return &experiment{settings: s, id: fmt.Sprint("Cell", experiments.Add(1)), ledger: newLedger(), began: time.Now(), records: map[string]struct{}{}}
 }
 
-// prefix returns the prefix that turns a record's name into its resource's name.
+// prefix returns the string prepended to this experiment's record names to form their keys in the cluster.
 func (c *experiment) prefix() string {
 	if c.client == Go {
 		return c.id + "."
@@ -65,7 +65,7 @@ func (c *experiment) prefix() string {
 	return "phonon_Update." + c.id + "."
 }
 
-// issue creates a new event for each record, and returns the flattened (record, event) pairs.
+// issue creates a numbered update (an event) for each record, and returns flattened (record, event) pairs.
 func (c *experiment) issue(records []string) (pairs []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,7 +76,7 @@ func (c *experiment) issue(records []string) (pairs []string) {
 	return pairs
 }
 
-// Formats of the names of a resource's keys.
+// Formats of the keys that phonon keeps for each shared resource.
 const (
 	payloadKey     = "%s"
 	nodelistKey    = "phonon_%s.nodelist"
@@ -152,8 +152,8 @@ type strandedError []string
 
 func (e strandedError) Error() string { return "stranded: " + strings.Join(e, " ") }
 
-// awaitClean waits until no payload, reference or completion remains. The workers must be flushed and still
-// running: closing their sessions would hide leaked references.
+// awaitClean waits until the cluster holds no merged updates, references or pending database writes. The
+// workers must be flushed and still running: closing their sessions would hide leaked references.
 func (c *experiment) awaitClean(ctx context.Context, timeout time.Duration) error {
 	keys := c.keys(payloadKey, nodelistKey, completionsKey)
 	if clean, err := c.awaitAbsent(ctx, timeout, keys); clean || err != nil {

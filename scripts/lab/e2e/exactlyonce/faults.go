@@ -21,17 +21,17 @@ type fault struct {
 	actions []action
 }
 
-// action is one part of a fault. The connPair carries the paused message, and is nil for writes to the store.
+// action is one part of a fault. It gets the connection of the paused message, or nil for a database write.
 type action func(context.Context, *worker, *connPair) error
 
-// The faults that scenarios treat specially.
+// Faults that need special handling: killing the leader, and deleting the hash of reference holders.
 const (
 	faultLeader   = "leader"
 	faultNodelist = "nodelist"
 )
 
 var (
-	// The clients to which a fault applies. asyncio differs from the threaded Python API only in cancellation.
+	// The clients to which a fault applies. asyncio differs from threaded Python only in cancellation.
 	both     = []string{Go, Python}
 	all      = []string{Go, Python, asyncio}
 	threaded = []string{Python}
@@ -78,7 +78,7 @@ func cut(_ context.Context, w *worker, _ *connPair) error {
 	return nil
 }
 
-// suspend stops the worker until its session has expired and others have taken over its completions.
+// suspend stops the worker until its session has expired and other workers have stored its pending records.
 func suspend(ctx context.Context, w *worker, l *connPair) error {
 	if err := w.process.Signal(syscall.SIGSTOP); err != nil {
 		return unlessExited(err)
@@ -87,8 +87,8 @@ func suspend(ctx context.Context, w *worker, l *connPair) error {
 	return awaitExpiry(ctx, w, l)
 }
 
-// partition drops the paused message, and isolates the running worker until its session has expired and others
-// have taken over its completions.
+// partition drops the paused message, and isolates the running worker until its session has expired and other
+// workers have taken over its pending database writes.
 func partition(ctx context.Context, w *worker, l *connPair) error {
 	w.proxy.partition(true)
 	defer w.proxy.partition(false)
@@ -109,7 +109,7 @@ func awaitExpiry(ctx context.Context, w *worker, l *connPair) error {
 	return awaitTakeover(ctx, w, l)
 }
 
-// awaitTakeover gives other workers time to finish abandoned completions. They poll twice per TTL.
+// awaitTakeover gives other workers time to store what w left unstored. They poll twice per session TTL.
 func awaitTakeover(ctx context.Context, w *worker, _ *connPair) error {
 	_, err := w.experiment.awaitAbsent(ctx, w.experiment.ttl, w.experiment.keys(completionsKey))
 	return err

@@ -19,7 +19,7 @@ type Flush struct {
 	Version  *Version       // the client's version; call BuildWorkers first
 	Client   string         // [Go] or [Python]
 	Entries  int
-	Payloads bool          // whether every record has a stored payload before the flush
+	Payloads bool          // whether the cluster already holds an earlier update of every record before the flush
 	Latency  time.Duration // added to each round trip of the flush
 }
 
@@ -66,7 +66,7 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 	return cost, v.err()
 }
 
-// seed gives each record a payload with one event, in the format of released clients.
+// seed writes one earlier update of each record to the cluster, in the format of released clients.
 func (c *experiment) seed(node *proctest.Node, records []string) error {
 	var payloads [][]byte
 	for pair := range slices.Chunk(c.issue(records), 2) {

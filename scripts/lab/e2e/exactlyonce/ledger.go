@@ -9,24 +9,24 @@ import (
 	"sync"
 )
 
-// eventPattern finds the events in a payload of any client.
+// eventPattern matches the event IDs, such as #17, in any client's serialized updates.
 var eventPattern = regexp.MustCompile(`#[0-9]+`)
 
-// ledger numbers the events, acts as the store to which workers write, and checks the result.
+// ledger numbers the test's updates (events), acts as the workers' database, and checks the result.
 type ledger struct {
 	mu          sync.Mutex
 	events      map[string]*event
 	order       []string
-	generations map[string]uint64 // last stored generation, by record
+	generations map[string]uint64 // generation (version number) of the last database write, by record
 	empty       []string          // records that were written to the store without any event
 	foreign     []string          // events that were stored in a record they were not issued for
 }
 
-// event is the history of one event.
+// event tracks one numbered test update from its creation until it is stored.
 type event struct {
 	record   string
-	accepted bool // a client's cache has accepted the event
-	merged   bool // a node has confirmed the merge of a payload with the event
+	accepted bool // a worker has added the event to its cache without an error
+	merged   bool // a node has acknowledged a write (REF.MERGE or EXEC) that contains the event
 	orphaned bool // the event's worker was killed before a flush had returned
 	stored   int
 }
@@ -35,7 +35,7 @@ func newLedger() *ledger {
 	return &ledger{events: map[string]*event{}, generations: map[string]uint64{}}
 }
 
-// issue returns a new event for a record.
+// issue creates a numbered test update (an event) for a record, and returns its ID.
 func (l *ledger) issue(record string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,7 +58,7 @@ func (l *ledger) mark(ids []string, f func(*event)) {
 	}
 }
 
-// store adds events to a record, unless it has this generation or a later one.
+// store adds events to a record, unless the write's generation (version number) is not above the last one.
 func (l *ledger) store(record string, generation uint64, ids ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,9 +90,9 @@ type verdict struct {
 	errors                 []string // worker crashes, and failures of the workload itself
 }
 
-// verdict checks the store. An event must be stored exactly once if a node has merged it, or if a cache has
-// accepted it and its worker was not killed before flushing. Any other event, such as one whose Set was
-// interrupted, may be stored at most once.
+// verdict checks the stored events. An event must be stored exactly once if it has reached the cluster, or if
+// it was added to the cache of a worker that was not killed before flushing. Any other event, such as one whose
+// Set was interrupted, may be stored at most once.
 func (l *ledger) verdict() verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,7 +19,7 @@ type job struct {
 func (j job) String() string { return fmt.Sprintf("%s/%s/%s", j.client, j.fault.name, j.point) }
 
 // attempts is how often an experiment is retried until the victim worker reaches the injection point. On a busy
-// machine it may skip steps, because its session expires or its peer takes over a completion.
+// machine it may skip steps, because its session expires or the other worker stores the record first.
 const attempts = 4
 
 // With -short, one in shortStride experiments runs. It is odd, so that each fault is injected both before and
@@ -102,7 +102,7 @@ func (l *runner) runMatrix(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// runJobs runs jobs concurrently, and returns those whose fault was not injected. Leader kills need barrier b.
+// runJobs runs experiments concurrently, and returns those whose fault never fired. b coordinates leader kills.
 func (l *runner) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
 	var mu sync.Mutex
 	var running sync.WaitGroup

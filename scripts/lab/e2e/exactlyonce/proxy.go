@@ -55,7 +55,7 @@ type connPair struct {
 	drained    bool      // the last request has been relayed
 }
 
-// drainTimeout bounds the wait for the outcome of merges whose worker has disconnected. It exceeds a node's
+// drainTimeout bounds the wait for replies to the writes of a worker that has disconnected. It exceeds a node's
 // request timeout.
 const drainTimeout = 20 * time.Second
 
@@ -79,7 +79,7 @@ func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-// close stops the proxy. It returns when inspect has seen the outcome of every relayed merge.
+// close stops the proxy. It returns once the inspect hook has seen the outcome of every relayed update.
 func (p *proxy) close() {
 	p.listener.Close()
 	p.partition(true)

@@ -100,7 +100,7 @@ func TestProxyCanDropConnectionBeforeRequestOrReply(t *testing.T) {
 	}
 }
 
-// The proxy must see the reply, or an update that the cluster has merged would count as never sent.
+// The proxy must see the reply, or an update that the cluster has applied would count as never sent.
 func TestProxyStillSeesReplyAfterClientDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
 	p, conn, received := proxied(t, release, func(m message) func() {

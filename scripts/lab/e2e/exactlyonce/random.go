@@ -25,9 +25,9 @@ const (
 type random struct {
 	*experiment
 	duration time.Duration
-	// nodelists enables the faults that delete a resource's nodelist key, and so its references. If the holder
-	// of a deleted reference then dies, the payload stays until the record is used again. Such an experiment
-	// therefore touches every record at the end, and cannot detect leftover payloads.
+	// nodelists enables the faults that delete phonon's hash of reference holders (the .nodelist key). If a
+	// deleted holder then dies, its updates stay in the cluster until the record is used again. Such an
+	// experiment therefore touches every record at the end, and cannot detect leftover updates.
 	nodelists bool
 
 	state     sync.Mutex
@@ -94,7 +94,7 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 	if stopFaults(); first != nil {
 		return first
 	}
-	// All workers may have exited, and a Python worker takes over completions only after it has used its cache.
+	// Start a new worker to store abandoned updates. In Python it does so only after using its cache.
 	last, err := r.startWorker(ctx, "last")
 	if err != nil {
 		return err

@@ -9,18 +9,18 @@ import (
 	"sync"
 )
 
-// The records of the scripted scenario, named for the state in which the faulted worker's merge finds them.
+// The records that the scripted scenario updates, named for their state when the victim worker flushes them.
 const (
-	alone     = "alone"     // the record has no payload and no other reference
-	shared    = "shared"    // the record has no payload, but the peer holds a reference
-	changed   = "changed"   // the record has the peer's payload, and no other reference
-	contended = "contended" // the record has the peer's payload and reference
-	queued    = "queued"    // the record has an older completion that is still being executed
+	alone     = "alone"     // the cluster has no earlier update of the record, and no other worker references it
+	shared    = "shared"    // the cluster has no earlier update of the record, but the other worker references it
+	changed   = "changed"   // the other worker has written an update of the record, and released its reference
+	contended = "contended" // the other worker has written an update of the record, and still references it
+	queued    = "queued"    // an earlier version of the record is still being written to the database
 )
 
 var scriptedRecords = []string{alone, shared, changed, contended, queued}
 
-// A client performs commonSteps, and either mergeSteps or transactionSteps. It may also perform optionalSteps.
+// The protocol steps of a client: the common ones, those of either REF.MERGE or MULTI, and optional ones.
 var (
 	commonSteps      = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
 	mergeSteps       = []step{{stepMerge, alone}, {stepMerge, shared}, {stepMerge, changed}, {stepRemerge, changed}, {stepRemerge, contended}}
@@ -55,7 +55,7 @@ type script struct {
 	fault *fault // the fault to inject; nil for a fault-free run
 	point point
 
-	unblock  func() // finishes the older completion of the record "queued"
+	unblock  func() // finishes the earlier database write that holds up the record "queued"
 	injected chan struct{}
 
 	state    sync.Mutex
@@ -91,7 +91,7 @@ func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (
 		s.fired = true
 		return func() {
 			defer close(s.injected)
-			if p.name != stepAcquire { // a fault at the acquire step leaves the older completion pending until the flush
+			if p.name != stepAcquire { // for a fault at REF.ACQUIRE, keep the record "queued" blocked until the flush
 				s.unblock()
 			}
 			s.fault.inject(ctx, w, p, l)
@@ -148,7 +148,7 @@ func (s *script) scenario(ctx context.Context) error {
 	return nil
 }
 
-// block makes this process the executor of a completion of the record "queued", until unblock is called.
+// block claims the pending database write of the record "queued", and delays REF.DONE until unblock is called.
 func (s *script) block(ctx context.Context) error {
 	resource := s.prefix() + queued
 	session, err := s.call(ctx, "SESSION.OPEN", fmt.Sprint(never.Milliseconds()), "ID", s.id)

@@ -10,18 +10,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The steps of the merge protocol.
+// The steps by which a client's cache merges an update into the cluster, and stores the result.
 const (
 	stepAcquire = "acquire"
 	stepProbe   = "probe"   // REF.MERGE without an update, to learn whether the cluster has the command
-	stepMerge   = "merge"   // REF.MERGE that expects the record to have no payload yet
-	stepRemerge = "remerge" // REF.MERGE retried after the reply "changed"
-	stepWatch   = "watch"   // fallback without REF.MERGE: read the payload
-	stepExec    = "exec"    // fallback: commit the transaction
-	stepReceipt = "receipt" // fallback: delete the receipt
-	stepInspect = "inspect" // REF.INFO, before taking a completion
-	stepWait    = "wait"    // REF.WAITLAST
-	stepStore   = "store"   // the worker's write of a completed record to the store
+	stepMerge   = "merge"   // REF.MERGE that expects no earlier update of the record
+	stepRemerge = "remerge" // REF.MERGE retried after the reply "changed", which returns another client's update
+	stepWatch   = "watch"   // fallback without REF.MERGE: WATCH and read the record's earlier updates
+	stepExec    = "exec"    // fallback without REF.MERGE: commit the update with EXEC
+	stepReceipt = "receipt" // fallback without REF.MERGE: delete the key that proves that EXEC ran
+	stepInspect = "inspect" // REF.INFO, to look for a result that still has to be stored
+	stepWait    = "wait"    // REF.WAITLAST, to claim a result that still has to be stored
+	stepStore   = "store"   // the worker's write of the final record to the test's fake database
 	stepDone    = "done"
 )
 
@@ -35,7 +35,7 @@ type point struct {
 	after bool
 }
 
-// takesOver reports whether the step asks for a completion that the merge has not returned.
+// takesOver reports whether the step looks for a result to store that the worker's own merge did not return.
 func (s step) takesOver() bool { return s.name == stepInspect || s.name == stepWait }
 
 func (p point) String() string {
@@ -81,7 +81,7 @@ func (m message) point(prefix string) (p point, ok bool) {
 		return p, false
 	}
 	_, p.record, ok = strings.Cut(key, prefix)
-	p.record, _, _ = strings.Cut(p.record, "}") // the key of a receipt has the resource as its hash tag
+	p.record, _, _ = strings.Cut(p.record, "}") // this key has the resource's name in braces, as its hash tag
 	return p, ok
 }
 
@@ -113,7 +113,7 @@ func format(v resp.Value) string {
 	return v.Str
 }
 
-// write returns the resource and the payload of a request that merges an update, else empty strings.
+// write returns the key and the serialized value if the request writes a cache's update, else empty strings.
 func (m message) write() (resource, payload string) {
 	if m.args[0] == "REF.MERGE" && len(m.args) > 4 {
 		return m.args[1], m.args[4]
@@ -132,7 +132,7 @@ func (m message) merges() bool {
 	return resource != ""
 }
 
-// merged returns the events whose merge the reply confirms.
+// merged returns the IDs of the test updates (events) whose write the reply acknowledges.
 func (m message) merged() []string {
 	if m.reply == nil || m.reply.Kind != resp.Array || len(m.reply.Elems) == 0 {
 		return nil

@@ -45,7 +45,7 @@ type worker struct {
 
 	mu      sync.Mutex
 	session string   // ID of the worker's most recently opened session
-	cached  []string // events accepted since the last flush
+	cached  []string // IDs of the events added to the worker's cache since the last flush
 }
 
 // errHung is wrapped by the error for a call that has not returned in time.
@@ -127,7 +127,7 @@ func (w *worker) read(stdout io.ReadCloser) {
 			w.cached = append(w.cached, words[1])
 			w.mu.Unlock()
 		case len(words) >= 4 && words[0] == "store":
-			generation, _ := strconv.ParseUint(words[3], 10, 64) // a malformed generation becomes 0, and its events are reported as lost
+			generation, _ := strconv.ParseUint(words[3], 10, 64) // a malformed number becomes 0, so the write is ignored and its events are reported as lost
 			if w.experiment.noWait {
 				w.experiment.ledger.store(words[2], generation, words[4:]...)
 			} else {
@@ -219,7 +219,7 @@ func (w *worker) do(ctx context.Context, command string, args ...string) error {
 	return w.await(ctx, command)
 }
 
-// set gives the worker a new event for each record.
+// set makes the worker add one new test update (an event) to its cache for each record.
 func (w *worker) set(ctx context.Context, records ...string) error {
 	if w.exited() {
 		return nil

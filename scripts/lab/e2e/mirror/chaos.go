@@ -53,13 +53,13 @@ func within(ctx context.Context, d time.Duration, do func(context.Context) error
 // startTimeout is how long a node or a redis-server may take to start.
 const startTimeout = time.Minute
 
-// failNodes repeatedly kills and restarts a node that writes to a mirror, and transfers leadership, until
-// failing is done. All nodes are running when it returns.
+// failNodes repeatedly kills and restarts a node that writes to a mirror, and transfers leadership, until the
+// second context is done. All nodes are running when it returns.
 func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	for i := 0; proctest.Sleep(failing, o.every/2); i++ {
 		region, group := regions[i%2].Name, regions[i/2%2].Name
 		n, err := l.writer(region, group)
-		if err != nil { // no mirror writer is known, because it or its target is down: kill any node
+		if err != nil { // no node reports that it writes to the mirror, because it or the mirror is down: kill any node
 			n = l.Nodes()[i%len(l.Nodes())]
 		}
 		l.logf("kill %s, the writer of %s for the target of %s", n.ID, group, region)
@@ -85,8 +85,8 @@ func (o chaos) failNodes(ctx, failing context.Context, l *harness) error {
 	return nil
 }
 
-// failTargets injects each kind of fault into the targets in turn, until failing is done. All targets are
-// healthy when it returns.
+// failTargets injects each kind of fault into the mirrors' redis-servers in turn, until the second context is
+// done. All of them are healthy when it returns.
 func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 	failures := []struct {
 		name string
@@ -98,7 +98,7 @@ func (o chaos) failTargets(ctx, failing context.Context, l *harness) error {
 		{"has no memory left", o.fill},
 	}
 	for i := 0; proctest.Sleep(failing, o.every/4); i++ {
-		// Shift the target after each cycle, so that every fault hits every target.
+		// Rotate the mirrors after each cycle of faults, so that every fault hits every mirror.
 		t, f := l.targets[(i+i/len(failures))%len(l.targets)], failures[i%len(failures)]
 		l.logf("the target of %s %s", t.region, f.name)
 		if err := f.do(ctx, failing, t); err != nil {
@@ -132,7 +132,7 @@ func (o chaos) restore(ctx, failing context.Context, t *target) error {
 	if _, err := proctest.Call(t.redis.Addr, "SAVE"); err != nil {
 		return err
 	}
-	proctest.Sleep(failing, o.every/2) // wait, so that the target restarts from a stale saved state
+	proctest.Sleep(failing, o.every/2) // wait, so that the mirror's redis-server restarts from an outdated save
 	if err := t.redis.Kill(); err != nil {
 		return err
 	}

@@ -87,13 +87,13 @@ func (l *harness) logf(format string, args ...any) {
 	fmt.Printf("%7.1fs  %s\n", time.Since(l.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// status is one entry of PHONON.MIRROR STATUS: one node's view of one group's copy.
+// status is one entry of PHONON.MIRROR STATUS: how far one node has copied one group to a mirror.
 type status struct {
 	region, node, group, role, state, writer, err string
 	lag, lagMs, waiting, copied                   int64
 }
 
-// statuses reads the status of all copies from the first node that answers.
+// statuses returns PHONON.MIRROR STATUS from the first node that answers.
 func (l *harness) statuses() (list []status, err error) {
 	for _, n := range l.Nodes() {
 		if !n.Running() {
@@ -115,7 +115,7 @@ func (l *harness) statuses() (list []status, err error) {
 	return nil, errors.Join(errors.New("no node reports the status of the mirrors"), err)
 }
 
-// writer returns the node that copies a group's keys to a region's target.
+// writer returns the node that copies a group's keys to a region's mirror.
 func (l *harness) writer(region, group string) (*proctest.Node, error) {
 	list, err := l.statuses()
 	if err != nil {
@@ -129,7 +129,7 @@ func (l *harness) writer(region, group string) (*proctest.Node, error) {
 	return nil, fmt.Errorf("there is no writer of %s for the target of %s", group, region)
 }
 
-// caughtUp waits until every target has all changes, according to the status of the mirrors.
+// caughtUp waits until PHONON.MIRROR STATUS reports that every mirror has all changes.
 func (l *harness) caughtUp(ctx context.Context) error {
 	return proctest.Until(ctx, func() error {
 		list, err := l.statuses()
@@ -215,7 +215,7 @@ func (l *harness) verify(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	if err := proctest.Until(ctx, func() error { // retry, because another node may be taking over as the mirror's writer
+	if err := proctest.Until(ctx, func() error { // retry, because the node that writes to the mirror may be changing
 		_, err := conn.Must("PHONON.MIRROR", "VERIFY")
 		return err
 	}); err != nil {

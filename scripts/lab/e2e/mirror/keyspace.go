@@ -142,7 +142,7 @@ func elementsOf(kind string, r resp.Value) []string {
 // ttlSlack is the allowed difference between a key's expiry times in the cluster and in the mirror.
 const ttlSlack = time.Second
 
-// difference describes how a target's copy differs from v, or returns "". there reports whether the copy
+// difference describes how the mirror's copy differs from v, or returns "". The flag says whether the copy
 // exists; it may be missing if v is about to expire.
 func (v value) difference(copy value, there bool) string {
 	switch {

@@ -9,7 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// steady measures the targets' lag at a constant write rate: from a write's scheduled time until the target
+// steady measures the mirrors' lag at a constant write rate: from a write's scheduled time until the mirror
 // executes it.
 type steady struct {
 	load

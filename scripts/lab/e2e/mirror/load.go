@@ -28,7 +28,7 @@ type measurements struct {
 // valueSize is the length of the values, about that of phonon's updates.
 const valueSize = 200
 
-// timestamped returns a value that carries the time due.
+// timestamped returns a value that contains the write's scheduled time.
 func timestamped(due time.Time) string {
 	text := fmt.Sprintf("at=%d;", due.UnixNano())
 	return text + strings.Repeat("x", valueSize-len(text))

@@ -113,7 +113,7 @@ func (o outage) compare(ctx context.Context, l *harness, all []*variant) error {
 	return l.checkConverged(ctx)
 }
 
-// catchUp resumes the targets, and waits until they have caught up.
+// catchUp resumes the suspended mirrors, and waits until they have caught up.
 func (o outage) catchUp(ctx context.Context, l *harness) (copied int64, took time.Duration, err error) {
 	before, err := l.copied()
 	if err != nil {

@@ -84,8 +84,8 @@ func (o paused) run(ctx context.Context, l *harness) error {
 	return l.checkConverged(ctx)
 }
 
-// restartNode kills and immediately restarts a writer, which then replays entries whose changes it had already
-// copied.
+// restartNode kills and immediately restarts a node that writes to the mirror. It then replays entries that it
+// had already copied.
 func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	if !proctest.Sleep(ctx, max(2*time.Second, o.stopped/2)) { // let log entries accumulate, which the node will replay after its restart
 		return ctx.Err()
@@ -107,7 +107,7 @@ func (o paused) restartNode(ctx context.Context, l *harness, t *target) error {
 	})
 }
 
-// pauseNode suspends a writer until another node has taken over, and resumes it.
+// pauseNode suspends the node that writes to the mirror, and resumes it once another node has replaced it.
 func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest.Node, error) {
 	if !proctest.Sleep(ctx, time.Second) { // let the writer get busy before it is suspended
 		return nil, ctx.Err()

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// convergeTimeout is how long after a fault the targets may differ from the cluster.
+	// convergeTimeout is how long after a fault the mirrors may differ from the cluster.
 	convergeTimeout = time.Minute
 	// stepTimeout bounds one step, including the alert's five-minute delay.
 	stepTimeout = 8 * time.Minute
-	// With keysPerPrefix values of valueBytes each, a migration takes about a dozen steps.
+	// The number and size of the values under each prefix, so that a migration takes about a dozen steps.
 	keysPerPrefix, valueBytes = 3000, 1000
 )
 

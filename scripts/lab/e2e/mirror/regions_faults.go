@@ -60,7 +60,7 @@ func (s *scenario) partition(ctx context.Context) error {
 	})
 }
 
-// moved waits until the migration has reached least percent, and returns its progress.
+// moved waits until the migration has reached the given percentage, and returns its progress.
 func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err error) {
 	err = proctest.Until(ctx, func() error {
 		v, err := s.Node("east-1").Call("PHONON.PLACE", "LIST")
@@ -72,7 +72,7 @@ func (s *scenario) moved(ctx context.Context, least int64) (percent int64, err e
 	return percent, err
 }
 
-// place starts a migration, retrying while an earlier change is in progress.
+// place starts migrating a prefix to a region, retrying while an earlier change is in progress.
 func (s *scenario) place(ctx context.Context, prefix, region string) error {
 	return until(ctx, catchUpTimeout, func(ctx context.Context) error { return s.ctl(ctx, "east-1", "place", prefix, region) })
 }
@@ -160,8 +160,8 @@ func (s *scenario) moveAfterRecovery(ctx context.Context) error {
 	})
 }
 
-// recoverBothSides recovers groups on both sides of a partition. The side that recovers the system group wins,
-// so the mirrors of east and north must revert to an earlier recovery generation of group west.
+// recoverBothSides runs PHONON.RECOVER on both sides of a partition. The side that recovers the system group
+// wins, so the mirrors of east and north must revert to the winning side's older state of group west.
 func (s *scenario) recoverBothSides(ctx context.Context) error {
 	return s.partitioned(ctx, "west", func() error {
 		if err := s.recover(ctx, "east-1", "west"); err != nil {

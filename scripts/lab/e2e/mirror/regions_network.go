@@ -8,7 +8,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// homes maps each key prefix to its initial home region.
+// homes maps each key prefix to the region that initially owns its keys.
 var homes = map[string]string{"a:": "east", "b:": "west", "c:": "north"}
 
 // inNamespaces returns the options for a three-region cluster whose nodes run in network namespaces.

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// minTakeoverDelay is how long a group's writer must have been silent before another node may take over. The
-// mirror itself waits three seconds.
+// minTakeoverDelay is how long the node that writes to a mirror must have been silent before another may
+// replace it. The nodes themselves wait three seconds.
 const minTakeoverDelay = 2500 * time.Millisecond
 
 // takeover is a change of the node that writes a group's keys to the mirror.
@@ -21,9 +21,9 @@ type takeover struct {
 // mirrorConn identifies the node and group behind a connection to a target.
 type mirrorConn struct{ node, group string }
 
-// checkWrites checks the commands that a target has executed. Only the node named in a group's cursor may write
-// for the group, and another node may take over only after minTakeoverDelay, or after the writer has removed
-// itself from the cursor. writes is the set of write commands.
+// checkWrites checks the commands that a mirror has executed. Only the node named in a group's cursor (its
+// progress hash in the mirror) may write for the group. Another node may replace it only after
+// minTakeoverDelay, or after it has removed its name. The map holds the names of write commands.
 func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong []string) {
 	who := mirrorConns(calls)
 	writer, last := map[string]string{}, map[string]time.Time{}
@@ -34,7 +34,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 		}
 		name := strings.ToLower(c.args[0])
 		if name == "multi" {
-			// A transaction's last command updates the cursor, and that update covers the whole transaction.
+			// A transaction ends by updating the cursor (progress hash), which names the node that sent it.
 			end := i + slices.IndexFunc(calls[i:], func(c call) bool { return strings.EqualFold(c.args[0], "exec") })
 			for _, c := range calls[i:max(end, i)] {
 				if group, to, ok := cursorMove(c); ok {
@@ -65,7 +65,7 @@ func checkWrites(calls []call, writes map[string]bool) (list []takeover, wrong [
 	return list, wrong
 }
 
-// mirrorConns maps client addresses to nodes, using the names that the connections write into cursors.
+// mirrorConns maps client addresses to nodes, using the node name that each connection stores in the mirror.
 func mirrorConns(calls []call) map[string]mirrorConn {
 	who := map[string]mirrorConn{}
 	client := ""
@@ -80,7 +80,7 @@ func mirrorConns(calls []call) map[string]mirrorConn {
 	return who
 }
 
-// cursorMove parses the command that updates a group's cursor.
+// cursorMove parses an HSET of a group's cursor: the hash that records the progress and the writing node.
 func cursorMove(c call) (group, writer string, ok bool) {
 	name := strings.ToLower(c.args[0])
 	if name != "hset" && name != "hmset" {

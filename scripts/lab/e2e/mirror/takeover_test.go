@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// copied returns the lines of MONITOR for a transaction that copies a key and updates the cursor.
+// copied returns the MONITOR lines of a transaction that copies a key to the mirror and records the progress.
 func copied(second float64, client, node, key string) (lines []string) {
 	for _, text := range []string{
 		`"MULTI"`, fmt.Sprintf(`"SET" "%s" "\x00\"1"`, key), `"SELECT" "0"`, fmt.Sprintf(`"HMSET" "phonond:mirror:east" "version" "7" "writer" "%s"`, node), `"EXEC"`,

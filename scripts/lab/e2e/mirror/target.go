@@ -20,8 +20,8 @@ type target struct {
 	prefix    string
 }
 
-// foreignKeys are keys that the mirror must leave alone. A target with a prefix has them in addition to the
-// copied keys.
+// foreignKeys are unrelated keys that the nodes must not touch. They are planted in mirrors that use a key
+// prefix.
 var foreignKeys = []string{"User.1", "stranger", "phonon_Update.of.others"}
 
 // config returns the part of a node's configuration about the target.
@@ -52,7 +52,7 @@ func (t *target) place(p place) (place, bool) {
 	return place{db, t.prefix + p.key}, ok && isPayload(p.key)
 }
 
-// cursorPrefix is the key prefix of the mirror's cursors.
+// cursorPrefix is the key prefix of the hashes in which nodes record their progress in a mirror.
 const cursorPrefix = "phonond:mirror:"
 
 // differences describes every difference between the keys found in the target and those expected from the

@@ -28,8 +28,8 @@ type writers struct {
 // clients is how many clients write at the same time.
 const clients = 8
 
-// written lists the databases that clients write to; not every target mirrors the last one. spare lists
-// additional destinations for MOVE and SWAPDB.
+// The databases that clients write to (some mirrors omit the last one), and additional destination databases
+// for MOVE and SWAPDB.
 var (
 	written = []int{0, 1, 5, 7}
 	spare   = []int{2, 6}
@@ -145,7 +145,7 @@ func change(r *rand.Rand) [][]string {
 	return [][]string{alter(r, kinds[n%len(kinds)], single(n))}
 }
 
-// related returns a random command with several keys of a family.
+// related returns a random multi-key command whose keys share a hash tag.
 func related(r *rand.Rand) [][]string {
 	f := r.IntN(families)
 	first := r.IntN(familySize)

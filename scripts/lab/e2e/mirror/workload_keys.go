@@ -40,7 +40,7 @@ var bookkeeping = [][]string{
 	{"SET", "nodot", "1"},
 }
 
-// isPayload reports whether the mirror must copy a key.
+// isPayload reports whether a key is user data, which the mirror must copy, rather than phonon's bookkeeping.
 func isPayload(key string) bool {
 	return !slices.ContainsFunc(bookkeeping, func(args []string) bool { return args[1] == key })
 }

@@ -70,14 +70,14 @@ type HostileClients struct {
 const (
 	// minCommands is the minimum number of SET and GET pairs measured in a phase.
 	minCommands = 1000
-	// A non-reading client requests a value of nonReaderValueSize bytes nonReaderRequests times.
+	// How often a client that never reads its replies requests a value, and the value's size in bytes.
 	nonReaderRequests  = 400
 	nonReaderValueSize = 64 << 10
 	// garbageConns is how many connections send garbage at the same time.
 	garbageConns = 8
 	// busyTime is how long busy clients work.
 	busyTime = 5 * time.Second
-	// A slow reader reads a list of longItems values, each of longItem bytes.
+	// A slow reader reads a list with this many values, of this many bytes each.
 	longItems = 64
 	longItem  = 1 << 20
 )

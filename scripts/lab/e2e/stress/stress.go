@@ -38,7 +38,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("%-45s %6d commands, %v, %d MiB resident", p.Name, len(p.Latencies), p.Latencies, p.Resident>>20)
 }
 
-// during measures the latency of a well-behaved client while attack runs, and for at least minCommands.
+// during measures a well-behaved client's latency while the attack runs, for at least minCommands commands.
 func during(ctx context.Context, work *proctest.Conn, attack func(ctx context.Context)) (Phase, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var attacking sync.WaitGroup

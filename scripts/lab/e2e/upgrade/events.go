@@ -16,13 +16,13 @@ import (
 
 const (
 	workers      = 3
-	eventRecords = 5 // how many records the workers share
+	eventRecords = 5 // number of cache keys to which the clients add events
 	// steadyEvents is the minimum number of events added before and after each disruption.
 	steadyEvents = 30
 )
 
-// events is a workload of Go caches that store numbered events. They run through the whole upgrade, starting on
-// the fallback protocol for old servers and ending on REF.MERGE.
+// events is a workload in which the Go client's write-back caches store numbered events. It runs through the
+// whole upgrade, starting on the fallback protocol for old servers and ending on REF.MERGE.
 type events struct {
 	clients   []*client.Client
 	processes []*client.Process
@@ -30,7 +30,7 @@ type events struct {
 	numbered  atomic.Int64
 
 	mu          sync.Mutex
-	added       map[int64]bool // the events that a cache has accepted
+	added       map[int64]bool // IDs of the events that were added to a cache without an error
 	stored      map[int64]int  // how often each event was stored
 	generations map[recordGeneration]bool
 }
@@ -77,8 +77,8 @@ func (e *events) close() {
 	}
 }
 
-// store records a completion's events, and skips generations that it has already stored, as the manual
-// requires.
+// store is the caches' callback for a finished record. It counts the events, and skips a generation (version)
+// that it has already stored, as the manual requires.
 func (e *events) store(_ context.Context, name string, done client.Completion, record []int64) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -91,7 +91,7 @@ func (e *events) store(_ context.Context, name string, done client.Completion, r
 	return nil
 }
 
-// during adds events while f runs. The caches keep their references and unmerged updates afterwards.
+// during adds events to the caches while f runs. It does not flush the caches afterwards.
 func (e *events) during(ctx context.Context, f func() error) error {
 	var stop atomic.Bool
 	var running sync.WaitGroup
@@ -124,7 +124,7 @@ func (e *events) work(ctx context.Context, cache *client.Cache[[]int64]) {
 		e.mu.Unlock()
 	}
 	if rand.IntN(4) == 0 {
-		_ = cache.ExpireAll(ctx) // unmerged updates stay in the cache
+		_ = cache.ExpireAll(ctx) // on an error, the unsent updates stay in the cache
 	}
 }
 
@@ -150,14 +150,14 @@ func (e *events) progress(ctx context.Context) error {
 	return errors.Join(lost, err)
 }
 
-// check closes the caches, and returns an error unless exactly the accepted events are stored, each once.
+// check closes the caches, and returns an error unless every added event, and no other, is stored exactly once.
 func (e *events) check(ctx context.Context) error {
 	for _, cache := range e.caches {
 		if err := cache.Close(ctx); err != nil {
 			return err
 		}
 	}
-	return proctest.Until(ctx, func() error { // the processes may still execute abandoned completions
+	return proctest.Until(ctx, func() error { // retry: the clients may still be storing records that another client abandoned
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		for event := range e.numbered.Load() + 1 {

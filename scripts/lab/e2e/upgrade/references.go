@@ -10,11 +10,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Resources that the old release leaves unfinished for the new one, each in a different state.
+// Reference-counted resources that clients start to use on the old release and finish on the new one.
 const (
-	referenced = "Carried.referenced" // a resource with two references and a payload
-	executing  = "Carried.executing"  // a resource whose completion a client is executing
-	abandoned  = "Carried.abandoned"  // a resource whose completion no client is executing
+	referenced = "Carried.referenced" // a resource with two reference holders and a stored value
+	executing  = "Carried.executing"  // a fully released resource whose final value a client is storing
+	abandoned  = "Carried.abandoned"  // a fully released resource whose final value no client is storing
 
 	oldPayload = "written by the old release"
 )
@@ -25,7 +25,7 @@ var oldDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(oldPayload)))
 type openResources struct {
 	session     string
 	generations map[string]int64
-	token       string // fencing token of the client that executes the pending completion
+	token       string // fencing token of the client that is storing a resource's final value
 }
 
 // script sends commands, and does nothing after the first error.
@@ -127,12 +127,12 @@ func hasRejection(replies []resp.Value) bool {
 	return false
 }
 
-// finish completes the resources on the new release, with the commands of feature level 5.
+// finish releases the resources after the upgrade, using REF.MERGE and the other commands of feature level 5.
 func (c *openResources) finish(s *script) {
 	const newPayload = oldPayload + ", and by the new one"
 	generation := c.generations[referenced]
 	s.expect(cmd("REF.MERGE", referenced, "first", "", newPayload), "changed", oldPayload, "")
-	for range 2 { // the second reply comes from the receipt
+	for range 2 { // REF.MERGE is idempotent: a retry must get the same reply
 		s.expect(cmd("REF.MERGE", referenced, "first", oldDigest, newPayload), "merged", 1, 0, 2, generation, "nil", "nil")
 	}
 	s.expect(cmd("REF.RELEASE", referenced, "second", "DEFER"), 0, 1, 2, generation, "nil", "nil")

@@ -16,7 +16,7 @@ import (
 // rolling is the rolling upgrade of one cluster.
 type rolling struct {
 	from, to      string // the old and the new binary
-	hold          bool   // hold the upgrade open, and downgrade a node after all are upgraded
+	hold          bool   // delay the new feature level (PHONON.UPGRADE HOLD), and downgrade a node after all are upgraded
 	commands      []string
 	rounds        int // how many rounds of commands were sent
 	cluster       *proctest.Cluster
@@ -43,7 +43,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	token := strconv.FormatInt(v.Elems[0].Int, 10) // a lock that is held during the whole upgrade
+	token := strconv.FormatInt(v.Elems[0].Int, 10) // fencing token of a lock that is held during the whole upgrade
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (r *rolling) finish(ctx context.Context) error {
 	return r.serial.summarize()
 }
 
-// underLoad runs f under the cache and list-append workloads. f calls switched when it swaps a node's binary.
+// underLoad runs f under the cache and list-append workloads. f calls its argument when it swaps a binary.
 func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
 	return r.serial.during(ctx, func(switched func()) error {
 		return r.events.during(ctx, func() error { return f(switched) })
@@ -219,8 +219,8 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program string) er
 	return r.rotateLeaders(ctx)
 }
 
-// restart stops a node and starts it with another binary, under a counter workload on the other nodes. It calls
-// switched while the node is down.
+// restart stops a node and starts it with another binary, under a counter workload on the other nodes. The
+// callback runs while the node is down.
 func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
 	addrs := proctest.Addrs(r.cluster.Others(n))
 	load, err := proctest.StartLoad(proctest.LoadOptions{Name: fmt.Sprintf("load%d", len(r.loads)), Addrs: addrs, Clients: clients, Shared: 2})
@@ -290,8 +290,8 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 	return nil
 }
 
-// checkVersionGate checks that every node rejects the new reference commands before the upgrade has finished.
-// An old node does not recognize DEFER, and forwards it to a leader of either version.
+// checkVersionGate checks that every node rejects the new REF commands before the upgrade has finished. An old
+// node does not recognize REF.RELEASE DEFER, and forwards it to a leader of either version.
 func (r *rolling) checkVersionGate() error {
 	if r.ended {
 		return nil

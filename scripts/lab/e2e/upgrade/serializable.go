@@ -25,7 +25,7 @@ const (
 	maxStaleness = 6 * time.Second
 	// steadyRequests is the minimum number of requests answered before and after each disruption.
 	steadyRequests = 600
-	// localWithin is how soon every region has to answer reads locally, after the rule is set and after the upgrade has ended.
+	// localWithin is how soon every region must serve reads locally, after enabling that or upgrading.
 	localWithin = 15 * time.Second
 )
 
@@ -41,13 +41,13 @@ type serializable struct {
 	began   time.Time
 
 	histories int
-	total     appends.Report // totals over the histories that started with an old node
+	total     appends.Report // totals over the histories recorded while some node ran the old release
 }
 
 func (s *serializable) now() time.Duration { return time.Since(s.began) }
 
-// place sets the everywhere rule for the workload's prefix if the feature level allows it, and then waits for
-// local reads.
+// place enables local reads in every region for the workload's keys, if the cluster supports that, and waits
+// until they work.
 func (s *serializable) place(ctx context.Context) error {
 	n := s.cluster.Nodes()[0]
 	if !s.placed {

@@ -72,7 +72,7 @@ func Run(ctx context.Context, args []string) error {
 	return nil
 }
 
-// upgradeFrom upgrades two clusters. The first upgrade is held open; the second finishes automatically.
+// upgradeFrom upgrades two clusters: one with PHONON.UPGRADE HOLD, and one that finishes automatically.
 func upgradeFrom(ctx context.Context, old, current string, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {

@@ -49,7 +49,7 @@ type worker struct {
 	client  *client.Client
 	process *client.Process
 	cache   *client.Cache[[]string]
-	backlog []update // accepted updates recovered from the cache of a lost session
+	backlog []update // updates rescued from the cache of an expired session, to be added again
 
 	writes atomic.Int64
 	acks   sync.Map // maps the ID of each unacknowledged write to a channel
