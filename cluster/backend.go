@@ -43,7 +43,7 @@ func (b backend) serving() (r *route.Router, errReply resp.Value) {
 	return r, errReply
 }
 
-// BatchKey separates calls that cannot be sent as one request, or that would delay the rest of their batch.
+// BatchKey keeps calls in separate batches if they cannot share a request, or if one would delay the others.
 func (b backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	r, _ := b.serving()
 	if r == nil || slices.ContainsFunc(calls, b.n.localReads.WaitsForIntent) {
@@ -131,8 +131,8 @@ func (b backend) Track(ctx context.Context) resp.Value {
 var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
 	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
-// Replicas returns the lowest number of followers that any data group needs for a quorum. Raft guarantees that
-// every acknowledged write is on at least that many.
+// Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that at least
+// that many followers store each acknowledged write.
 func (b backend) Replicas() int {
 	state := b.n.state.Load()
 	if state == nil {
@@ -202,8 +202,8 @@ func (n *Node) checkFeatureLevel(level int) (errReply resp.Value) {
 	return resp.ErrVersionGated
 }
 
-// errUpgradeHeld is the reply to a version-gated command while an operator holds the upgrade open. Clients
-// match on its first words.
+// errUpgradeHeld rejects a new command while an operator keeps the cluster able to roll back (phononctl upgrade
+// hold). Clients match on its first words.
 var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; an operator is holding it open: phononctl upgrade finish")
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied

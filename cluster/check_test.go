@@ -33,8 +33,8 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 	return g, conf
 }
 
-// After an upgrade from 64484a1, every key stays in its region, and the metadata gains no fields that older
-// nodes would not understand.
+// After an upgrade from release 64484a1, every key stays in its region, and the metadata gains no fields that
+// older nodes would not understand.
 func TestUpgradedClusterKeepsSpreadPlacement(t *testing.T) {
 	g, conf := oldCluster(t)
 	table, err := rebalance.RoutingTable(&g.State, nil)

@@ -48,7 +48,7 @@ func (n *Node) limits(groups int) group.Limits {
 	limits.SnapshotInterval = snapshot.Interval
 	limits.SnapshotEntries = int64(snapshot.Entries)
 	limits.SnapshotBytes = int64(snapshot.Bytes)
-	if share := n.disk.LogShare(groups); share > 0 { // the log's share of the disk is a real limit only on small disks
+	if share := n.disk.LogShare(groups); share > 0 { // only a small disk restricts the size of the Raft log
 		limits.TrailingBytes, limits.SnapshotBytes = min(limits.TrailingBytes, share), min(limits.SnapshotBytes, share)
 		limits.CatchUpBytes = min(limits.CatchUpBytes, 2*share)
 	}

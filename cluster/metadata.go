@@ -28,7 +28,7 @@ func (n *Node) followSystem() {
 				n.follow(local.Read(metadata.Call("SYS.STATE"))[0])
 			}
 		} else {
-			_, _ = n.state.Refresh(n.ctx) // the system group was recovered while this node was down
+			_, _ = n.state.Refresh(n.ctx) // fetch the metadata from the leader: the system group was recovered while this node was down
 		}
 		if !done {
 			done = n.membership.Register() && n.confirmUsers()
@@ -70,8 +70,8 @@ func (n *Node) refreshState() {
 	_, _ = n.state.Refresh(ctx)
 }
 
-// invalidateReplicas stops READONLY connections from reading the replicas' current state if s starts or ends a
-// restore or a migration.
+// invalidateReplicas makes READONLY reads wait for newer local replica state if the metadata s starts or ends a
+// restore or a key migration.
 func (n *Node) invalidateReplicas(s *system.State) {
 	old := n.state.Load()
 	if old != nil && (backup.Restoring(s.Settings) != backup.Restoring(old.Settings) || s.LastMigration != old.LastMigration || (s.Migration == nil) != (old.Migration == nil)) {

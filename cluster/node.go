@@ -99,8 +99,8 @@ type Node struct {
 	memory   health.Memory
 	replicas *replica.Manager
 	self     system.Node // this node's record; its Incarnation (start count) may be stale: see [Node.me]
-	// incarnation overrides self.Incarnation, the count of this node's starts, once the cluster has admitted
-	// the node with an empty data directory. It is 0 otherwise.
+	// incarnation is the node's start count as assigned by the cluster, after it has admitted the node with an
+	// empty data directory. Unless it is 0, it overrides self.Incarnation.
 	incarnation atomic.Uint64
 	started     time.Time
 
@@ -138,7 +138,7 @@ type Node struct {
 	migrator     rebalance.Migrator
 	backup       backup.Commands
 	info         admin.InfoCommands
-	// restoreGate rejects data commands while a backup is restored into an empty cluster.
+	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
 	restoreGate *backup.Gate
 	probes      health.Probes
 
@@ -209,8 +209,8 @@ func (n *Node) Statuses() []group.Status {
 	return all
 }
 
-// Time returns the cluster wall time of a group. ok is false unless this node leads the group and its time has
-// been set.
+// Time returns the wall-clock time that a group's replicas share. ok is false unless this node leads the group
+// and that time has been set.
 func (n *Node) Time(group string) (at time.Time, ok bool) {
 	g := n.localGroups()[group]
 	if g == nil || !g.IsLeader() {
@@ -220,7 +220,7 @@ func (n *Node) Time(group string) (at time.Time, ok bool) {
 	return time.UnixMilli(ms), ok
 }
 
-// groupTimes yields the cluster wall time of each group that this node leads and that has one.
+// groupTimes yields the replicated wall-clock time of each group that this node leads, if it has been set.
 func (n *Node) groupTimes(yield func(string, time.Time) bool) {
 	for name := range n.localGroups() {
 		if at, ok := n.Time(name); ok && !yield(name, at) {

@@ -38,12 +38,12 @@ func (n *Node) Retire() { n.probes.Stop() }
 // instead returns nil if that group is readable and writable.
 func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.probes.Ready(ctx, name) }
 
-// rejectsClients returns why this node pauses or rejects clients that another node would serve, or nil.
+// rejectsClients returns an error if this node is under CLIENT PAUSE or at maxclients, and nil otherwise.
 func (n *Node) rejectsClients() error { return cmp.Or(n.resp.Paused(), n.resp.Saturated()) }
 
-// essentialGroups returns the groups without which this node is useless to clients: the default owner of keys,
-// and the group for new sessions. If keys are spread across regions, only the latter counts, or losing one
-// region would take every node out of service.
+// essentialGroups returns the groups that clients cannot do without: the group that stores keys by default, and
+// the group that stores new sessions. If keys are spread across regions, it returns only the latter; otherwise
+// losing one region would take every node out of service.
 func (n *Node) essentialGroups() []string {
 	home := n.homeGroup()
 	return slices.Compact([]string{cmp.Or(n.table.Load().Primary(), home), home})

@@ -43,7 +43,7 @@ func (n *Node) newRouter() *route.Router {
 func (n *Node) canDrainSessions() bool { return n.state.Supports(system.FeatureMerge) }
 
 // homeGroup returns the group in which this node's clients open sessions: the local region's group or, if that
-// cannot own keys, the first group that can.
+// region stores no keys, the first group that does.
 func (n *Node) homeGroup() string {
 	owners := n.table.Load().Owners(n.regionNames())
 	if slices.Contains(owners, n.self.Region) {

@@ -229,9 +229,9 @@ func (n *Node) findAndJoin() error {
 	return nil
 }
 
-// adoptIncarnation raises this node's incarnation (start count) to the one in the cluster metadata. An empty
-// data directory counts from 1, and peers trust the addresses with the higher incarnation, so they would keep
-// those from before the old directory was lost.
+// adoptIncarnation raises this node's incarnation (start count) to the value in the cluster metadata. An empty
+// data directory counts from 1 again, and peers prefer the addresses with the highest count, so they would
+// otherwise keep using the node's old addresses.
 func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 	member := g.State.Node(n.self.ID)
 	if member.Incarnation <= n.me().Incarnation {
@@ -247,7 +247,7 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 // run starts serving clients and peers, and starts the background tasks.
 func (n *Node) run(r *route.Router) {
 	n.router.Store(r)
-	n.replicas.RetireOutdated(n.state.Load()) // retire the replicas that predate their group's recovery before anything uses them
+	n.replicas.RetireOutdated(n.state.Load()) // stop using replicas left over from before their group was recovered from quorum loss
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	for _, task := range []func(){

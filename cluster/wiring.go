@@ -59,9 +59,9 @@ func (n *Node) wireServices() {
 	n.membership.Peers, n.membership.Survey = n.peers, &n.survey
 	n.clock.Peers, n.state.Peers, n.state.Log, n.state.Follow = n.peers, n.peers, n.log, n.follow
 	n.state.Local = func() *group.Group { return n.localGroups()[placement.System] }
-	// A node confirms a metadata change only after the in-flight requests that it forbids have finished: loads
-	// of a stopped restore, and client requests once the restore gate is closed. Otherwise they could race with
-	// the next step, such as a FLUSHALL.
+	// Busy delays this node's confirmation of a metadata change while requests that the change forbids are
+	// running: PHONON.RESTORE LOAD of a stopped restore, or any client request once a restore has shut clients
+	// out. They could otherwise race with the restore's next step, such as a FLUSHALL.
 	n.state.Busy = func(s *system.State) bool {
 		return n.backup.HasStaleLoads(s) || s.Settings[backup.RestoreSetting] != "" && !n.restoreGate.Drained()
 	}

@@ -74,8 +74,8 @@ func (s *Server) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, ob
 	return acl.Allowed, ""
 }
 
-// keysToCheck returns the keys that a call names, with their access. It omits the keys that REF commands derive
-// from a resource name: permission for the resource covers them.
+// keysToCheck returns the keys that a call names, with the access that it needs. It omits the keys that REF.*
+// commands derive from a resource name, because permission for that name covers them.
 func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	switch {
 	case spec.Has(command.NeedsEveryKey):
@@ -86,7 +86,7 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	case len(spec.Patterns(args)) == 0:
 	case spec.Name == "events":
 		return []acl.Key{{Name: strings.TrimSuffix(string(args[1]), "*"), Access: acl.Read, Prefix: true}}
-	default: // SORT's BY and GET can generate any key
+	default: // require access to all keys, because SORT's BY and GET patterns can name any
 		return []acl.Key{{Access: acl.Read, Prefix: true}}
 	}
 	named, ok := spec.Keys(nil, args)

@@ -151,8 +151,8 @@ func TestPrefixAccessNeedsCoveringKeyPattern(t *testing.T) {
 	}
 }
 
-// A starting node has only the users from before its restart. Once it has the current ones, it closes
-// connections that they would not allow.
+// A starting node authenticates clients against the ACL users saved before its restart. Once it has the current
+// users, it closes connections whose credentials are no longer valid.
 func TestStaleLoginsAreClosedOnceUsersAreCurrent(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "root": "on >old ~* &* +@all", "app": "on >same ~* &* +@all"})

@@ -125,7 +125,7 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	}
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
-	if entry.User == "" && s.supports(command.LevelMerge) { // from LevelMerge on, a call omits only the default user's name
+	if entry.User == "" && s.supports(command.LevelMerge) { // at feature level LevelMerge or above, a call without a user name comes from the default user
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied

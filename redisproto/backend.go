@@ -23,9 +23,9 @@ type Backend interface {
 	Loading() (errReply resp.Value, loading bool)
 	// Specs returns the specs of all data commands. It is called once, by [New].
 	Specs() []*command.Spec
-	// BatchKey returns the batch key of one client's calls. Calls of different clients with equal keys may be
-	// executed as one batch; latency may differ widely between keys. Calls with the zero key are never batched
-	// with others.
+	// BatchKey classifies one client's calls for batching. Calls of different clients with equal batch keys may
+	// be executed as one batch; latency may differ widely between batch keys. The zero BatchKey is never
+	// batched with others.
 	BatchKey(calls []command.Call) BatchKey
 	// Do executes calls in order and returns one reply for each.
 	Do(ctx context.Context, calls []command.Call) []resp.Value
@@ -43,7 +43,7 @@ type Backend interface {
 	// FIFO order. ok is false if ctx was cancelled first, in which case the call has consumed nothing and never
 	// will.
 	Wait(ctx context.Context, call command.Call) (reply resp.Value, ok bool)
-	// Undo puts back the element or grant that Wait took, if the client disconnects before receiving the reply.
+	// Undo puts back the list element or lock that Wait took, if the client disconnects before the reply.
 	Undo(call command.Call, reply resp.Value)
 	// ChangeUsers applies change to the ACL rules, keyed by user name; every node then calls [Server.SetUsers].
 	// change may be called more than once. If it fails, nothing is changed and its error is returned.

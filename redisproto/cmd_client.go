@@ -77,7 +77,7 @@ func parseListed(args [][]byte) (chosen clientListFilter, errReply resp.Value) {
 	return chosen, errReply
 }
 
-// list returns the CLIENT LIST lines of this node's clients that match chosen.
+// list returns the CLIENT LIST lines of this node's clients that match the filter.
 func (s *Server) list(chosen clientListFilter) string {
 	var b strings.Builder
 	now := time.Now()

@@ -8,8 +8,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Common flag sets. anyTime commands work in every node state. own commands are anyTime commands that scripts
-// cannot call. preAuth commands are own commands that work before AUTH.
+// Common flag sets: anyTime marks commands that work in every node state, "own" adds that scripts cannot call
+// them, and preAuth adds that they also work before AUTH.
 const (
 	anyTime = command.Local | command.Loading | command.Stale
 	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth
@@ -63,8 +63,8 @@ func connCommands() []Command {
 			},
 		},
 		{
-			// Redis puts COMMAND in the group "server" but the ACL category "connection". Here the category
-			// follows from the group, and matching the category matters more.
+			// Redis puts COMMAND in the documentation group "server" but the ACL category "connection". Here
+			// the group determines the category, so use "connection" to get the ACLs right.
 			Spec:  container("command", -1, "connection", "2.8.13", "Describes the supported commands."),
 			Run:   commandAll,
 			Early: true,

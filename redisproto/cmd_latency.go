@@ -210,7 +210,8 @@ func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	return resp.Pairs(list...)
 }
 
-// namesCommand reports whether asked is the command name, or the name of its container, such as "client".
+// namesCommand reports whether a requested name is the command's or its parent's, as "client" is for
+// "client|list".
 func namesCommand(asked, name string) bool {
 	asked = strings.ToLower(asked)
 	return asked == name || strings.HasPrefix(name, asked+"|")

@@ -96,7 +96,7 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 	}
 }
 
-// The backend executes one subcommand of OBJECT, and the server answers another itself.
+// One OBJECT subcommand runs in the backend, and the server answers another itself.
 func TestContainerMergesBackendAndLocalSubcommands(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{

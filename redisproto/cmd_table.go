@@ -10,8 +10,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Command is a command that the node answers itself, without the backend. For a container, Run handles a call
-// without a subcommand; if Run is nil, such a call is rejected.
+// Command is a command that the node answers itself, without the backend. If it has subcommands, Run handles a
+// call that names none; if Run is nil, such a call is rejected.
 type Command struct {
 	command.Spec
 	// Run returns the reply, or the zero value to send none. args[0] is the command name, and the arity is
@@ -35,8 +35,8 @@ type entry struct {
 	early bool
 	// unqueued is set if the command runs immediately inside MULTI.
 	unqueued bool
-	// dataless is set if run accesses keys only through [Client.exec]. After any command without this flag, a
-	// READONLY connection must read a state at least as recent as that command.
+	// dataless is set if the command's handler accesses keys only through [Client.exec]. Any other command may
+	// have seen the leader's latest state, so later READONLY reads must be at least as recent.
 	dataless bool
 	// simple is set if the command never blocks and changes neither the connection's mode nor its permissions,
 	// so that the event loop can run it.
@@ -91,8 +91,7 @@ func dataEntry(spec *command.Spec) *entry {
 	return &entry{spec: spec, simple: !blocks, blocks: blocks}
 }
 
-// join adds subcommands that this node answers to a container whose other subcommands the
-// backend executes.
+// join adds locally answered subcommands to a command whose other subcommands the backend executes.
 func (e *entry) join(row Command) {
 	for _, sub := range row.Subs {
 		sub.Group = e.spec.Group

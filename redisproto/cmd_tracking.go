@@ -87,7 +87,7 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 	return o, prefixes, errReply
 }
 
-// mayRedirect reports whether c may redirect invalidations to the client to, which may be nil. Only an
+// mayRedirect reports whether c may redirect invalidations to the given client, which may be nil. Only an
 // unrestricted user may target another user's client.
 func (c *Client) mayRedirect(to *Client) bool {
 	return to != nil && (c.MayUseAll() || c.User() == to.User())
@@ -137,7 +137,7 @@ func (c *Client) track(o trackOptions) {
 	}
 	t.options.Store(&o)
 	t.broken.Store(false)
-	if c.executing { // the transaction has already read its keys, untracked
+	if c.executing { // inside EXEC, the transaction's reads have already run without tracking
 		t.hold()
 		t.invalidateAll()
 	}

@@ -183,7 +183,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	var took time.Duration // the backend's time per data command
 	if len(calls) > 0 || len(c.watched.versions) > 0 {
 		if c.tracked != nil {
-			// A queued CLIENT CACHING runs after the transaction's reads, so apply it to all of them here.
+			// A queued CLIENT CACHING would run after the transaction's reads, so apply it to them in advance.
 			caching := slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Name == "client|caching" })
 			for _, call := range calls {
 				c.tracked.note(call.Spec, call.Args, caching)

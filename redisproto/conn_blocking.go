@@ -63,8 +63,8 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 // Block runs f on behalf of a blocking command in [Config.Commands]. f must return when ctx is cancelled: after
 // timeout (0 for none), on CLIENT UNBLOCK, or on disconnect.
 //
-// If ok is false, the command must reply with instead. Commands never block inside a transaction: there f is
-// not called and ok is true.
+// If ok is false, the command must return the first result as its reply. Commands never block inside a
+// transaction: there f is not called and ok is true.
 func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (instead resp.Value, ok bool) {
 	if c.executing {
 		return resp.Value{}, true

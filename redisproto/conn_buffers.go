@@ -17,15 +17,15 @@ const bufferShare = 128 << 10
 type buffers struct {
 	limit atomic.Int64 // maximum total in bytes; 0 for no limit
 	held  atomic.Int64 // bytes in use by all clients
-	// evictLargest frees memory for a client that needs extra bytes and would then hold ownBytes. Unless pending
-	// disconnects free enough, it disconnects the client with the largest buffers, if they exceed ownBytes. It
-	// returns how many bytes will be freed soon, and whether that may suffice.
+	// evictLargest makes room for a client that needs more memory (extra) and would then hold ownBytes. Unless
+	// pending disconnects free enough, it disconnects the client with the largest buffers, if they exceed
+	// ownBytes. It returns how many bytes will be freed soon, and whether that may suffice.
 	evictLargest func(ownBytes, extra int64) (soon int64, enough bool)
 }
 
-// take reserves extra bytes, or releases them if it is negative. ownBytes is the client's resulting input or
-// output total. take fails if ownBytes exceeds bufferShare and the global total would exceed the limit by more
-// than overdraft, which is capped at the limit.
+// take adds extra to the bytes in use; a negative value releases memory. ownBytes is the client's resulting
+// input or output total. take fails only if ownBytes exceeds bufferShare and the global total would exceed the
+// limit plus overdraft (at most twice the limit).
 func (b *buffers) take(ownBytes, extra, overdraft int64) bool {
 	for {
 		limit, held := b.limit.Load(), b.held.Load()

@@ -11,8 +11,8 @@ import (
 // LocalReader serves one client's reads from a local replica with bounded staleness. Reads are monotonic and
 // see the client's own writes.
 type LocalReader interface {
-	// Read serves calls, all from the same state if together is set. Replies may be stale only if old is set.
-	// If ok is false, the [Backend] must serve the calls instead.
+	// Read serves calls, all from the same state if together is set. Replies may be stale only if the argument
+	// old is true. If ok is false, the [Backend] must serve the calls instead.
 	Read(ctx context.Context, calls []command.Call, together, old bool) (replies []resp.Value, ok bool)
 	// SawLatest is called after a data command that Read did not serve. Later reads must be at least that
 	// recent.

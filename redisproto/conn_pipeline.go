@@ -70,7 +70,7 @@ func (c *Client) deferMessages() {
 
 func (c *Client) dispatch(args [][]byte) {
 	e, ok := c.srv.table.find(args)
-	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // executeBlocking decides for blocking commands
+	c.inLoop.needsGoroutine = c.inLoop.needsGoroutine || !ok || !e.simple && !e.blocks // a blocking command leaves the event loop only if it really blocks: see executeBlocking
 	switch {
 	case !ok:
 		c.srv.stats.UnknownCommands.Add(1)
@@ -324,8 +324,8 @@ func (c *Client) write(v resp.Value) {
 	c.out.unsent = behind
 }
 
-// maxUnsent caps how much of the unencoded rest of a long reply is charged to a client. Values shared with the
-// state machine take no extra memory.
+// maxUnsent caps how much of a long reply's not yet encoded part counts towards a client's buffer usage. Those
+// values are shared with the state machine and take no extra memory.
 const maxUnsent = 32 << 20
 
 // Take implements [resp.Sink] by sending one chunk of a long reply. Messages are held until the reply is

@@ -104,8 +104,8 @@ func (o *replyQueue) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// waitForSpace blocks until the queue can take extra bytes or the connection fails. Meanwhile rest, the
-// unqueued remainder of the replies, is charged to the client.
+// waitForSpace blocks until the queue has room for extra more bytes or the connection fails. Meanwhile the size
+// of the replies not yet queued (rest) counts towards the client's buffer usage.
 func (o *replyQueue) waitForSpace(extra, rest int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -161,8 +161,8 @@ func (o *replyQueue) writeSoon(b []byte) (int, error) {
 	return o.Conn.Write(b)
 }
 
-// detach makes Write non-blocking until something is queued or reattach is called. It returns false, changing
-// nothing, if bytes are queued or the connection has failed.
+// detach hands the socket to the event loop, which makes Write non-blocking until something is queued or
+// reattach is called. It returns false, changing nothing, if bytes are queued or the connection has failed.
 func (o *replyQueue) detach(socket *socket, detach func() bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -228,8 +228,8 @@ func (o *replyQueue) fail() {
 	}
 }
 
-// overflow closes the connection because the client's mailbox is over the output limit. Any goroutine may call
-// it.
+// overflow closes the connection because the client's held Pub/Sub messages exceed the output limit. Any
+// goroutine may call it.
 func (o *replyQueue) overflow() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// A closing connection keeps reading, because closing with unread input sends a reset that may destroy the
-	// last reply. It stops when the client sends under lingerStep bytes in lingerTime, after longLinger, or
-	// after maxLinger bytes (Redis's largest value). A rejected connection reads at most lingerBytes.
+	// A closing connection keeps reading, because closing with unread input sends a TCP reset that may destroy
+	// the last reply. It stops when fewer than lingerStep bytes arrive within lingerTime, after longLinger in
+	// total, or after maxLinger bytes (Redis's largest value). A rejected connection reads at most lingerBytes.
 	lingerTime  = 500 * time.Millisecond
 	lingerStep  = 64 << 10
 	longLinger  = 30 * time.Second
@@ -64,7 +64,7 @@ func (w *wire) fill() error {
 		}
 		return nil
 	}
-	if w.client.proto > 2 { // a RESP2 subscriber may send few commands, so it is spared this extra wait
+	if w.client.proto > 2 { // only RESP3 clients pay for this wait, which orders pushes after replies; RESP2 subscribers can send few commands
 		w.client.awaitBytes()
 	}
 	w.in.Bulk, w.in.Query = int(w.tune.bulk.Load()), int(w.tune.query.Load())
@@ -128,7 +128,7 @@ func (w *wire) reserveBuffer(size int64) error {
 	if more == 0 {
 		return nil
 	}
-	late := int64(0) // bytes that should be free by now but are not: a client that sent QUIT may read slowly
+	late := int64(0) // bytes that evicted clients should have freed by now; one that sent QUIT may read its replies slowly
 	for tries := 0; !all.take(size, more, 0); tries++ {
 		soon, enough := all.evictLargest(size, more+late)
 		if late = 0; tries%evictEvery == evictEvery-1 {
@@ -161,8 +161,8 @@ func (w *wire) drain(t time.Time) {
 	w.Conn.SetReadDeadline(t)
 }
 
-// leaving reports whether shutdown should close the connection after the pending replies. That is safe because
-// a client that awaits replies has no command in flight. A partially received command is completed first.
+// leaving reports whether server shutdown should close the connection after the pending replies. That is safe:
+// a client that awaits replies has not sent its next command. A partly received command is completed first.
 func (w *wire) leaving() bool {
 	by := w.drainBy.Load()
 	return by != 0 && time.Until(time.Unix(0, by)) < lastReplies && w.in.Empty() && len(w.ahead) == 0
@@ -248,7 +248,7 @@ func (w *wire) readAhead(gone func()) (stop func()) {
 		}
 	})
 	return func() {
-		// A concurrent call of drain may replace this deadline by a later one, at most
+		// Interrupt the read. A concurrent shutdown may replace this deadline by a later one, at most
 		// drainWindow away.
 		w.Conn.SetReadDeadline(time.Unix(1, 0))
 		<-done

@@ -39,8 +39,8 @@ type eventLoop struct {
 	activeClients int                        // distinct clients served in the last two iterations
 	batchTimes    map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
 
-	// busyIteration is the iteration in which the runner is waiting for the backend, or 0. If that takes too
-	// long, the watchdog resets it and starts a new runner.
+	// busyIteration is the iteration in which the loop's goroutine is waiting for the backend, or 0. If that
+	// takes too long, the watchdog resets it and starts another goroutine to run the loop.
 	busyIteration  atomic.Int64
 	watchdogParked atomic.Bool // the watchdog is waiting for watchdogWake
 	watchdogWake   chan struct{}
@@ -60,9 +60,9 @@ const (
 	gatherPauses = 3
 	// gatherPolls bounds an iteration even if clients keep sending commands that need no backend.
 	gatherPolls = 20
-	// watchdogInterval is how often the watchdog checks whether the runner is stuck in one batch.
+	// watchdogInterval is how often the watchdog checks whether the event loop is stuck in one batch.
 	watchdogInterval = 5 * time.Millisecond
-	// slowBatch is the duration from which the next batch with the same key runs in its own goroutine.
+	// If a batch takes slowBatch or longer, the next one with the same batch key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
 	// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
 	adoptAfter = 4
@@ -164,7 +164,7 @@ func eventFor(id int64) unix.EpollEvent {
 // idIn returns the client id stored by eventFor.
 func idIn(e unix.EpollEvent) int64 { return int64(uint32(e.Fd)) | int64(e.Pad)<<32 }
 
-// release marks a client idle, or hands it off if the event loop cannot keep serving it.
+// release marks a client idle, or moves it to its own goroutine if the event loop cannot keep serving it.
 func (l *eventLoop) release(c *Client) {
 	m := &c.inLoop
 	if c.quit || m.needsGoroutine || !c.wire.out.detached() {
@@ -193,11 +193,11 @@ func (l *eventLoop) handOff(c *Client) {
 		c.inLoop.timer.Stop()
 	}
 	c.wire.out.reattach()
-	c.wire.readBy(time.Time{}) // reapply the drain deadline, which a detached socket ignores
+	c.wire.readBy(time.Time{}) // reapply any shutdown deadline, which the socket ignored while in the event loop
 	go l.srv.serve(c)
 }
 
-// wake hands off an idle client, so that its goroutine notices a kill or shutdown. Any goroutine may call it.
+// wake moves an idle client to its own goroutine, to notice a kill or shutdown. Any goroutine may call it.
 func (l *eventLoop) wake(c *Client) {
 	if c.inLoop.idle.CompareAndSwap(true, false) {
 		l.handOff(c)
@@ -219,7 +219,7 @@ func (l *eventLoop) expire(c *Client) {
 	l.srv.removeClient(c)
 }
 
-// run is the runner. It returns when the event loop is closed or the watchdog has replaced it.
+// run runs the event loop until it is closed or the watchdog has started a replacement goroutine.
 func (l *eventLoop) run() {
 	for {
 		batches, ok := l.gather()
@@ -230,7 +230,7 @@ func (l *eventLoop) run() {
 		if mine == nil {
 			continue
 		}
-		number := l.iteration // a replacement runner may change l.iteration meanwhile
+		number := l.iteration // copy l.iteration, because a replacement goroutine may advance it meanwhile
 		l.busyIteration.Store(number)
 		if l.watchdogParked.CompareAndSwap(true, false) {
 			l.watchdogWake <- struct{}{}
@@ -242,8 +242,8 @@ func (l *eventLoop) run() {
 	}
 }
 
-// pickInline returns the batch, if any, that the runner should execute itself: one that is expected to be fast
-// and has more than half of the active clients. It starts a goroutine for every other batch.
+// pickInline returns the batch, if any, to execute on the event loop's own goroutine: one that is expected to
+// be fast and has more than half of the active clients. It starts a goroutine for every other batch.
 func (l *eventLoop) pickInline(batches []*loopBatch) (mine *loopBatch) {
 	for _, r := range batches {
 		if time.Duration(r.took.Load()) < slowBatch && 2*len(r.clients) > l.activeClients {
@@ -258,8 +258,8 @@ func (l *eventLoop) pickInline(batches []*loopBatch) (mine *loopBatch) {
 	return mine
 }
 
-// watchdog starts a new runner whenever the current one is stuck in the backend, so that no client waits much
-// longer than watchdogInterval for the commands of others.
+// watchdog restarts the event loop on a new goroutine whenever the current one is stuck in the backend, so that
+// no client waits much longer than watchdogInterval for the commands of others.
 func (l *eventLoop) watchdog() {
 	tick := time.NewTicker(watchdogInterval)
 	defer tick.Stop()
@@ -408,8 +408,8 @@ func (l *eventLoop) batchTime(batchKey BatchKey) *atomic.Int64 {
 }
 
 // receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
-// if none remain, it sends the replies. If the event loop cannot serve the commands, it hands the client off
-// with them still in its reader or batch.
+// if none remain, it sends the replies. If the event loop cannot serve the commands, the client moves to its
+// own goroutine, which runs them.
 func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	defer func() {
 		if why := recover(); why != nil {
@@ -535,8 +535,8 @@ func (l *eventLoop) execute(r *loopBatch) {
 		mine := replies[:n:n]
 		replies = replies[n:]
 		if c.out.unsent = resp.Size(mine); c.out.unsent > longReply {
-			// The event loop cannot wait for the client to read. It would have to queue whatever the socket
-			// does not accept, and could hit the output limit.
+			// Leave long replies to the client's own goroutine. The event loop cannot wait for the client to
+			// read, and queueing them could exceed the output limit.
 			c.inLoop.longReplies = mine
 			r.clients = r.clients[1:]
 			l.handOff(c)

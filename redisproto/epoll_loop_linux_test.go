@@ -114,7 +114,7 @@ func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
 	p.exchange(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
-	eventually(t, "the client to be idle in the event loop", inLoop(p)) // too few commands for re-adoption, so this proves no hand-off
+	eventually(t, "the client to be idle in the event loop", inLoop(p)) // the client never left the loop: it sent too few commands to have been adopted again
 	p.exchange(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	eventually(t, "the client to be idle in the event loop", inLoop(p))
 

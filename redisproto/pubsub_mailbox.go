@@ -127,7 +127,7 @@ func (c *Client) receivesMessages() bool {
 // non-blocking while the client may get messages, so that a slow subscriber cannot delay publishers.
 func (c *Client) listen() {
 	c.wire.out.setQueued(c.listening() || c.tracked != nil)
-	if c.redirects.Load() { // checked last, since another client may make c its REDIRECT target concurrently
+	if c.redirects.Load() { // check this last, since another client may make c its CLIENT TRACKING REDIRECT target concurrently
 		c.wire.out.setQueued(true)
 	}
 	c.limitOutput()

@@ -16,8 +16,8 @@ import (
 
 func TestPubSubRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
-	// Every script ends with RESET, since a subscriber may not send the ECHO that converse uses as an end
-	// marker.
+	// Every command sequence ends with RESET, because a subscriber may not send the ECHO that marks the end of
+	// the test's input.
 	end := func(commands ...string) string { return lines(append(commands, "RESET")...) }
 	compare(t, mine, realRedis(t), []string{
 		end("SUBSCRIBE", "SUBSCRIBE a", "GET a", "CLIENT ID", "MULTI", "EXEC", "nosuch", "get", "PING", "PING hi", "PING a b", "SUBSCRIBE a b b", "UNSUBSCRIBE b",
@@ -273,7 +273,7 @@ func TestOnlyOwnMessagePrecedesPublishReply(t *testing.T) {
 	subscriber(t, addr).exchange(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
 
-// A message published after a subscriber has sent a command follows the reply, even if the command was unread.
+// A message follows the reply to any command sent before it was published, even one the server had not read.
 func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)

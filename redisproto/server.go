@@ -23,16 +23,16 @@ import (
 // ErrServerClosed is returned by Serve after Shutdown or Close.
 var ErrServerClosed = errors.New("redisproto: server closed")
 
-// Shutdown keeps reading for drainWindow, since commands may already be in flight. During the last lastReplies
-// of that window, each connection closes right after its next replies. lastReplies exceeds a cross-region round
-// trip, so every busy client is covered.
+// Shutdown keeps reading for drainWindow, since commands may be in flight. In the window's final part, of
+// length lastReplies, each connection closes right after its next replies. That part exceeds a cross-region
+// round trip, so every busy client gets a reply within it.
 const (
 	drainWindow = 300 * time.Millisecond
 	lastReplies = 200 * time.Millisecond
 )
 
-// coresPerLoop is the number of CPUs per additional [eventLoop]. Processing the log entries that one loop
-// produces keeps half of those CPUs busy.
+// coresPerLoop is how many CPUs the server needs for each additional [eventLoop]. Raft needs half of them to
+// process the log entries that one loop produces.
 const coresPerLoop = 4
 
 // Server serves Redis clients on any number of listeners.

@@ -23,10 +23,10 @@ type tracker struct {
 	caching atomic.Bool
 
 	mu     sync.Mutex
-	busy   bool     // invalidations are being held; only the client's goroutine changes this
-	missed []string // keys invalidated while busy
+	busy   bool     // invalidations are being held back until pending replies are sent; only the client's goroutine changes this
+	missed []string // keys whose invalidations are being held back
 	bytes  int      // total size of the keys in missed
-	all    bool     // all keys were invalidated while busy
+	all    bool     // an invalidation of all keys is being held back
 }
 
 // trackOptions are the options of CLIENT TRACKING ON. They are immutable.

@@ -17,7 +17,7 @@ import (
 type trackingTable struct {
 	srv   *Server
 	run   string       // random id of this server instance
-	limit atomic.Int64 // maximum of items + long; 0 for no limit
+	limit atomic.Int64 // upper bound on the sum of the fields items and long; 0 for no limit
 	count atomic.Int64 // len(trackers), readable without mu
 
 	mu       sync.Mutex
@@ -37,7 +37,7 @@ func (t *trackingTable) init(s *Server, limit int) {
 	t.trackers, t.readers, t.listeners = map[int64]*tracker{}, map[string][]int64{}, map[string]map[*tracker]struct{}{}
 }
 
-// keyBytesPerItem is how many bytes of key name count as one extra item toward the limit.
+// keyBytesPerItem is how many bytes of a key name count as one extra entry in the tracking table.
 const keyBytesPerItem = 256
 
 // Tracking returns how many clients track keys.

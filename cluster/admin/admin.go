@@ -44,7 +44,7 @@ type Commands struct {
 	Router     func() *route.Router
 	// LocalReads returns how many READONLY reads the local replicas have served, and their total staleness.
 	LocalReads func() (calls int64, ages time.Duration)
-	// EverywhereReads counts the reads under read-everywhere prefixes that local replicas have served.
+	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
 	EverywhereReads func() int64
 	Mirror          func() *mirror.Mirror // nil if this region has no mirror
 

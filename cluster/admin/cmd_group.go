@@ -49,7 +49,7 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	for _, s := range list {
 		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
 	}
-	// The clock of the leader that wrote the last entry may have been ahead by up to clock.MaxSkew.
+	// Writes may be lost from the last entry's time on, less the possible skew of its leader's clock.
 	since := max(0, list[0].Wall-clock.MaxSkew.Milliseconds())
 	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(unreachable...), "first", first,
 		"shortage", c.shortage(name, list[0].Replica, unreachable))

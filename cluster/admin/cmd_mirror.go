@@ -18,8 +18,8 @@ import (
 type mirrorRequest struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" for status only
 	Region string `json:"region"` // the region whose nodes act; "" for all
-	// Moved marks the mirror resync that is requested after a key migration. Current nodes skip it. Release
-	// b77a793 and older need it, and perform it because they ignore this field.
+	// Moved marks a resync requested because keys have migrated. Current nodes skip such a request, since they
+	// detect migrations themselves. Release b77a793 and older ignore the field and resync.
 	Moved bool `json:"moved,omitempty"`
 }
 
@@ -79,8 +79,8 @@ func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[s
 	return replies, []string{q.Region}, errReply
 }
 
-// queryReplicatedRegions is like queryMirroredRegions, but keeps only regions that are assigned replicas of all
-// groups. Elsewhere, a retrying client would wait forever for a mirror writer.
+// queryReplicatedRegions is like queryMirroredRegions, but omits regions that lack a replica of some group. No
+// node there can feed that group to the mirror, so a retrying client would wait forever.
 func (c *Commands) queryReplicatedRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
 	replies, all, errReply := c.queryMirroredRegions(do, args)
 	if errReply.IsError() {
@@ -179,8 +179,8 @@ func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.startOnMir
 // verifyMirrors implements PHONON.MIRROR VERIFY [region].
 func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.startOnMirrors("verify", args) }
 
-// startOnMirrors starts a resync or verification on each region's mirror writer, or on all nodes of a region
-// that has none.
+// startOnMirrors starts a resync or verification on the node that feeds each region's mirror, or on all nodes
+// of a region without such a node.
 func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	replies, regions, errReply := c.queryReplicatedRegions(do, args)
 	if errReply.IsError() {

@@ -66,11 +66,11 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
-	if c.State.Load().Features < system.FeatureMembers { // the node being removed may be the only one that holds the feature level back
+	if c.State.Load().Features < system.FeatureMembers { // the node being removed may be the only one whose old release keeps the feature level low
 		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
 	node := c.State.Load().Node(string(args[2]))
-	leaving := node != nil && node.Leaving // implies FORCE: the operator has already accepted losing a leaving node
+	leaving := node != nil && node.Leaving // removing a node that is already leaving needs no FORCE: the operator has accepted its loss
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
 			return fmt.Errorf("%w: node %s is up; let it leave instead, so that its replicas move first: phononctl node leave %s", metadata.ErrRejected, id, id)
@@ -154,7 +154,7 @@ func (c *Commands) objection(before, after *system.State) string {
 	if weaker := metadata.AddedWarnings(before, after, c.HasMirror); len(weaker) > 0 {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
-	if len(after.Nodes) >= len(before.Nodes) { // a removed node's replicas are already lost, so waiting would not save them
+	if len(after.Nodes) >= len(before.Nodes) { // skip this check for a removal: the node is down, so its replicas are lost anyway
 		if err := c.Survey.CheckNewReplicas(before, after); err != nil {
 			reasons = append(reasons, err.Error())
 		}

@@ -52,7 +52,7 @@ func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.HasMirror) })
 }
 
-// setReadScope turns read-everywhere on or off for a key prefix, and replies with the effect on write latency.
+// setReadScope sets whether a prefix is readable in every region, and replies with the write latency change.
 func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Value {
 	dry, ok := dryRun(options)
 	if !ok {
@@ -126,7 +126,7 @@ func multiKeyNote(after *system.State) string {
 
 // listPlaces implements PHONON.PLACE LIST.
 func (c *Commands) listPlaces([][]byte) resp.Value {
-	s := c.latest() // backups rely on fresh metadata: a node unaware of a migration would report no keys in transit
+	s := c.latest() // read fresh metadata, because backups use this reply to detect a key migration in progress
 	paused := s.Settings[metadata.MigrationPaused] != ""
 	places, percent, at := s.KeyPlacement(), 100, rebalance.Progress{Idle: true}
 	if s.Migration != nil {

@@ -36,7 +36,7 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 		_, err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
 	}
 	if err == nil {
-		if err = check(); err != nil { // the feature level was raised meanwhile: clear the hold, or it would block the next upgrade
+		if err = check(); err != nil { // the upgrade finished concurrently: clear the hold just set, or it would block the next upgrade
 			_, undone := c.State.Share(ctx, metadata.UpgradeHeldSetting, "")
 			err = errors.Join(err, undone)
 		}
@@ -49,7 +49,7 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 
 // finishUpgrade implements PHONON.UPGRADE FINISH.
 //
-// It lifts the operator's hold even if some nodes are not upgraded yet; the cluster then waits for them.
+// It undoes PHONON.UPGRADE HOLD even if some nodes are not upgraded yet; the cluster then waits for them.
 // Otherwise a node that lost its disk, and cannot rejoin during a hold, would block the upgrade forever.
 func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)

@@ -136,8 +136,8 @@ func (t roundTrips) farthest(s *system.State, g *system.Group) (longest time.Dur
 	return longest, true
 }
 
-// everywhereLatency describes, with one line per owning group, how turning read-everywhere on or off for a
-// prefix changes its write latency.
+// everywhereLatency describes, with one line per owning group, how the write latency of a prefix changes when
+// it becomes, or stops being, readable in every region.
 func (c *Commands) everywhereLatency(s *system.State, prefix string, everywhere bool) (list []string) {
 	owners := map[string]bool{}
 	for i := range placement.MaxRegions * 4 { // sample several keys, because a spread prefix spans many groups

@@ -27,7 +27,7 @@ type usage struct {
 	route.Usage
 	NearReads int64         `json:"near_reads,omitempty"`
 	NearAges  time.Duration `json:"near_ages,omitempty"` // total staleness of the local reads counted in NearReads
-	// Everywhere counts local reads of keys under read-everywhere prefixes.
+	// Everywhere counts local reads of keys that are placed "everywhere" (readable in all regions).
 	Everywhere int64 `json:"everywhere,omitempty"`
 }
 
@@ -91,12 +91,12 @@ const (
 	minSamples      = 20
 	minLocalPercent = 80
 	maxSuggestions  = 10 // most prefixes suggested per region
-	// Reading a prefix everywhere is suggested if its reads from other regions outnumber all its writes by this
-	// factor.
+	// The placement "everywhere" is suggested for a prefix whose reads from other regions outnumber its writes
+	// by this factor.
 	readsPerWrite = 20
 )
 
-// suggestedPrefixes returns the prefixes that are used mostly from region but are homed elsewhere.
+// suggestedPrefixes returns the key prefixes that are used mostly from region but are stored in another region.
 func (l *locality) suggestedPrefixes(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {
@@ -112,8 +112,8 @@ func (l *locality) suggestedPrefixes(region string, table *route.Table) string {
 	return strings.Join(list, " ")
 }
 
-// suggestedEverywhere returns the prefixes homed in region that other regions read far more often than they are
-// written.
+// suggestedEverywhere returns the key prefixes stored in region that other regions read far more often than
+// anyone writes them.
 func (l *locality) suggestedEverywhere(region string, table *route.Table) string {
 	var list []string
 	for _, prefix := range slices.Sorted(maps.Keys(l.samples)) {

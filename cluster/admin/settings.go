@@ -140,7 +140,7 @@ func (p ConfigParams) encoding() (list []redisproto.Setting) {
 	for i, param := range p.Shared.encoding.params() {
 		shared := param.Setting
 		shared.Set = func(value string) (func(context.Context) error, error) {
-			// Store a plain number, because older releases parse fewer units.
+			// Store the limit as a plain number, because older releases do not parse all unit suffixes.
 			scratch := new(encodingLimits).params()[i]
 			parse, err := scratch.Set(value)
 			if err != nil {

@@ -30,7 +30,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	wg.Go(func() { badConfigs = c.badConfigs() })
 	groups := c.Survey.Groups()
 	wg.Wait()
-	for _, bad := range badConfigs { // a node that may fail to restart is unsafe to stop; listing it as needed by any one group says so
+	for _, bad := range badConfigs { // mark such a node as unsafe to stop, since it may not restart; any group's list will do
 		files = append(files, bad.Why)
 		groups[0].Health.Needed = append(groups[0].Health.Needed, bad)
 	}
@@ -70,7 +70,7 @@ func afterMigration(state *system.State) *system.State {
 	return &moved
 }
 
-// rulesAtHome formats the placement rules, naming each group by its home region.
+// rulesAtHome formats the placement rules, showing each group as the region where its leader should run.
 func rulesAtHome(state *system.State) string {
 	rules := config.Rules(metadata.PlacementRules(state))
 	for i := range rules {

@@ -48,7 +48,7 @@ type Config struct {
 	// MaxMemory is the heap limit in bytes. Above it, groups led by this node reject commands that need more
 	// memory. 0 means no limit. Default 0.
 	MaxMemory Size
-	// Mirror configures, by region, the copying of cached payloads to a Redis. Default none.
+	// Mirror configures, by region, an external Redis that receives copies of cached values. Default none.
 	Mirror Mirrors
 
 	RESP     RESP
@@ -181,8 +181,8 @@ type Gossip struct {
 
 // Raft configures leader election.
 type Raft struct {
-	// ElectionTimeout is how long a voter of the home region waits for its leader before it starts an
-	// election. Default 1s.
+	// ElectionTimeout is how long a voter in a group's preferred region waits for its leader before it starts
+	// an election. Default 1s.
 	ElectionTimeout time.Duration
 }
 

@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// Mirror configures one region's mirror: a Redis that receives copies of cached payloads.
+// Mirror configures one region's mirror: an external Redis that receives copies of cached values.
 type Mirror struct {
 	// Addresses are host or host:port. The node uses the first one that is a reachable master. No default.
 	Addresses []string

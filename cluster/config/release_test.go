@@ -42,8 +42,8 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 			Disk:     Disk{Low: 1 << 30, Reserve: 32 << 20},
 			Log:      Log{Level: "warn", Format: "json"},
 		},
-		// Settings missing from this file have the released defaults, except log_store: auto keeps the store of
-		// an existing data directory.
+		// Settings missing from this file keep the first release's defaults. The exception is log_store, whose
+		// new default, auto, keeps an existing store.
 		"64484a1-secrets.yaml": {
 			Region: "east", DataDir: "/data", LogStore: LogStoreAuto, Regions: Regions{{Name: "east", Hosts: []string{"127.0.0.1:7379"}}},
 			SurvivalGoal: placement.GoalNode, RequestTimeout: 10 * time.Second,

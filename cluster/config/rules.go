@@ -90,7 +90,7 @@ func (v rulesValue) check() error {
 	}
 	seen := map[placement.Rule]bool{}
 	for _, r := range *v.p {
-		ruleKey := placement.Rule{Prefix: r.Prefix} // a prefix may have both a region rule and an everywhere rule
+		ruleKey := placement.Rule{Prefix: r.Prefix} // a prefix may have two rules: one that names a region, and one that says "everywhere"
 		if strings.EqualFold(r.Region, placement.Everywhere) {
 			ruleKey.Region = placement.Everywhere
 		}
@@ -142,7 +142,7 @@ func (c *Config) Normalize() {
 			r.Region = ""
 		}
 	}
-	// Release 0.1.0 had no HTTP port, so its configurations may give the default one to another listener.
+	// Release 0.1.0 had no HTTP port, so its files may use the default HTTP address for another listener.
 	for _, addr := range []string{c.RESP.Listen, c.Cluster.Listen, c.Gossip.Listen} {
 		if c.HTTP.Listen == httpDefault && overlap(addr, httpDefault) {
 			c.HTTP.Listen = Off

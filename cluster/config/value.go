@@ -88,7 +88,7 @@ func checkName(s string) error {
 	return nil
 }
 
-// address is a listen address. target is a dial address, whose port is optional.
+// address parses an address to listen on; target parses one to dial, whose port is optional.
 func address(p *string) scalar[string] {
 	return scalar[string]{p, verbatim, strings.Clone, checkAddress, "host:port"}
 }
@@ -163,7 +163,7 @@ func choice[T ~string](p *T, options ...T) scalar[T] {
 		}, want}
 }
 
-// optional allows a choice to be empty.
+// optional allows a setting with a fixed list of values to be empty.
 func optional[T ~string](v scalar[T]) value {
 	valid := v.valid
 	v.valid = func(t T) error {
@@ -279,7 +279,7 @@ func levelName(s string) string {
 	return s
 }
 
-// synonyms makes a choice accept any string that canonical maps to one of its options.
+// synonyms makes a setting with a fixed list of values accept any string that canonical maps to one of them.
 func synonyms(v scalar[string], canonical func(string) string) value {
 	parse := v.parse
 	v.parse = func(s string) (string, error) { return parse(canonical(s)) }

@@ -77,8 +77,8 @@ func (l lock) Taken() (n int64) {
 	return n
 }
 
-// Forcible reports whether the page offers a forced release. A SET NX string without a TTL might be data rather
-// than a lock.
+// Forcible reports whether the page offers to force-release the lock. It does not for a plain string without a
+// TTL or .lock suffix, which might be data.
 func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
 
 // errNoLock is returned for a key that holds data rather than a lock.
@@ -164,10 +164,10 @@ func forceLock(ctx context.Context, admin *user, f url.Values) (string, error) {
 	return "The lock was released by force.", err
 }
 
-// references is the data of the page that lists referenced resources.
+// references is the data of the page that lists the shared resources to which processes hold references.
 type references struct {
 	Rows    []client.Resource
-	Pending []string // resources with completions that have no executor
+	Pending []string // resources whose final value (completion) is waiting for a process to store it
 }
 
 func readReferences(ctx context.Context, admin *user, _ url.Values) (any, error) {

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// contactTimeout is how long a replica may go without responding to its leader, which polls ten times per
-	// election timeout. shortContactTimeout applies instead if the evaluating node cannot reach the replica
+	// contactTimeout is how long a replica may be silent towards its leader, which polls ten times per election
+	// timeout, before it counts as down. shortContactTimeout applies if the evaluating node cannot reach it
 	// either.
 	contactTimeout, shortContactTimeout = 3 * time.Second, time.Second
-	// legacyMaxLag is how many entries a replica may lag behind a leader of release 0.2.0, which does not
-	// report its last index of a few seconds ago.
+	// legacyMaxLag is how many entries a replica may lag and still count as caught up, under a leader of
+	// release 0.2.0. Newer leaders report their index of a few seconds ago for that comparison.
 	legacyMaxLag = 1000
 )
 
@@ -43,7 +43,7 @@ type Replica struct {
 	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
 	Behind  bool // the reason in Trouble is replication lag
-	// Risk says why the replica should not be relied on if another one stops. It is set whenever Trouble is.
+	// Risk says why the replica may not sustain the quorum if another one stops. Trouble implies Risk.
 	Risk        string
 	down        bool // the replica cannot even vote
 	unconfirmed bool // the replica is down, or the evaluating node cannot reach it
@@ -95,8 +95,8 @@ func Evaluate(name, leader string, reports []Report) Group {
 	return g
 }
 
-// RejectWrites marks a writable group as unwritable. It does not affect which nodes may be stopped, since a
-// restart may be the remedy.
+// RejectWrites marks a writable group as unwritable. It leaves the list of nodes that must not be stopped
+// unchanged, since a restart may be the remedy.
 func (g *Group) RejectWrites(why string) {
 	if g.Writable {
 		g.Writable, g.Why = false, why
@@ -154,7 +154,7 @@ func evaluateReplica(r *Report, lead *group.Status) Replica {
 }
 
 // restartProgress describes a node that has restarted since it last responded to the leader, or returns "". The
-// leader's view is then of the previous process, which may have had a different replica whose vote is now lost.
+// leader's information is then outdated: the node may have lost its replica and its vote.
 func (r *Report) restartProgress(p *group.Peer) string {
 	switch {
 	case r.Opening:
@@ -222,8 +222,8 @@ func (g *Group) checkQuorum() {
 		if !r.Voter || r.down {
 			continue
 		}
-		// A voter that does not count towards the write quorum may be stopped as long as a voting quorum
-		// remains.
+		// Stopping a healthy voter must leave a quorum that can store entries. Stopping an impaired one need
+		// only leave a quorum that can vote.
 		stops := sureVotes-one(!r.unconfirmed) < quorum || r.Trouble == "" && sureStores-one(r.Risk == "" || r.slow) < quorum
 		// If the group already depends on a slow disk, stopping a node does not make it slower.
 		slows := quick >= quorum && quick-one(r.Risk == "") < quorum
@@ -233,8 +233,8 @@ func (g *Group) checkQuorum() {
 	}
 }
 
-// whyNeeded explains why a node must not be stopped: the group would lose quorum if stops is set, and be slow
-// otherwise.
+// whyNeeded explains why a node must not be stopped: without it the group would lose quorum (if the argument
+// stops is true) or be slow.
 func (g *Group) whyNeeded(node string, stops bool) string {
 	if g.Voters < 3 {
 		return fmt.Sprintf("group %s loses quorum if any voter is down, since it has only %d", g.Name, g.Voters)
@@ -266,8 +266,8 @@ func (g *Group) troubles() string {
 	return fmt.Sprintf("%d of its %d voters must store entries, but %s", g.Voters/2+1, g.Voters, strings.Join(list, ", "))
 }
 
-// RejectAll marks the group as neither readable nor writable for a reason unrelated to its replicas, and every
-// live node as needed. It does nothing if why is nil.
+// RejectAll marks the group as unavailable for a reason unrelated to its replicas, and every live node as
+// unsafe to stop. It does nothing if why is nil.
 func (g *Group) RejectAll(why error) {
 	if why == nil {
 		return

@@ -41,7 +41,7 @@ func (m *Memory) Full() bool {
 		return m.over.Load() // the cached result is fresh, or another goroutine is refreshing it
 	}
 	used := m.Used()
-	// The Go runtime is unaware of this limit, so it does not collect any earlier because of it.
+	// Force a collection when one is due, because the Go runtime does not know about max_memory.
 	due := now-m.collected.Load() >= int64(forcedGCInterval) || used.Heap-used.Live > limit/garbageFraction
 	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
 		go m.collect()

@@ -53,7 +53,7 @@ type Probes struct {
 // Stop makes both probes fail with [ErrStopping].
 func (p *Probes) Stop() { p.stopping.Store(true) }
 
-// Reset makes the node unready, as if it had just started. It is called when a recovery has cost the node a replica.
+// Reset makes the node unready again, as at startup. It is called when a group's recovery discards a replica.
 func (p *Probes) Reset() { p.reset.Store(true) }
 
 // up returns an error if the node serves no clients at all.

@@ -17,9 +17,9 @@ type Severity uint8
 const (
 	// Healthy means that there is no problem.
 	Healthy Severity = iota
-	// Unknown means that no leader can confirm that the node is caught up. A starting node waits for
-	// confirmation, but not for long: after a full cluster stop, the other nodes may be started only once this
-	// one is ready.
+	// Unknown means that no leader can confirm that the node is caught up. A starting node stays unready only
+	// briefly, because after a full cluster stop an orchestrator may start the next node only once this one is
+	// ready.
 	Unknown
 	// Syncing means that a new replica or a learner is catching up. It keeps a starting node unready, but does
 	// not affect a ready one.

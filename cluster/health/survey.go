@@ -20,7 +20,7 @@ type Survey struct {
 	Peers *rpc.Peers
 	State *metadata.State
 	Local func() []group.Status // returns the status of each local replica
-	// Gated returns why all groups reject client commands, or nil.
+	// Gated returns an error while all groups reject client commands, as during a restore.
 	Gated func() error
 	// Paused returns why this node is holding back its own clients' writes, or nil.
 	Paused func() error
@@ -231,8 +231,8 @@ func (s *Survey) CheckCommand(command string) error {
 }
 
 // knows handles the RPC that asks whether this node supports a command. An error means no, since releases
-// without the RPC also return one. Release b77a793 asks about phonon.restore|hold before an in-place restore,
-// which this node supports: see package backup.
+// without the RPC also return one. phonon.restore|hold counts as supported: release b77a793 asks for it before
+// an in-place restore (see package backup).
 func knows(command []byte) error {
 	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
 		return errors.New("unsupported command")
@@ -244,7 +244,7 @@ func knows(command []byte) error {
 func (s *Survey) LastToken() (last uint64) {
 	for _, replicas := range s.Nodes() {
 		for _, r := range replicas {
-			if r.Group != placement.System { // the system group issues no fencing tokens, though it has a token epoch
+			if r.Group != placement.System { // skip the system group, which issues no fencing tokens
 				last = max(last, r.Token)
 			}
 		}

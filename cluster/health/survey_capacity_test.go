@@ -32,7 +32,7 @@ func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 	}
 }
 
-// A node with replicas of source and destination does not grow, but must not be over its memory limit.
+// A node that hosts both groups of a migration needs no extra memory, but must be within max_memory.
 func TestMigrationWithinNodeNeedsNoExtraMemory(t *testing.T) {
 	for used, fits := range map[int64]bool{90: true, 101: false} {
 		from := group.Status{Group: "from", Space: storage.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}

@@ -15,20 +15,19 @@ import (
 // This file admits nodes that arrive with an empty data directory: new nodes, and nodes that have lost their
 // disk.
 
-// aliveTimeout is how long a process that may still use the joining node's id has to respond. admitTimeout
+// aliveTimeout is how long to wait for an older process with the joining node's id to respond. admitTimeout
 // bounds all of admit's requests to groups, and must be shorter than helloTimeout.
 const (
 	aliveTimeout = time.Second
 	admitTimeout = 2500 * time.Millisecond
 )
 
-// admit answers, in a, the hello h of a node with an empty data directory. It rejects the node if another
-// process with its id is running, because the two would keep revoking each other's identity. It returns false
-// if the cluster's feature level does not allow membership changes.
+// admit handles the handshake h of a node with an empty data directory, and fills in the reply a. It rejects
+// the node if another process with its id is running, because the two would keep revoking each other's
+// identity. It returns false if the cluster's feature level does not allow membership changes.
 //
-// If the level is too low but all nodes support a sufficient one, admit raises it. The joining node cannot
-// serve RPCs yet, so its level is taken from its hello. This lets a cluster that lost a disk before an upgrade
-// still replace the node.
+// If all nodes support a sufficient level, admit raises it first. The joining node cannot serve RPCs yet, so
+// its level is taken from h. This lets a cluster that lost a disk before an upgrade still replace the node.
 func (m *Membership) admit(a *hello, h hello) bool {
 	node := h.Node
 	if !m.Running() {
@@ -80,8 +79,8 @@ func (m *Membership) admit(a *hello, h hello) bool {
 	return true
 }
 
-// replaceable returns the member identity that a node had with its previous data directory, or "" if it is new.
-// If that identity is still running or a group may need it, replaceable fills in the reply a and returns false.
+// replaceable returns the identity of a joining node's previous data directory, or "" for a new node. If that
+// directory is still in use, or a group may need it, it explains that in the reply and returns false.
 func (m *Membership) replaceable(ctx context.Context, a *hello, state *system.State, node system.Node) (identity string, free bool) {
 	old := state.Node(node.ID)
 	if old == nil || old.Identity == node.Identity {

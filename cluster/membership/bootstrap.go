@@ -51,8 +51,8 @@ func (m *Membership) Enter(g *Genesis) {
 	m.Genesis.Store(g)
 }
 
-// findCluster returns the genesis of this node's cluster, from the data directory or from another node. If no
-// node has one, the nodes bootstrap a cluster as soon as all configured nodes respond. It blocks until then, or
+// findCluster returns the cluster's bootstrap record, from the data directory or from another node. If no node
+// has one, the nodes bootstrap a cluster as soon as all configured nodes respond. It blocks until then, or
 // until ctx is done.
 func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 	path := filepath.Join(m.Config.DataDir, genesisFile)
@@ -145,7 +145,7 @@ func waitReasons(replies []hello) (waits []string) {
 	return waits
 }
 
-// decide returns the [Genesis] to join or bootstrap, given the nodes' hello replies, or nil to retry.
+// decide returns the bootstrap record of the cluster to join or create, or nil to repeat the handshakes.
 func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
 	nodes, features := map[string]system.Node{}, cmp.Or(m.Level, system.Features)
 	for _, a := range replies {
@@ -178,7 +178,7 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 	}
 	slices.SortFunc(list, func(a, b system.Node) int { return cmp.Compare(a.ID, b.ID) })
 	if list[0].ID != m.Self().ID {
-		return nil, nil // the first node bootstraps the cluster, and sends the genesis in reply to a later hello
+		return nil, nil // another node bootstraps the cluster; a later handshake will fetch its bootstrap record
 	}
 	g, warnings, err := Bootstrap(m.Config, list, m.Users)
 	if err != nil {
@@ -188,6 +188,6 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		m.Log.Warn(w)
 	}
 	m.Log.Info("bootstrapped cluster", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	g.State.Features = max(g.State.Features, features) // start at the nodes' common level, or clients would get [resp.ErrVersionGated] for a few seconds
+	g.State.Features = max(g.State.Features, features) // start at the feature level that all nodes support, or new commands would be rejected for a few seconds
 	return g, nil
 }

@@ -19,8 +19,8 @@ import (
 // settingsHash returns a hash that is equal on all nodes that would bootstrap the same cluster.
 func (m *Membership) settingsHash() string {
 	c := m.Config
-	// Release 0.1.0 always spreads keys and has no Default in its hash. So omit Default where that release
-	// would bootstrap the same cluster: if keys are spread, or only one region can own keys.
+	// Keep the hash equal to that of release 0.1.0, which always spreads keys: omit the default placement if
+	// keys are spread, or if only one region can own keys.
 	var byDefault placement.Default
 	if c.DefaultPlacement != placement.DefaultSpread && len(c.Homes()) > 1 {
 		byDefault = placement.DefaultPrimary
@@ -104,8 +104,8 @@ func IgnoredSettings(conf *config.Config, s *system.State) (list []string) {
 	return list
 }
 
-// intersect returns the cluster's regions that the configuration also names. A joining node needs to list only
-// its own region and that of one running node.
+// intersect returns the cluster's regions that the configuration also names. The configuration may name fewer:
+// a joining node needs only its own region and that of one running node.
 func intersect(cluster, named []string) []string {
 	return slices.DeleteFunc(slices.Clone(cluster), func(r string) bool { return !slices.Contains(named, r) })
 }

@@ -90,7 +90,7 @@ func (b *rejoinWatcher) check(m *Membership) {
 	if b.up = now; !steady || !slices.ContainsFunc(now, func(node string) bool { return !slices.Contains(b.planned, node) }) {
 		return
 	}
-	generations := map[string]uint64{} // recovery generations of the groups that are serving again
+	generations := map[string]uint64{} // the recovered groups that are serving again, each with its recovery generation
 	for _, r := range slices.Concat(slices.Collect(maps.Values(replies))...) {
 		if spec := s.Group(r.Group); spec != nil && r.Serving {
 			generations[r.Group] = spec.RecoveryGen

@@ -89,9 +89,9 @@ func (g *Genesis) clusterID() (id transport.ClusterID, err error) {
 	return id, nil
 }
 
-// forNode returns the genesis to send to another node. A node that joined a running cluster bootstraps no
-// group, so it gets the current metadata and its replica numbers. A founding member, which has no replica
-// numbers, needs the original genesis: forNode returns nil if this node joined later and so lacks it.
+// forNode returns the bootstrap record to send to another node. A node that joined a running cluster bootstraps
+// no group, so it gets the current metadata and its replica numbers. A founding member needs the original
+// record; forNode returns nil if this node joined later and so lacks it.
 func (g *Genesis) forNode(s *system.State, node string) *Genesis {
 	numbers := map[string]uint64{}
 	for _, group := range s.Groups {

@@ -28,15 +28,15 @@ type hello struct {
 	Features int `json:"features,omitempty"`
 	// Cluster is the id of the node's cluster, or "" if it has none.
 	Cluster string `json:"cluster,omitempty"`
-	// Version is the version of the node's metadata. Latest is set in a reply to a node with an older version,
-	// which may have missed a recovery.
+	// Version is the version of the node's metadata. Latest carries that metadata in a reply to a node with an
+	// older version, which may have missed a group's recovery.
 	system.Version
 	Latest *system.State `json:"latest,omitempty"`
 	// Positions holds the last known Raft log positions and votes of each node, by member identity.
 	Positions map[string]nodePosition `json:"positions,omitempty"`
 	// Clock is the replying node's clock reading, set only in replies. Older releases do not send it.
 	Clock *clock.Report `json:"clock,omitempty"`
-	// Genesis is set in a reply to a member of the cluster.
+	// Genesis is the cluster's bootstrap record, set only in a reply to a member.
 	Genesis *Genesis `json:"genesis,omitempty"`
 	// Rejected is set in a reply to a node that cannot be a member, and gives the reason.
 	Rejected string `json:"refused,omitempty"`
@@ -144,7 +144,7 @@ func (m *Membership) reply(h hello) hello {
 	a := m.hello()
 	g := m.Genesis.Load()
 	if g == nil {
-		// The Plan hash also depends on the irrelevant order of rules and witnesses, so compare the settings.
+		// The hashes also differ if rules or regions are merely reordered, so compare the settings too.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
 			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap", a.Node.ID, differences(h, a))
 		}

@@ -45,7 +45,7 @@ func newMembership(t *testing.T, self system.Node) *Membership {
 	}
 }
 
-// testGenesis returns the genesis of a three-node cluster.
+// testGenesis returns the bootstrap record of a three-node cluster.
 func testGenesis(t *testing.T) *Genesis {
 	t.Helper()
 	g, _, err := Bootstrap(newMembership(t, three[0]).Config, three, nil)
@@ -234,8 +234,8 @@ func TestHelloRoundTripsAndRejectsMalformedInput(t *testing.T) {
 	}
 }
 
-// A running node may learn from a hello that it was removed. Unlike a node with a stale data directory, it must
-// not exit immediately, because its clients are waiting for replies.
+// A running node may learn from a handshake that it was removed. It must not exit immediately, as it would for
+// a stale data directory, because its clients are waiting for replies.
 func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
@@ -271,7 +271,7 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 	}
 }
 
-// A node that joined later must not pass its own replica numbers to a founding member.
+// A node that joined after bootstrap must not pass its own replica numbers on to a founding member.
 func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
 	first := testGenesis(t)
 	s := first.State

@@ -63,7 +63,7 @@ func LoadIdentity(dir, node, region string) (Identity, error) {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return Identity{}, err
-	case len(id.Groups) == 0 && !InCluster(dir): // the node is not a member yet, so adopt the configured name: a wrong one may have got it rejected
+	case len(id.Groups) == 0 && !InCluster(dir): // not a member yet: adopt the configured id, which may correct one that the cluster rejected
 		id.Node, id.Region = cmp.Or(node, id.Node), region
 	default:
 		if err := id.check(path, node, region); err != nil {

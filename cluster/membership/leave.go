@@ -54,8 +54,8 @@ func (m *Membership) finishLeave(id string) {
 	m.Log.Info("a node has left the cluster, and can be switched off", "other", id)
 }
 
-// removed reports whether this node was removed from the cluster while running. That does not mean a stale data
-// directory: the node stops with ErrLeft when it applies the metadata, and so can reply to its clients first.
+// removed reports whether this node was removed from the cluster while running. Such a node does not exit
+// immediately: it stops with ErrLeft when it applies the metadata, after replying to its clients.
 func (m *Membership) removed(s *system.State) bool {
 	return m.Running() && IdentityRevoked(s, m.Self()) && s.Node(m.Self().ID) == nil
 }

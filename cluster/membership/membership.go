@@ -54,7 +54,7 @@ type Membership struct {
 	// reasons why configured nodes reject it.
 	Waits      atomic.Pointer[[]string]
 	Rejections atomic.Pointer[map[string]string]
-	// Genesis is nil until the node has joined its cluster.
+	// Genesis is the cluster's bootstrap record, or nil until the node has joined.
 	Genesis atomic.Pointer[Genesis]
 }
 

@@ -19,19 +19,19 @@ const positionsFile = "positions.json"
 // nodePosition holds the log position and vote of each of a node's replicas.
 type nodePosition map[string]group.Position
 
-// Positions detects stale copies of a data directory. Every node reports its position to the others, which
-// store it and send it back when the node restarts. If the node's disk is behind that position, it is not the
-// disk that the node last used.
+// Positions detects a node that starts from an old copy of its data directory. Every node reports its Raft log
+// positions and votes to the others, which send them back when it restarts. If its disk is behind them, it is
+// not the disk that the node last used.
 type Positions struct {
 	path, identity string // identity is this node's member identity
 
 	mu sync.Mutex
-	// known is the highest position of each node by member identity, as reported by that node or relayed by
-	// another.
+	// known holds the highest Raft log positions of each node by member identity, as reported by that node or
+	// relayed by another.
 	known map[string]nodePosition
-	// local is this node's position: what it found on disk at startup, plus what it has reported since.
+	// local holds this node's Raft log positions, as found on disk at startup or reported since.
 	local   nodePosition
-	met     map[string]bool // the nodes that have sent their known positions since startup
+	met     map[string]bool // the nodes that have sent their records of log positions since this node started
 	revoked map[string]bool // revoked member identities, whose positions are discarded
 	unsaved bool
 }
@@ -95,8 +95,8 @@ func (p *Positions) record(s positionReport) {
 	p.add(s.Identity, s.Position)
 }
 
-// Forget discards the positions of revoked member identities. Otherwise every lost disk and removed node would
-// make each hello larger forever.
+// Forget discards the log positions of revoked member identities. Otherwise every lost disk and removed node
+// would enlarge each handshake forever.
 func (p *Positions) Forget(revoked []system.Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

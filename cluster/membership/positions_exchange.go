@@ -14,8 +14,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// exchangeTimeout is how long a starting node waits for its peers to send the log positions they know. A peer
-// that is late is queried again before any Raft message.
+// exchangeTimeout is how long a starting node waits for its peers to send their records of its log positions. A
+// late peer is queried again before any Raft message.
 const exchangeTimeout = time.Second
 
 // onHello processes another node's hello. It exits the process if the hello shows that this data directory is
@@ -56,9 +56,9 @@ func (m *Membership) ExchangeAllPositions(g *Genesis) {
 	wg.Wait()
 }
 
-// ExchangePositions ensures that, since this process started, node has sent the last position it has on record
-// for this node. Until then the two exchange no Raft messages: on a stale copy of its data directory, this node
-// would have forgotten votes and acknowledged entries.
+// ExchangePositions ensures that the given peer has sent its record of this node's log positions since this
+// process started. Until then the two exchange no Raft messages, because this node may be running on an old
+// copy of its data directory, without votes and entries that it has acknowledged.
 func (m *Membership) ExchangePositions(ctx context.Context, node string) error {
 	if m.Positions.hasMet(node) {
 		return nil
@@ -73,8 +73,8 @@ func (m *Membership) ExchangePositions(ctx context.Context, node string) error {
 	return nil
 }
 
-// catchUp fetches the metadata from the reporting node if that has a newer version. This node may have been
-// partitioned or down while groups were recovered.
+// catchUp fetches the metadata from the sender of a position report if the sender's version is newer. This node
+// may have been partitioned or down while groups were recovered.
 func (m *Membership) catchUp(with positionReport) {
 	s := m.State.Load()
 	if !with.After(s.Version()) {
@@ -88,16 +88,16 @@ func (m *Membership) catchUp(with positionReport) {
 }
 
 const (
-	// reportInterval is how often a node sends its position to the other nodes, if it has changed.
+	// reportInterval is how often a node sends its Raft log positions to the other nodes, if they have changed.
 	reportInterval = time.Second
-	// saveInterval is how often a node saves the positions reported by others.
+	// saveInterval is how often a node saves the log positions reported by other nodes.
 	saveInterval = 10 * time.Second
 	// finalReportTimeout bounds the last position report of a stopping node.
 	finalReportTimeout = 500 * time.Millisecond
 )
 
-// ReportPositions periodically reports this node's position and saves those of the others, until the node
-// stops.
+// ReportPositions periodically sends this node's Raft log positions to the other nodes and saves theirs, until
+// the node stops.
 func (m *Membership) ReportPositions() {
 	confirmed := map[string]nodePosition{}
 	saved := time.Now()
@@ -111,7 +111,7 @@ func (m *Membership) ReportPositions() {
 	}
 }
 
-// ReportFinalPosition reports the position of a stopping node.
+// ReportFinalPosition sends a stopping node's last Raft log positions to the other nodes.
 func (m *Membership) ReportFinalPosition(ctx context.Context) {
 	if ctx.Err() != nil {
 		return // the node was killed

@@ -58,8 +58,8 @@ func TestStaleDataDirIsDetected(t *testing.T) {
 	}
 }
 
-// Other nodes echo positions that this node reported after startup. Those must not look like proof of a stale
-// disk.
+// Peers send back log positions that this node reported after startup. These are ahead of what it found on
+// disk, but do not mean that the disk is stale.
 func TestEchoedOwnPositionIsNotTreatedAsStale(t *testing.T) {
 	p := open(t, t.TempDir())
 	if err := p.Admit("eu", group.Position{Vote: 1, Term: 1, Index: 1}); err != nil {

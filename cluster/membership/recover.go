@@ -77,8 +77,8 @@ func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
 	return json.Marshal(logEnd{g.Replica(), at, wall})
 }
 
-// checkRecoverable returns an error if a group needs no recovery. first names a group that must be recovered
-// before it; with strict, that is an error too.
+// checkRecoverable returns an error if a group needs no recovery. The result first names another group that
+// must be recovered before it; if strict is set, that is an error too.
 func (m *Membership) checkRecoverable(name string, strict bool) (first string, err error) {
 	for _, g := range m.Survey.Groups() {
 		switch {
@@ -165,15 +165,15 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	return err
 }
 
-// SystemRecovery asks a node to recover the system group from its replica. No group is available to store this
-// decision, so that node stores it as the first change of the new recovery generation.
+// SystemRecovery asks a node to recover the system group from its local replica. Without a quorum the decision
+// cannot be logged beforehand, so it becomes the first change in the recovered group.
 type SystemRecovery struct {
 	Replica string   `json:"replica"`
 	Up      []string `json:"up"`
 }
 
-// Plan returns the metadata of the recovered system group, and the command that stores it. replica is the
-// encoded metadata in the replica, and known is the metadata that its node has cached.
+// Plan returns the metadata of the recovered system group, and the command that stores it. The argument replica
+// is the encoded metadata in the surviving replica, and known is the copy that its node has cached.
 func (r *SystemRecovery) Plan(replica string, known *system.State, mirrors func(region string) bool) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {

@@ -28,8 +28,8 @@ func (s *State) Refresh(ctx context.Context) (text resp.Value, err error) {
 	return text, err
 }
 
-// Await polls the local system replica until this node has applied the metadata of the given epoch, and is no longer
-// [State.Busy]. It returns false if ctx is done first.
+// Await polls the local system replica until this node has applied the metadata of the given epoch and has
+// finished the requests that it forbids ([State.Busy]). It returns false if ctx is done first.
 func (s *State) Await(ctx context.Context, epoch uint64) bool {
 	poll := time.NewTicker(followPollInterval)
 	defer poll.Stop()

@@ -109,7 +109,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 	}
 }
 
-// ChangeOrPreview is like Change, but returns the metadata from both before and after. With dry, it stores
+// ChangeOrPreview is like Change, but returns both the old and the new metadata. If dry is set, it stores
 // nothing.
 func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(before, now *system.State) error) (before, after *system.State, err error) {
 	_, err = s.Change(ctx, func(now *system.State) (err error) {
@@ -119,7 +119,7 @@ func (s *State) ChangeOrPreview(ctx context.Context, dry bool, change func(befor
 		if err = change(before, now); err != nil {
 			return err
 		}
-		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // reject the change here, or Decode may reject it with an error not meant for operators
+		if early := CheckFeatureLevel(now, system.FeatureMembers); early != nil && now.Encode() != before.Encode() { // report a too low feature level here, because Decode's error would not help an operator
 			return early
 		}
 		if after, err = system.Decode(now.Encode()); dry && err == nil {

@@ -14,7 +14,7 @@ const (
 	Default = "default" // keys are placed like those that match no rule
 )
 
-// Home is the opposite of [placement.Everywhere]: keys are read only in their home region.
+// Home is the placement keyword that undoes [placement.Everywhere]: only the keys' own region serves reads.
 const Home = "home"
 
 // IsReservedName reports whether word is a keyword of phononctl place, and so cannot name a new region.
@@ -42,8 +42,8 @@ func SetReadScope(s *system.State, prefix, where string) error {
 	return nil
 }
 
-// errMigrating rejects a placement change during a migration. It takes precedence over checks of the current
-// rules, because operators already see the new rules.
+// errMigrating rejects a placement change while keys are migrating. It is checked first, because other errors
+// would refer to the old rules while operators already see the new ones.
 var errMigrating = reject("keys are being moved already: phononctl place --list shows the progress, and phononctl place --cancel moves them back")
 
 // PlacePrefix changes the placement of the keys with a prefix, and starts migrating them. where is a region,
@@ -148,7 +148,7 @@ func CancelMigration(s *system.State, mirrors HasMirror) error {
 	return plan(s, mirrors)
 }
 
-// spreadSlots divides the slots among the groups that are homed in their own region.
+// spreadSlots divides the hash slots among the groups that are still led from the region they are named after.
 func spreadSlots(s *system.State) []system.Slots {
 	var groups []string
 	for _, region := range s.Homes() {
@@ -167,9 +167,9 @@ func SlotRanges(groups []string) (ranges []system.Slots) {
 	return ranges
 }
 
-// groupAt returns a group whose home is region. Of several, it prefers the default owner, so that commands can
-// combine their keys. After a change of the primary region there may be none; it then rehomes a group that owns
-// no keys.
+// groupAt returns a data group whose home (leader's region) is region. It prefers the group that stores keys by
+// default, so that commands can combine the keys. If there is none, as after a change of the primary region, it
+// moves a group without keys there.
 func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) {
 	switch {
 	case slices.Contains(s.Witnesses, region):
@@ -194,7 +194,7 @@ func groupAt(s *system.State, region string, mirrors HasMirror) (string, error) 
 		s.Groups[i].Home = region
 		return g.Name, plan(s, mirrors)
 	}
-	for _, r := range s.Rules { // look for a region with two groups, one of which could be freed
+	for _, r := range s.Rules { // for the error message, find a region with two groups, which could be merged to free one
 		if owner := DefaultOwner(s); r.Region != "" && r.Region != owner && owner != "" && s.Group(r.Region).Home == s.Group(owner).Home {
 			return "", reject("all groups own keys, and none is homed in region %s. Region %s has two: phononctl place %q %s merges their keys and frees one",
 				region, s.Group(owner).Home, r.Prefix, s.Group(owner).Home)

@@ -14,8 +14,8 @@ import (
 // HasMirror reports whether a region has a mirror.
 type HasMirror func(region string) bool
 
-// ErrRejected is wrapped by errors that reject a change which would harm the cluster, and that say why and what
-// to do. Older nodes strip its text from errors that they receive, so the text must not change.
+// ErrRejected is wrapped by errors that reject a harmful change and explain what to do. Its text must not
+// change, because older nodes strip that text from the errors they receive.
 var ErrRejected = errors.New("refused")
 
 func reject(format string, args ...any) error {
@@ -60,10 +60,10 @@ func ReplaceNode(s *system.State, n system.Node) error {
 // incarnationBits is the number of low bits of an incarnation that count restarts under one member identity.
 const incarnationBits = 32
 
-// firstIncarnation returns the initial incarnation (start count) for a new member identity. Nodes trust the
-// addresses with the higher incarnation, so it must exceed any that a process with an older identity can reach,
-// even in a restart loop. Its high bits are an unused replica number: the node's replicas with lower numbers
-// belong to an older identity.
+// firstIncarnation returns the initial incarnation (start count) for a node that joins with an empty data
+// directory. Peers prefer the addresses with the highest count, so it must exceed any count that a process with
+// the old directory can reach, even in a restart loop. Its high bits are an unused replica number, above those
+// of the old directory's replicas.
 func firstIncarnation(s *system.State) uint64 {
 	s.LastNumber++
 	return s.LastNumber << incarnationBits
@@ -98,9 +98,9 @@ func CancelLeave(s *system.State, id string, mirrors HasMirror) error {
 // Members is a group's current Raft configuration, by replica name.
 type Members struct{ Voters, Learners []string }
 
-// AdoptMembers resets each group's assignment to its current Raft configuration, where known. Call it before
-// planning a change, so that replicas which are pending removal keep their votes if the new plan wants them.
-// Otherwise they would be replaced by empty ones, reducing fault tolerance meanwhile.
+// AdoptMembers resets each group's planned replicas to its actual Raft configuration, where known. Call it
+// before planning a change, so that the new plan can keep replicas that were about to be removed. Otherwise
+// they would be replaced by empty ones, which reduces fault tolerance meanwhile.
 func AdoptMembers(s *system.State, members map[string]Members) {
 	s.Groups = slices.Clone(s.Groups)
 	for i := range s.Groups {
@@ -243,7 +243,7 @@ func place(s *system.State, g *system.Group, p placement.Placement) error {
 	return nil
 }
 
-// groups converts the groups for package placement. Those listed in fromScratch keep only their home.
+// groups converts the groups for package placement. It omits the replicas of those listed in fromScratch.
 func groups(s *system.State, fromScratch ...string) (list []placement.Group) {
 	for _, g := range s.Groups {
 		p := placement.Group{Name: g.Name, Home: g.Home}

@@ -203,7 +203,7 @@ func TestRecoveredGroupsMoveBackAsNodesReturn(t *testing.T) {
 	}
 }
 
-// A node change must not take a recovered group off the node that it is being recovered from.
+// The node whose replica a group was recovered from keeps that replica, even if the node is told to leave.
 func TestRecoverySourceKeepsReplicaWhenLeaving(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
 	if err := errors.Join(RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors), StartLeave(s, "b2", noMirrors)); err != nil {

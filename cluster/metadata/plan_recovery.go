@@ -8,13 +8,13 @@ import (
 	"phonond/fsm/system"
 )
 
-// skippedNumbers is the minimum count of replica numbers skipped when the system group is recovered. The lost
-// quorum may still be running behind a partition, and assigning numbers.
+// skippedNumbers is the minimum count of replica numbers skipped when the system group is recovered. It avoids
+// collisions with the old system group, which may still be assigning numbers behind a partition.
 const skippedNumbers = 1 << 20
 
-// RecoverGroup plans a new recovery generation for a group that has permanently lost quorum. The group restarts
-// from the replica named from, on the nodes that are up. Nodes that are down get new replicas when they return:
-// see [ReplanRecovered].
+// RecoverGroup plans the restart of a group that has permanently lost quorum, as a new recovery generation. The
+// group restarts from the replica named by from, on the nodes listed in up. The other nodes get new replicas
+// when they return: see [ReplanRecovered].
 func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMirror) error {
 	g := s.Group(name)
 	if g == nil {
@@ -47,10 +47,10 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	return nil
 }
 
-// ReplanRecovered reassigns the replicas of recovered groups after nodes have returned. up lists the nodes that
-// are up. If that is all of them, the recovery is complete and the groups are placed from scratch. Until then,
-// a node that got a replica since the recovery keeps it while it is down, as in any other group. Every
-// recovered group must have a leader, because before that its data may exist on only one node.
+// ReplanRecovered reassigns the replicas of groups recovered from quorum loss as nodes return. up lists the
+// running nodes. Once all are up, the recovery is complete and the groups are placed from scratch. Until then,
+// a node keeps any replica assigned since the recovery, even while it is down. Call it only when every
+// recovered group has a leader, because until then the data may exist on only one node.
 func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	recovered, members := recovering(s)
 	absent := func(n system.Node) bool { return !slices.Contains(up, n.ID) }
@@ -107,9 +107,9 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 	return ""
 }
 
-// ReplicaOutdated reports whether a replica belongs to an earlier recovery generation of its group. That
-// includes a generation started on the far side of a partition while the system group was being recovered on
-// this side.
+// ReplicaOutdated reports whether a replica was superseded by a recovery of its group from quorum loss. That
+// includes replicas from a competing recovery on the far side of a partition, if the system group was recovered
+// on this side.
 func ReplicaOutdated(s *system.State, group, replica string) bool {
 	g, number := s.Group(group), placement.ReplicaNumber(replica)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }

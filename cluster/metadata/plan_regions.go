@@ -10,8 +10,8 @@ import (
 )
 
 // AddRegion adds a region with its own group. No keys move. The region has no nodes yet, so the group starts on
-// nodes of other regions; up lists the reachable nodes. A witness region or a removed region becomes an
-// ordinary region again, and the home of its keys.
+// nodes of other regions; up lists the reachable nodes. A witness (vote-only) or removed region becomes an
+// ordinary region again, and leads its own group.
 func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) error {
 	r := s.Region(name)
 	switch {
@@ -47,7 +47,7 @@ func AddRegion(s *system.State, name string, up []string, mirrors HasMirror) err
 	return nil
 }
 
-// RemoveRegion removes a region. Its nodes leave the cluster, and its groups are rehomed to the nearest region.
+// RemoveRegion removes a region. Its nodes leave, and the groups that it led move to the nearest region.
 func RemoveRegion(s *system.State, name string, mirrors HasMirror) error {
 	if slices.Contains(s.Witnesses, name) {
 		for _, n := range s.Nodes {
@@ -70,7 +70,7 @@ func RemoveRegion(s *system.State, name string, mirrors HasMirror) error {
 	return plan(s, mirrors)
 }
 
-// MakeWitness makes a region a witness, which votes but is home to no group. The region need not exist yet.
+// MakeWitness makes a region a witness, which votes but leads no group. The region need not exist yet.
 func MakeWitness(s *system.State, name string, mirrors HasMirror) error {
 	if slices.Contains(s.Witnesses, name) {
 		return reject("region %s is a witness region already", name)
@@ -84,7 +84,7 @@ func MakeWitness(s *system.State, name string, mirrors HasMirror) error {
 	return plan(s, mirrors)
 }
 
-// vacate marks a region as removed and rehomes its groups to the nearest other region.
+// vacate marks a region as removed and moves the groups that it led to the nearest other region.
 func vacate(s *system.State, name string) error {
 	homes := s.Homes()
 	switch {
@@ -108,8 +108,8 @@ func vacate(s *system.State, name string) error {
 	return nil
 }
 
-// SetPrimary makes a region the home of the system group and of the [DefaultOwner], if there is one. Keys that
-// a rule places in that group move with it.
+// SetPrimary makes a region lead the system group and the group that stores keys by default ([DefaultOwner]),
+// if there is one. Keys that a placement rule assigns to the latter move with it.
 func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	first := s.Group(placement.System)
 	switch {
@@ -134,8 +134,8 @@ func SetPrimary(s *system.State, name string, mirrors HasMirror) error {
 	return plan(s, mirrors)
 }
 
-// DefaultOwner returns the group that owns all keys matching no rule, or "" if those keys are spread. Like the
-// system group, it is homed in the primary region.
+// DefaultOwner returns the group that owns all keys matching no placement rule, or "" if those keys are spread.
+// Like the system group, it is led from the primary region.
 func DefaultOwner(s *system.State) string { return defaultOwner(s.KeyPlacement()) }
 
 func defaultOwner(p system.KeyPlacement) string {
@@ -174,7 +174,7 @@ func SetSurvivalGoal(s *system.State, goal string, mirrors HasMirror) error {
 	}
 	s.Goal = string(g)
 	if err = planGoal(s, mirrors); errors.Is(err, placement.ErrImpossible) {
-		return reject("%v", err) // omit the advice that plan would add, which is to choose the other survival goal
+		return reject("%v", err) // use planGoal's bare error: plan would advise choosing the other survival goal
 	}
 	return err
 }

@@ -80,7 +80,7 @@ func TestRegionChangesRehomeGroups(t *testing.T) {
 	}
 }
 
-// Keys without a rule end up in the new primary region, and any second migration is rejected meanwhile.
+// Keys without a placement rule end up in the new primary region. A second migration is rejected meanwhile.
 func TestPrimaryRegionChangeDuringMigration(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
 	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {

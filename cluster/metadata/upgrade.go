@@ -8,8 +8,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// UpgradeHeldSetting holds an upgrade open while it is not empty: the feature level is not raised, so nodes can
-// still roll back. Every release stores it, but only those that support [system.FeatureChunks] honor it.
+// UpgradeHeldSetting is non-empty after "phononctl upgrade hold": the feature level is then not raised, so
+// nodes can roll back. Every release stores it, but only those with [system.FeatureChunks] honor it.
 const UpgradeHeldSetting = "upgrade-held"
 
 // releases maps each feature level below the highest to the oldest release that supports it.
@@ -20,7 +20,7 @@ var releases = map[int]string{
 // RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.
 func RollbackRelease(s *system.State) string { return releases[s.Features] }
 
-// UpgradeHeld reports whether an operator is holding an upgrade open.
+// UpgradeHeld reports whether an operator has frozen the feature level, to keep a rollback possible.
 func UpgradeHeld(s *system.State) bool {
 	return s.Settings[UpgradeHeldSetting] != "" && s.Features < system.Features
 }
@@ -48,7 +48,7 @@ func (l FeatureLevels) Supported(s *system.State, lost string) int {
 	return lowest
 }
 
-// Behind returns the nodes that have not confirmed this release's highest level.
+// Behind returns the nodes that have not confirmed support for this release's highest feature level.
 func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
 	for _, node := range s.Nodes {
 		if l[node.ID] < system.Features {
@@ -58,13 +58,13 @@ func (l FeatureLevels) Behind(s *system.State) (nodes []string) {
 	return nodes
 }
 
-// CheckHold returns an error if the upgrade cannot be held open.
+// CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.
 func (l FeatureLevels) CheckHold(s *system.State) error {
 	if s.Features >= system.Features {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
 			releases[system.Features-1])
 	}
-	var unaware []string // nodes too old to honor the hold: they would raise the feature level if they led the system group
+	var unaware []string // nodes that ignore "upgrade hold": as leaders of the system group, they would raise the feature level
 	for _, node := range s.Nodes {
 		if level := l[node.ID]; level > s.Features && level < system.FeatureChunks {
 			unaware = append(unaware, node.ID)

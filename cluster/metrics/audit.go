@@ -31,7 +31,7 @@ func (a *Audit) Record(e redisproto.AuditEntry) {
 		return
 	}
 	attrs := []any{"user", e.User, "client", e.Client, "command", e.Command, "db", e.DB, "outcome", e.Outcome}
-	// Event.What must be self-contained, because older releases ignore the other fields.
+	// Describe the whole entry in Event.What, because older releases ignore the other fields.
 	what := e.Command
 	if e.DB != 0 {
 		what += fmt.Sprintf(" (database %d)", e.DB)
@@ -93,9 +93,9 @@ func (a *Audit) flushDenials() {
 	}
 }
 
-// addAudit adds an audit entry to the history. When the history is full, it evicts the oldest entry of the most
-// frequent command of the most active user, counting a user's denied commands separately. So a flood evicts
-// only its own entries.
+// addAudit adds an audit entry to the history. A full history evicts the oldest entry of the busiest user's
+// most frequent command; a user's denied commands count as a separate user. So a flood of commands evicts only
+// its own entries.
 func (r *Recorder) addAudit(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,11 +7,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// FencingRejects counts the replies that told a client of this node that it had lost a lock, a permit or a
-// reference.
+// FencingRejects counts the replies that told this node's clients that they had lost a lock, a semaphore permit
+// or a resource reference.
 type FencingRejects struct{ atomic.Int64 }
 
-// Observe counts the replies that report a lost lock, permit or reference.
+// Observe counts the replies that report a lost lock, semaphore permit or resource reference.
 func (f *FencingRejects) Observe(calls []command.Call, replies []resp.Value) {
 	for i, c := range calls {
 		v := replies[i]

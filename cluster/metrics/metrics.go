@@ -27,7 +27,7 @@ type Source struct {
 
 	Serves       func() error // Serves and Ready run the serving probe and the readiness probe
 	Ready        func() error
-	Gated        func() error              // why all groups reject client commands, or nil
+	Gated        func() error              // returns an error while all groups reject client commands, as during a restore
 	Server       func() *redisproto.Server // returns nil until the client port is open
 	Groups       func() map[string]*group.Group
 	Restoring    func() bool

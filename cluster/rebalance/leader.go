@@ -22,7 +22,7 @@ import (
 // Leader manages the leadership and membership of the groups that this node leads.
 type Leader struct {
 	Node, Region string        // this node's id and region
-	HomeDelay    time.Duration // how long a home voter must stay healthy before leadership returns to it
+	HomeDelay    time.Duration // how long a voter in a group's preferred region must stay healthy before leadership returns to it
 	Log          *slog.Logger
 	Tasks        *tasks.Tasks
 	State        *metadata.State

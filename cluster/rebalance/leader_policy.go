@@ -12,9 +12,9 @@ import (
 // transferBackoff is the delay between attempts to give up leadership. Each attempt blocks writes.
 const transferBackoff = 10 * time.Second
 
-// TransferIfUnfit transfers leadership to voters with more free space while the local disk is low or full. A node in
-// a witness region always transfers: it may be elected after a leader fails, but it may be small and far from
-// all clients.
+// TransferIfUnfit transfers leadership to voters with more free space while the local disk is low or full. A
+// node in a witness (vote-only) region always transfers: it may be elected after a leader fails, but may be
+// small and far from all clients.
 func (l *Leader) TransferIfUnfit() {
 	notBefore := map[string]time.Time{}
 	for l.Tasks.Pause(checkInterval, false) {
@@ -38,9 +38,9 @@ func (l *Leader) TransferIfUnfit() {
 	}
 }
 
-// PreferHome transfers locally led groups back to their home region, until the node stops. It does so
-// immediately if this node is the group's first leader since startup, and otherwise once a home voter has been
-// healthy for HomeDelay.
+// PreferHome transfers the leadership of locally led groups back to their preferred (home) region, until the
+// node stops. It does so immediately if this node is the group's first leader since startup, and otherwise once
+// a voter there has been healthy for HomeDelay.
 func (l *Leader) PreferHome() {
 	notBefore := map[string]time.Time{} // earliest time of the next transfer attempt, by group
 	for l.Tasks.Pause(checkInterval, false) {
@@ -79,13 +79,13 @@ func (l *Leader) homeTarget(name string, g *group.Group) string {
 }
 
 const (
-	// maxDiskWait is how long clients may be kept waiting solely by the leader's disk before it transfers
-	// leadership to a voter with a clearly faster one.
+	// maxDiskWait is how long a leader's slow disk may delay clients before leadership moves to a voter with a
+	// clearly faster disk.
 	maxDiskWait = 3 * time.Second
 	// slowDiskPenalty is how long a disk stays marked as slow, so that an intermittently slow disk does not
 	// make leadership flap.
 	slowDiskPenalty = 10 * time.Minute
-	// slowerThanRemote is the write latency above which a leader in another region is preferable.
+	// slowerThanRemote is the disk write latency above which even a leader in another region would be faster.
 	slowerThanRemote = storage.VerySlowWrite
 )
 

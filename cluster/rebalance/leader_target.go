@@ -18,9 +18,9 @@ const maxContactAge = time.Second
 // errNoTarget is returned if no candidate can take over leadership.
 var errNoTarget = errors.New("no other voter is healthy and up to date")
 
-// pickTarget returns the best transfer target among candidates: a voter that is in contact with the leader, has
-// all committed entries, and whose disk level is no worse than worst. Call it before every transfer, because
-// even a doomed attempt blocks all requests.
+// pickTarget returns the best candidate to take over leadership: a voter that is in contact with the leader,
+// has all committed entries, and whose disk is no fuller than the argument worst. Call it before every
+// transfer, because even a failing attempt blocks all requests.
 func (l *Leader) pickTarget(g *group.Group, candidates []string, worst storage.Level) (string, error) {
 	mine := g.Status()
 	reason := errNoTarget

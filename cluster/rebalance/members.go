@@ -40,9 +40,9 @@ func (l *Leader) ChangeMembers() {
 // changer changes the membership of one group while this node leads it.
 type changer struct {
 	busy atomic.Bool
-	// led and applied record whether this node led the group at the previous check, and its applied index then.
-	// A replica that has reached that index is caught up. applied is ignored unless led is set: a node that has
-	// just started has applied so few entries that even a lagging replica may have them.
+	// led is whether this node led the group at the previous check, and applied is its applied index at that
+	// time. Replicas that have reached it count as caught up. The index is used only if led is set, because
+	// just after startup it is so low that even lagging replicas would pass.
 	led     bool
 	applied uint64
 	waits   string    // what the next step is waiting for
@@ -92,7 +92,7 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 		return placement.Step{Blocker: "membership changes are paused: phononctl node resume"}, nil
 	}
 	if metadata.ReplicaOutdated(s, g.Name(), g.Replica()) {
-		l.State.Follow(resp.Str(s.Encode())) // retires this replica, which leads an earlier recovery generation of the group
+		l.State.Follow(resp.Str(s.Encode())) // applying the metadata shuts this replica down: its group has been recovered without it
 		return step, metadata.ErrStarting
 	}
 	voters, learners := metadata.ReplicaNames(s.Group(g.Name()))

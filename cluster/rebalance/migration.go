@@ -39,8 +39,8 @@ type migration struct {
 	move   uint64 // the migration's number
 	text   string // the encoded migrationPlan
 	places fsm.MigrationPlan
-	// returning is set during a rollback, which does not wait for capacity or for copies in other regions.
-	// Otherwise a migration stuck on either could not be cancelled.
+	// returning is set while a cancelled migration moves keys back. That waits neither for capacity nor for
+	// copies in other regions, or a migration stuck on either could not be cancelled.
 	returning   bool
 	skipOffsite bool // set after giving up the wait for copies in other regions
 
@@ -49,8 +49,8 @@ type migration struct {
 	replaced bool                           // set if changed is incomplete, because a snapshot has replaced the state since the scan
 	keys     map[int][]leavingKey           // the keys that leave the group, by slot
 	scanned  int                            // the first slot that the scan for leaving keys has not covered
-	// idle is the shortest observed duration of the two steps of a chunk that copy no data. It estimates how
-	// much of a chunk's time is network latency.
+	// idle estimates the network latency in a chunk's duration. It is the shortest time observed for a chunk's
+	// two steps that copy no data.
 	idle time.Duration
 	// waited is the time that the current chunk spent waiting for copies in other regions.
 	waited time.Duration
@@ -62,9 +62,9 @@ type leavingKey struct {
 	size int64
 }
 
-// run migrates keys until none are left. It returns early if migration is paused and no slot is closed, if this
-// node stops or loses leadership, if the migration is cancelled, or on an error such as an unreachable or full
-// destination. [Migrator.Run] calls it again a second later, on whichever node then leads.
+// run migrates keys until none are left. It returns early if the migration is paused between chunks or
+// cancelled, if this node stops or loses leadership, or on an error such as an unreachable or full destination.
+// [Migrator.Run] calls it again a second later, on whichever node then leads.
 func (m *migration) run() error {
 	if m.progress().Cleared == fsm.AllSlots {
 		return nil
@@ -73,7 +73,7 @@ func (m *migration) run() error {
 	if m.places, err = ParsePlan(m.text); err != nil {
 		return err
 	}
-	for _, name := range m.State.Load().RegionNames() { // every group must have the plan before any slot is closed
+	for _, name := range m.State.Load().RegionNames() { // every group must have the plan before any slot is closed to clients
 		if err := m.exec(name, "move.begin", m.number(), m.text); err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func (m *migration) scan(from int) {
 
 // migrateChunk migrates the keys of the next slots.
 func (m *migration) migrateChunk(at fsm.MigrationState) error {
-	resumed := at.Closed > at.Cleared // an earlier attempt left slots closed, which blocks clients: finish those first and close no more
+	resumed := at.Closed > at.Cleared // an interrupted attempt left slots closed to clients: finish those before closing more
 	end, size, to := at.Cleared, int64(0), map[string]int64{}
 	for end < m.scanned && (end < at.Closed || !resumed && size < chunkBytes) {
 		for _, k := range m.keys[end] {
@@ -222,7 +222,7 @@ func (m *migration) migrateChunk(at fsm.MigrationState) error {
 	if took := time.Since(began); m.idle == 0 || took < m.idle {
 		m.idle = took
 	}
-	if m.missedChanges() { // rescanning is safe: keys in closed slots no longer change
+	if m.missedChanges() { // rescanning is safe: the slots being migrated are closed to clients, so their keys cannot change
 		m.scan(at.Cleared)
 		end = min(end, m.scanned)
 		slot = strconv.Itoa(end)
@@ -247,7 +247,7 @@ func (m *migration) migrateChunk(at fsm.MigrationState) error {
 }
 
 // leaving returns the keys that leave the group in the slots [from, end), by destination and in slot order.
-// Those slots are closed, so the keys no longer change.
+// Those slots are closed to clients, so the keys cannot change.
 func (m *migration) leaving(from, end int) map[string][]fsm.KeyName {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -267,7 +267,7 @@ func (m *migration) leaving(from, end int) map[string][]fsm.KeyName {
 	return keys
 }
 
-// load stores keys in their destination group, where they stay invisible until their slots are opened.
+// load stores keys in their destination group, which hides them from clients until it takes over their slots.
 func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
 	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
@@ -276,9 +276,9 @@ func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error
 			return err
 		}
 	}
-	for _, id := range state.Sessions(keys) { // open the sessions after loading their keys, so that even a full group accepts them
+	for _, id := range state.Sessions(keys) { // create the owning sessions in the destination after their keys, so that even a full group accepts them
 		errReply := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
-		if session.Lost(errReply) { // a sub-session opened after its session closed would hold the keys until its TTL expires
+		if session.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
 			errReply = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
 			cancel()

@@ -91,9 +91,9 @@ func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
 // largeChunk is the size from which a chunk might not fit even on a disk that is not low.
 const largeChunk = 4 * chunkBytes
 
-// checkCapacity returns an error if the destination group cannot store size bytes; the keys' slots must then
-// stay open. A group that receives no keys only needs to be writable. A rollback may use a low disk and exceed
-// max_memory, but must not fill the disk.
+// checkCapacity returns an error if the destination group cannot store size bytes, in which case the source
+// must keep serving the keys. A group that receives no keys only needs to be writable. A rollback may use a low
+// disk and exceed max_memory, but must not fill the disk.
 func (m *migration) checkCapacity(name string, size int64) error {
 	if size == 0 {
 		return m.exec(name, "move.open", m.number(), m.from.Name(), "0") // a no-op write, to check that the group is writable

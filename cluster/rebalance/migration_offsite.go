@@ -11,8 +11,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// requireOffsite waits until the latest entries of the given groups are replicated outside their home regions.
-// Otherwise losing a region could lose keys that were written long ago and have only just migrated there.
+// requireOffsite waits until the latest entries of the given groups are replicated outside their leaders'
+// regions. Otherwise losing a region could lose old keys that have only just migrated there.
 func (m *migration) requireOffsite(groups map[string]int64) error {
 	if m.skipOffsite {
 		return nil
@@ -29,8 +29,8 @@ func (m *migration) requireOffsite(groups map[string]int64) error {
 	return nil
 }
 
-// awaitOffsite is like requireOffsite, and is called before the source deletes migrated keys. It only logs a
-// timeout, because commands on all keys wait for that step.
+// awaitOffsite is like requireOffsite, but only logs a timeout. It runs before the source deletes migrated
+// keys, a step that blocks commands on all keys and so must not stall.
 func (m *migration) awaitOffsite(groups map[string]int64) {
 	if err := m.requireOffsite(groups); err != nil {
 		m.skipOffsite = m.returning

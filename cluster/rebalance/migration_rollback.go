@@ -11,8 +11,8 @@ import (
 )
 
 // halt stops a cancelled migration in all groups that may own keys, and returns the next step of the rollback.
-// A key counts as migrated if and only if its destination has opened its slot, because only the destination can
-// tell whether clients have changed it there.
+// A key counts as migrated exactly if its destination has started serving its slot, because from then on
+// clients may have changed it there.
 func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 	table, err := RoutingTable(s, nil)
 	if err != nil {
@@ -37,9 +37,9 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 	return &system.Rollback{Step: system.RollbackSettle, Abandoned: s.Migration.Rollback.Abandoned, Moved: moved}, err
 }
 
-// resolveHalted makes the source serve the keys that it had closed and that no destination had opened. It
-// deletes its copies of the keys that were opened elsewhere; otherwise a key deleted there would reappear after
-// the rollback.
+// resolveHalted ends a cancelled migration in the source group, which resumes serving the keys that no
+// destination has taken over. It deletes its copies of the others; otherwise a key deleted in the destination
+// would reappear after the rollback.
 func (m *migration) resolveHalted(r *system.Rollback) error {
 	var at fsm.MigrationState
 	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })

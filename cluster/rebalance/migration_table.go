@@ -65,7 +65,7 @@ func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
 type migrationPlan struct {
 	Before system.KeyPlacement `json:"before"`
 	After  system.KeyPlacement `json:"after"`
-	// Halted and Return are set during a rollback.
+	// Halted and Return are set only while a cancelled migration is rolled back.
 	Halted map[string]map[string]int `json:"halted,omitzero"`
 	Return bool                      `json:"return,omitempty"`
 }

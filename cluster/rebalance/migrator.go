@@ -141,8 +141,8 @@ func forEach(names []string, f func(name string) error) error {
 	return errors.Join(tasks.Map(names, f)...)
 }
 
-// resolveRecovered completes the last migration in locally led groups that were recovered from a state before
-// it finished.
+// resolveRecovered reapplies the outcome of the last migration to locally led groups that lost it when they
+// were recovered from an older replica.
 func (m *Migrator) resolveRecovered(s *system.State) {
 	if s.LastMigration == 0 {
 		return

@@ -52,7 +52,7 @@ type Manager struct {
 	Mirror *mirror.Mirror
 
 	node       string
-	priorGrant time.Duration // longest lease that an earlier process may have granted
+	priorGrant time.Duration // longest leader lease that this node may have granted before its restart
 	started    time.Duration // the value of Uptime when the manager was created
 
 	mu       tasks.Mutex // serializes opening, closing and replacing replicas; guards identity
@@ -63,7 +63,7 @@ type Manager struct {
 // replicaSet holds the open replicas by group name. It is immutable, so readers need no lock: see [Manager.update].
 type replicaSet struct {
 	active map[string]*group.Group
-	// retired holds replicas of an earlier recovery generation until [Manager.Run] closes them. Nothing else may use them.
+	// retired holds replicas superseded by a group's recovery. Only [Manager.Run] may use them, to close them.
 	retired map[string]*group.Group
 }
 
@@ -191,15 +191,15 @@ func (m *Manager) leaseGrant() time.Duration {
 	return m.Timing(m.identity.Region).Lease
 }
 
-// RecordStart saves the identity file with the incarnation of this process. Replicas may grant leases only afterwards.
-// A longer grant by an earlier process stays on record, because it still binds the node if it restarts again soon.
+// RecordStart saves the identity file with this run's start count and lease duration. Replicas may grant leader
+// leases only afterwards. An earlier run's longer lease stays on record, as it may outlast another restart.
 func (m *Manager) RecordStart(incarnation uint64) error {
 	m.identity.Incarnation, m.identity.LeaseGrant = incarnation, max(m.leaseGrant(), m.priorGrant).Milliseconds()
 	return m.identity.Save(m.Settings.DataDir)
 }
 
-// Close closes the mirror and all replicas. If the process has outlived the lease grants of its predecessor, Close
-// removes them from the identity file.
+// Close closes the mirror and all replicas. If the leader leases granted before this process started have
+// expired, Close removes their record from the identity file.
 func (m *Manager) Close() {
 	if m.Mirror != nil {
 		m.Mirror.Close()

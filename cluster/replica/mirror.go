@@ -45,8 +45,8 @@ func (s mirrorSource) SinceLeader() time.Duration {
 	return time.Since(s.opened)
 }
 
-// Generation returns the group's recovery generation, which is the lowest replica number in that generation. An outdated
-// replica returns its own number, which is also outdated when read as a generation.
+// Generation returns the group's recovery generation: the lowest replica number assigned in its latest
+// recovery. A replica superseded by a recovery returns its own number, which the mirror treats as outdated.
 func (s mirrorSource) Generation() uint64 {
 	state := s.manager.State.Load()
 	if g := state.Group(s.Name()); g != nil && !metadata.ReplicaOutdated(state, s.Name(), s.Replica()) {

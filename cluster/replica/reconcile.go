@@ -36,7 +36,7 @@ func (m *Manager) Run() {
 		if err != nil {
 			continue
 		}
-		m.State.Follow(resp.Str(s.Encode())) // this node must not lead a group that its cached metadata lacks
+		m.State.Follow(resp.Str(s.Encode())) // update the cached metadata first, so that it includes any group that this node may come to lead
 		for _, spec := range s.Groups {
 			m.reconcile(s, spec, removedAt)
 		}
@@ -61,7 +61,8 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 			m.Fatal(err)
 		}
 	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
-		// The node's removal was cancelled just after it deleted the replica. An empty replica must not vote under that name.
+		// The replica was deleted just before its removal was cancelled. An empty one must not vote under its
+		// name.
 		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.RenumberReplica(s, spec.Name, name) }); err != nil {
 			m.Log.Error("failed to assign a new replica number", "group", spec.Name, "error", err)
 		}
@@ -136,9 +137,9 @@ func (m *Manager) CheckComplete() error {
 	return nil
 }
 
-// deleteDelay returns how long the leader must keep reporting that a replica is not a member before the node deletes
-// it. The report may come from a partitioned or deposed leader, so the delay exceeds the time such a leader takes to step
-// down. It should not be longer: the node cannot open the replacement meanwhile, and the group may be one voter short.
+// deleteDelay returns how long the leader must keep reporting that a replica is not a member before the node
+// deletes it. It outlasts a partitioned or deposed leader, whose reports may be wrong. It is kept short,
+// because the node cannot open a replacement replica meanwhile, and the group may be one voter short.
 func (m *Manager) deleteDelay() time.Duration { return time.Second + 2*m.Settings.Raft.ElectionTimeout }
 
 // removedByLeader reports whether the leader's configuration omits the replica; Raft does not notify a removed replica.

@@ -18,7 +18,7 @@ import (
 // This file replaces the replicas of a group that was recovered after losing quorum. Each recovery starts a new recovery
 // generation: see system.Group.RecoveryGen.
 
-// RetireOutdated takes the replicas of earlier recovery generations out of service.
+// RetireOutdated takes out of service the replicas that a recovery of their group has superseded.
 func (m *Manager) RetireOutdated(s *system.State) {
 	for name, g := range m.Groups() {
 		if metadata.ReplicaOutdated(s, name, g.Replica()) {
@@ -82,9 +82,9 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	return nil
 }
 
-// recoverFrom replaces a retired replica with the first replica of the new recovery generation, seeded from its state.
-// plan receives that state, and returns the recovered group and the calls to append as one more entry. The old data is
-// kept until the group is fully replicated.
+// recoverFrom restarts a group that lost quorum: it replaces the replica old with a new one, seeded from its
+// state. The callback plan receives that state, and returns the recovered group and the calls to append as one
+// more entry. The old data is kept until the group is fully replicated.
 func (m *Manager) recoverFrom(old *group.Group, plan func(*fsm.Machine) (*system.Group, []command.Call, error)) error {
 	var spec *system.Group
 	var dir string

@@ -28,7 +28,7 @@ func (m *Manager) logStoreKind(dir string) string {
 	if m.Settings.LogStore != config.LogStoreAuto {
 		return m.Settings.LogStore
 	}
-	for _, dir := range append([]string{dir}, m.identity.Groups...) { // after a crash, dir may exist without being listed
+	for _, dir := range append([]string{dir}, m.identity.Groups...) { // check dir too: after a crash it may exist without being listed in the identity file
 		if kind := storage.KindOf(m.path(dir)); kind != "" {
 			return kind
 		}

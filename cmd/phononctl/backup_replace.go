@@ -120,8 +120,8 @@ func (o replaceFlags) checkSaveAbsent() error {
 	return fmt.Errorf("--save: %s already exists, and may be a backup that is still needed: name a new file", o.save)
 }
 
-// checkSaveIsNew calls [replaceFlags.checkSaveAbsent] before the restore starts. It accepts an existing file after an
-// earlier release's interrupted restore, in which case the file is not rewritten.
+// checkSaveIsNew returns an error if the --save file exists before the restore starts. The exception is the
+// rerun of a restore that an earlier release left unfinished, which keeps the file as it is.
 func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 	err := o.checkSaveAbsent()
 	if err == nil {

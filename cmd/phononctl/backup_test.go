@@ -350,7 +350,7 @@ func (r *backupHarness) twoRestoresInPlace() {
 	}
 }
 
-// prefixes checks that a glob pattern given as --prefix is rejected before any key is fenced.
+// prefixes checks that a glob pattern given as --prefix is rejected before clients are shut out of any key.
 func (r *backupHarness) prefixes() {
 	args := []string{"restore", "--replace", "--save", "none", "--prefix", "li*", "good"}
 	code, stderr := r.interceptRequest("FENCE", func(func()) { r.Error("keys were fenced") }, args...)

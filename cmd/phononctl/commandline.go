@@ -18,7 +18,7 @@ type commandLine struct {
 	positional  []string       // arguments after the command name
 	flags       []string       // the given flags, each as --NAME=VALUE
 	unusedFlags []string       // given flags that this command does not have
-	child       []string       // the command to run: what follows --, or else "lock NAME"; nil if absent
+	child       []string       // the command to run under a lock: the words after --, or after "lock NAME"; nil if absent
 }
 
 // parseCommandLine parses args. On error, the result holds what was parsed before it.

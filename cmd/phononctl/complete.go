@@ -18,8 +18,8 @@ const (
 	maxCompletions = 100
 )
 
-// source queries the cluster for completion candidates, given the preceding arguments. A tab separates a
-// candidate from its description. Candidates need not start with typed.
+// source queries the cluster for shell completion candidates, given the preceding arguments. A tab separates a
+// candidate from its description. The caller filters them by the prefix typed so far.
 type source func(ctx context.Context, a *app, before []string, typed string) []string
 
 // registerCompletions sets up shell completion for node ids, lock names and similar arguments.
@@ -50,7 +50,7 @@ func (a *app) completer(sources []source) cobra.CompletionFunc {
 		defer cancel()
 		for _, word := range sources[len(before)](ctx, a, before, typed) {
 			name, about, _ := strings.Cut(word, "\t")
-			// Names come from clients, and a shell would execute part of "a;reboot".
+			// Offer only shell-safe names: clients choose them, and a shell would execute part of "a;reboot".
 			if name != "" && strings.HasPrefix(name, typed) && isShellSafe(name) && len(offered) < maxCompletions {
 				offered = append(offered, strings.TrimSuffix(name+"\t"+sanitize(about), "\t"))
 			}
@@ -120,7 +120,7 @@ func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	return mapStrings(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
 }
 
-// resourceNames scans for phonon's node list keys. REF.LIST would read every key before replying.
+// resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST would first read every key.
 func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
 	const prefix, suffix = "phonon_", ".nodelist"
 	for cursor := uint64(0); len(names) < maxCompletions; {

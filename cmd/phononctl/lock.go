@@ -121,8 +121,8 @@ func (f *lockFlags) check(words, child []string) error {
 	return f.checkTimes()
 }
 
-// checkTimes ensures that --ttl is at least twice --kill-after: the session enters jeopardy after half of
-// --ttl, and the command must be dead before the lock can expire. If only one of the two is given, the other is
+// checkTimes ensures that --ttl is at least twice --kill-after: the command gets SIGTERM after half the TTL
+// without a keep-alive, and must be dead before the lock can expire. If only one flag is given, the other is
 // derived from it.
 func (f *lockFlags) checkTimes() error {
 	switch {

@@ -113,7 +113,7 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 	return syscall.Kill(to, s) == nil
 }
 
-// runChild runs the command to completion, or terminates it if the lock is lost or its session is in jeopardy.
+// runChild runs the command, and terminates it early if the lock is lost or its session is about to expire.
 func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
 	if l.Context().Err() != nil {
 		return exitCode{exitLost, fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context()))}
@@ -210,10 +210,10 @@ func unlock(l grant) error {
 	return nil // after any other error, closing the session releases the lock
 }
 
-// extendHold keeps the lock held for the duration left, even after this process exits. One transaction releases
-// the lock and reacquires it with a TTL and no session, so that no waiter gets in between. It reacquires with
-// SET NX because LOCK.ACQUIRE would queue behind the waiters; LOCK.ACQUIRE by the same owner then adds META for
-// operators.
+// extendHold implements --hold-at-least: it keeps the lock held for the remaining time, even after this process
+// exits. One transaction releases the lock and retakes it with a TTL and no session, so that no waiter gets in
+// between. It uses SET NX, because LOCK.ACQUIRE would queue behind the waiters, and then LOCK.ACQUIRE as the
+// same owner to attach META for operators.
 func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) error {
 	until := time.Now().Add(left)
 	ctx, cancel := context.WithTimeout(context.Background(), min(left, j.timeout))

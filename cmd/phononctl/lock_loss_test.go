@@ -147,7 +147,7 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	}
 }
 
-// The session may have entered and left jeopardy before the command started.
+// A session that nearly expired and then recovered while waiting for the lock must not terminate the command.
 func TestSessionJeopardyKeepsOnlyLatestState(t *testing.T) {
 	d := make(jeopardyChan, 1)
 	d.set(time.Now())

@@ -69,7 +69,7 @@ func runSupervisor() error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwarded()...)
 	adoptOrphans()
-	// Keep the number of the descriptor: ExtraFiles would use 3, which the caller may have opened for the command.
+	// Keep the pipe's descriptor number: ExtraFiles would use 3, which the command may need to inherit.
 	fd := int(r.Fd())
 	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0); err != nil {
 		return exitCode{exitInternal, err.Error()}
@@ -166,8 +166,8 @@ func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error
 	}
 }
 
-// jeopardyChan holds the session's latest state: the time at which it expires unless a keep-alive succeeds, or
-// zero once one has. Only the latest counts, so that jeopardy during the wait for the lock cannot terminate a
+// jeopardyChan holds the time at which a session with failing keep-alives will expire, or zero once one
+// succeeds. It keeps only the latest value, so that an outage during the wait for the lock cannot terminate a
 // command started later.
 type jeopardyChan chan time.Time
 
@@ -192,7 +192,7 @@ func (j *lockJob) open(ctx context.Context, d jeopardyChan) (*client.Process, er
 		TTL: j.ttl, Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()), Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
 		OnJeopardy: func(inJeopardy bool) {
 			var end time.Time
-			if inJeopardy { // a session enters jeopardy when half of its TTL is left
+			if inJeopardy { // the client reports jeopardy (failing keep-alives) when half of the session's TTL is left
 				end = time.Now().Add(j.ttl / 2)
 			}
 			d.set(end)

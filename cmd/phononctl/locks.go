@@ -97,7 +97,7 @@ func ago(ms int64) string {
 	return inMs(ms).String()
 }
 
-// until formats the time until a holder's grant expires.
+// until formats the time until a holder's lock expires.
 func until(ms int64, session string) string {
 	switch {
 	case ms >= 0:
@@ -131,7 +131,7 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 	})
 }
 
-// lockForce forcibly releases the grant with the given token.
+// lockForce forcibly releases a lock from the holder with the given fencing token.
 func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 	n, err := strconv.ParseUint(token, 10, 64)
 	if err != nil {

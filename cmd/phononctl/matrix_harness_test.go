@@ -39,7 +39,7 @@ type matrixHarness struct {
 	before, after keySet // the keys before and after the operation
 
 	lifecycle chan struct{} // mutex that serializes node starts and stops: see exclusively
-	reached   chan struct{} // closed when step stopAt is reached
+	reached   chan struct{} // closed when the operation reaches the step at which to inject the fault
 	injected  chan struct{} // closed when the fault is active
 	exiting   sync.WaitGroup
 
@@ -50,9 +50,9 @@ type matrixHarness struct {
 	recording  bool
 	steps      []string
 	stepAt     time.Time // time of the last step
-	changed    bool      // a log entry was stored since the last phononctl command that counted as a step
+	changed    bool      // a log entry was stored since a phononctl command last counted as a step
 	stopAt     int       // the step at which to inject the fault
-	kill       func()    // called at step stopAt, if not nil
+	kill       func()    // called at the step at which the fault is injected, if not nil
 	transcript []string
 }
 
@@ -134,7 +134,7 @@ func (s *matrixHarness) note(format string, args ...any) {
 	s.transcript = append(s.transcript, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
 }
 
-// An operation's steps are the log entries of all groups, and phononctl's first command after each one.
+// Faults are injected at steps. Each log entry of any group is a step, and so is the next phononctl command.
 
 type entryID struct {
 	group       string
@@ -195,7 +195,7 @@ func (c countedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// step counts a step and reports whether it is step stopAt. The caller holds mu.
+// step counts a step of the operation and reports whether the fault is due at it. The caller holds mu.
 func (s *matrixHarness) step(what string) bool {
 	if !s.recording {
 		return false
@@ -240,7 +240,7 @@ func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...s
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // a hang would otherwise advance virtual time forever
 	defer cancel()
 	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
-	*a = app{} // avoid a leak: cobra keeps all flags in a global map, and through a.dial the whole cluster
+	*a = app{} // clear the app: cobra keeps its flags in a global map, which would keep the whole cluster alive through a.dial
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.t.Errorf("phononctl %s hangs", strings.Join(args, " "))
 	}

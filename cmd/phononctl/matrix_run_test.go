@@ -60,7 +60,7 @@ func (s *matrixHarness) runCase(c matrixCase) (r result) {
 	return r
 }
 
-// quiet is the time without a step after which an operation counts as complete.
+// quiet is how long the cluster must be idle before an operation counts as complete.
 const quiet = 5 * time.Second
 
 // runUntil runs the operation and injects the fault at step c.step. The number of steps varies with elections;
@@ -146,7 +146,7 @@ func (s *matrixHarness) followAdvice(choice int, r *result) {
 		}
 		if suggestions = s.advice(status); r.alternatives == 0 && len(suggestions) > 0 {
 			if r.alternatives = len(suggestions); s.op.background {
-				r.alternatives++ // doing nothing is an alternative, too
+				r.alternatives++ // waiting without running any suggested command also counts as an alternative
 			}
 			if choice %= r.alternatives; choice == len(suggestions) {
 				choice, wait = 0, idleRounds
@@ -234,8 +234,8 @@ func warns(status client.Status, pattern string) bool {
 	return slices.ContainsFunc(status.Warnings, regexp.MustCompile(pattern).MatchString)
 }
 
-// mayWaitForRepair reports whether status legitimately asks for the fault to be repaired: the fault has cost a
-// group its quorum, or the operation depends on what failed. A single node's death must never cost a quorum.
+// mayWaitForRepair reports whether phononctl status may rightly tell the operator to repair the fault: a group
+// has lost quorum, or the operation depends on what failed. One node's death must never cost a quorum.
 func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 	if !hasQuorum(status) {
 		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.anyFault(nodeDies) || s.anyFault(partition))

@@ -18,7 +18,7 @@ type matrixCase struct {
 	step  int // the step at which to inject the fault, from 1; 0 for a run without a fault
 	fault fault
 	kill  bool // kill phononctl at the step, rather than let it continue under the fault
-	// choice selects the first advice to follow, modulo the number of alternatives that status offers.
+	// choice selects which command suggested by phononctl status to run first, modulo their number.
 	choice int
 }
 

@@ -189,8 +189,8 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 	return a.out.table([]string{"REGION", "FOR EXAMPLE"}, examples)
 }
 
-// warnUncovered lists payloads that the mirror settings do not match. That may be intended, so it affects
-// neither the exit code nor standard output, which scripts parse.
+// warnUncovered lists cached values that the mirror's include and exclude patterns do not cover. That may be
+// intended, so it affects neither the exit code nor standard output, which scripts parse.
 func warnUncovered(a *app, list []client.MirrorComparison) error {
 	var total uint64
 	var examples [][]string

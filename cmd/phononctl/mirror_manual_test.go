@@ -16,7 +16,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// payloads lists one resource for each key naming scheme that clients use.
+// payloads lists one cached value for each key naming scheme that clients use.
 var payloads = []struct {
 	db           int
 	prefix, name string // key prefix of a Go cache ("" for its default), and the resource's name
@@ -75,8 +75,8 @@ func TestMirrorVerifyFindsPayloadsExcludedBySettings(t *testing.T) {
 	}
 }
 
-// startWithPayloads starts a node, merges the value 7 into each of payloads through a Go cache, and returns the
-// node's address.
+// startWithPayloads starts a node, caches the value 7 under each key in payloads through a client.Cache, and
+// returns the node's address.
 func startWithPayloads(t *testing.T, settings string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
@@ -89,7 +89,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 		process, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: time.Hour})
 		mustSucceed(t, err)
 		t.Cleanup(func() { process.Close(context.Background()) })
-		_, err = process.Reference(ctx, p.key) // a second reference delays the resource's completion, as another worker's would
+		_, err = process.Reference(ctx, p.key) // hold a second reference, as another worker would, so that the value stays cached
 		mustSucceed(t, err)
 		cache, err := client.NewCache(process, client.Update[int]{
 			Merge:   func(before, from int) int { return before + from },
@@ -102,7 +102,7 @@ func startWithPayloads(t *testing.T, settings string) string {
 	return addr
 }
 
-// waitForCopy waits until a payload is in the mirror.
+// waitForCopy waits until a key has been copied to the mirror Redis.
 func waitForCopy(t *testing.T, target string, db int, key string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)

@@ -152,8 +152,8 @@ func mayRestart(ctx context.Context, admin client.Admin, node string) (restartRe
 	return answer, nil
 }
 
-// mayBeMajority reports whether node is one of a quorum of unreachable voters, which could be serving the group
-// on the other side of a partition.
+// mayBeMajority reports whether node and the other unreachable voters form a quorum, which could be serving the
+// group on the other side of a partition.
 func mayBeMajority(g client.GroupHealth, node string) bool {
 	var voters, unreachable []string
 	for _, r := range g.Replicas {

@@ -172,7 +172,7 @@ func (a *app) regions() *cobra.Command {
 	})}
 }
 
-// localReads formats the number of everywhere reads and bounded-staleness reads, and the age of the latter.
+// localReads formats a region's counts of linearizable and READONLY local reads, and the latter's staleness.
 func localReads(r client.Region) string {
 	var list []string
 	if r.EverywhereReads > 0 {

@@ -39,7 +39,7 @@ type devNode struct {
 // nodeEvent reports that a node has become ready, or has hit a fatal error.
 type nodeEvent struct {
 	node    *devNode
-	running context.Context // done once the node has been stopped, which makes the event stale
+	running context.Context // cancelled once the node has been stopped; the event must then be ignored
 	err     error           // nil if the node is ready
 }
 

@@ -116,7 +116,7 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 			put("resp.key", "cut off")
 		}
 		status, err := early.Do(ctx, "PHONON.STATUS").Result()
-		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // once as a warning, once as a reason for may-restart
+		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // the failure appears twice: as a warning, and as a reason not to restart the node
 			t.Errorf("corrupt key = %v: PHONON.STATUS = %v, %v", damaged, status, err)
 		}
 	}

@@ -42,7 +42,7 @@ func (r *Reader) ReadBuffer() []byte {
 	if cap(r.buf)-len(r.buf) < r.want || len(begun) == 0 && cap(r.buf) > 2*maxRead {
 		size := 2 * len(begun)
 		if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs
-			size = min(size, max(r.pos-r.start+r.size+len("\r\n"), len(begun)*5/4)) // but by at least 25%, as more arguments may follow
+			size = min(size, max(r.pos-r.start+r.size+len("\r\n"), len(begun)*5/4)) // grow by at least 25%, since more arguments may follow
 		}
 		r.buf = append(make([]byte, 0, r.want+max(r.want, size, len(begun))), begun...)
 		r.pos -= r.start
@@ -64,7 +64,7 @@ func (r *Reader) Advance(n int) {
 // Size returns the capacity of the read buffer, in bytes.
 func (r *Reader) Size() int { return cap(r.buf) }
 
-// Reset makes bytes the input of Next. The caller must not modify it later. No partial command may be buffered.
+// Reset sets the reader's input, which the caller must not modify later. No partial command may be buffered.
 func (r *Reader) Reset(bytes []byte) {
 	r.buf = bytes
 	r.Rewind()

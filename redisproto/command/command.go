@@ -22,18 +22,18 @@ const (
 	Internal                         // sent by nodes only; no client may send it
 	Clock                            // the reply depends on the current time
 	Blocking                         // may block until it can be served
-	SessionAware                     // an argument may name the session that will own the grant
+	SessionAware                     // an argument may name the session that will own the lock, permit or reference
 	KeepAlive                        // extends the lease of the session in its first argument
-	Tail                             // a read that may block until new events arrive
+	Tail                             // a read behind EVENTS that may block until new events arrive
 	EveryKey                         // reads or changes keys that it does not name
-	HideAccess                       // COMMAND INFO omits Write and ReadOnly, which then only control execution
+	HideAccess                       // COMMAND INFO hides the Write and ReadOnly flags, which then only control execution
 	ReadOnlyScript                   // runs a script that changes nothing
 	AllowBusy                        // allowed while a slow script is running
 	NoSlowlog                        // omitted from the slow log, which lists the commands that it runs instead
 	PubSub                           // is a Pub/Sub command
 	LostIsZero                       // replies 0 if the client has lost its lock, permits or reference
 	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
-	VersionGated                     // unsupported by the first release: rejected below LevelVersionGated
+	VersionGated                     // unknown to the first release: rejected below feature level LevelVersionGated
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it shows or changes keys that it does not name
 	Random                           // chooses elements at random
@@ -74,11 +74,11 @@ const (
 	NamedKeys Wakes = iota
 	// EveryDatabase also wakes the waiters of the write's last key in all databases.
 	EveryDatabase
-	// QueuedCalls also wakes all calls that wait for a lock, for permits or to hold the last reference.
+	// QueuedCalls also wakes all calls waiting for a lock, a semaphore, or a resource's last reference.
 	QueuedCalls
 	// AllWaiters also wakes all blocked pops, such as BLPOP, and all the calls that QueuedCalls wakes.
 	AllWaiters
-	// SessionWaiters also wakes the calls queued for any key held by the session in the first argument.
+	// SessionWaiters also wakes the calls waiting for any key held by the session in the first argument.
 	SessionWaiters
 )
 
@@ -105,8 +105,8 @@ type Spec struct {
 	KeyStep  int // distance between keys
 	// NumKeys is the position of the numkeys argument, as in EVAL, or 0. A FirstKey before it is also a key.
 	NumKeys int
-	// Keyword precedes the keys, which fill half of the remaining arguments, as in XREAD. KeywordFrom is its
-	// earliest position, and KeywordKeys extracts the keys.
+	// Keyword is the word after which keys fill half of the remaining arguments, like STREAMS in XREAD.
+	// KeywordFrom is its earliest position, and KeywordKeys extracts the keys.
 	Keyword     string
 	KeywordFrom int
 	KeywordKeys func(args [][]byte) [][]byte
@@ -124,11 +124,11 @@ type Spec struct {
 	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must have the same
 	// keys.
 	//
-	// A new option of a released command must be rewritten to an internal command. Older nodes do not check
-	// CallLevel and forward the option to a leader of any release, so in the log it must remain a syntax error.
+	// Use it to map a new option of a released command to an internal command. Older nodes forward such an
+	// option without checking CallLevel, so the option itself must remain a syntax error in the log.
 	Rewrite func(args [][]byte) [][]byte
-	// Strict, if not nil, names the internal command that replaces a client's call from [LevelMerge] on, or
-	// returns "". The arguments stay the same. mayRead is whether the client may GET the first key.
+	// Strict, if not nil, names an internal command to run with the same arguments in place of the client's, or
+	// returns "". It needs feature level [LevelMerge]. mayRead is whether the client may GET the first key.
 	Strict func(mayRead bool) string
 	// TooLong, if not nil, returns the error text for a call with an oversized name or metadata, or "". The
 	// client's node checks this, because the state machine must still apply longer ones from old logs.
@@ -276,8 +276,8 @@ type Call struct {
 // maxSender bounds the address and the name in a signature, in bytes.
 const maxSender = 512
 
-// Signature encodes the client of a call: its address and name, its user if it runs a script with restricted
-// permissions (otherwise ""), and its [Call.TrackingID].
+// Signature encodes who sent a call: the client's address and name, its ACL user if a script must run with
+// restricted permissions (otherwise ""), and its [Call.TrackingID].
 func Signature(addr, name, user, mark string) string {
 	if name != "" {
 		addr += " " + name
@@ -323,8 +323,8 @@ func (c *Call) TrackingID() string {
 	return mark
 }
 
-// WithAccount adds the name of an unrestricted user to a [Signature], for auditing. It requires [LevelMerge]:
-// older nodes would parse the name as part of the tracking id.
+// WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing. It requires
+// feature level [LevelMerge]: older nodes would parse the name as part of the tracking id.
 func WithAccount(signature, user string) string {
 	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
 }
@@ -349,7 +349,7 @@ type KeyVersion struct {
 	DB      int
 	Key     []byte
 	Version uint64
-	// Group identifies the group and recovery generation that reported the version, or is "" if unknown.
-	// Versions are comparable only if Group is equal.
+	// Group identifies the Raft group that reported the version, or is "" if unknown. It changes when the group
+	// is recovered from quorum loss. Versions are comparable only if Group is equal.
 	Group string
 }

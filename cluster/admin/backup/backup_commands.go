@@ -23,7 +23,7 @@ func (c *Commands) OpenReader(b *fsm.Backup) resp.Value {
 
 // open implements PHONON.BACKUP OPEN region [restore-id].
 //
-// While a restore shuts clients out, only that restore may read the cluster.
+// While a restore shuts clients out, a backup can be taken only with that restore's id.
 func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply

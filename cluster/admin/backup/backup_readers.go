@@ -18,8 +18,8 @@ const IdleTimeout = time.Minute
 const (
 	// busyRate is the request rate, per second, above which backups are throttled in favor of clients.
 	busyRate = 500
-	// throttleFactor is the pause after each block while throttled, as a multiple of the time taken to encode
-	// the block. Encoding is about half of a block's cost; the rest, such as sending it, is not measured.
+	// throttleFactor is how long a throttled backup pauses after each block, as a multiple of the block's
+	// encoding time. Encoding is about half of a block's cost; the rest, such as sending, is not measured.
 	throttleFactor = 15
 	// maxPause caps the pause after each block of a throttled backup.
 	maxPause = 500 * time.Millisecond

@@ -70,7 +70,7 @@ func (g *Gate) Wait(ctx context.Context, f func(context.Context) (resp.Value, bo
 	return reply, ok
 }
 
-// errClosed is the reason behind [ErrRestoring].
+// errClosed is the error form of the reply [ErrRestoring].
 var errClosed = errors.New("a backup is being restored")
 
 // Err returns an error while the gate is closed.

@@ -38,7 +38,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 			return reply
 		}
 	} else if reply := c.requireEmpty(); reply.IsError() { // a client may have written after the first emptiness check, before clients were shut out
-		if other := c.checkLoading(id); other.IsError() { // the keys belong to a newer restore
+		if other := c.checkLoading(id); other.IsError() { // the keys found were loaded by a newer restore, which has superseded this one
 			return other
 		}
 		c.setRestore(id, "")
@@ -81,7 +81,7 @@ func (c *Commands) stopEarlier() (id string, reply resp.Value) {
 	return id, reply
 }
 
-// currentRestore returns the id of the restore that has closed the gate, or "".
+// currentRestore returns the id of the restore that is shutting clients out, or "".
 func (c *Commands) currentRestore() string { return c.State.Load().Settings[RestoreSetting] }
 
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
@@ -90,8 +90,8 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are down do
 	// not matter, since they store nothing.
 	//
-	// The second Share is a barrier: another node may have run END before it saw the first Share, and the
-	// second waits until this node has the metadata written by that END.
+	// Share runs twice. Another node may have run END just before it saw the first call; the second call waits
+	// until this node has the metadata that END wrote.
 	for range 2 {
 		if _, err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
 			return route.ErrorReply(err)
@@ -103,10 +103,10 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	return resp.OK
 }
 
-// setRestore swaps RestoreSetting from before to id on all nodes. The compare-and-swap keeps the later of two
-// concurrent restores from mistaking the earlier one's keys for client data. Nodes that do not confirm may
-// still be serving clients: setRestore then names them in an error reply and reverts the setting, which keeps
-// the keys of an interrupted restore hidden.
+// setRestore changes RestoreSetting from the value before to id on all nodes. It uses compare-and-swap, so that
+// of two concurrent restores the later cannot mistake the earlier one's keys for client data. A node that does
+// not confirm may still be serving clients; setRestore then names it in an error reply and reverts the setting,
+// so that the keys of an interrupted restore stay hidden.
 func (c *Commands) setRestore(before, id string) resp.Value {
 	switch missing, err := c.swapSetting(before, id); {
 	case err != nil:
@@ -118,8 +118,8 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 	return resp.OK
 }
 
-// swapSetting swaps RestoreSetting from before to id, unless another restore has started. It returns the nodes
-// that have not confirmed: only they can still be running commands that the new value forbids.
+// swapSetting changes RestoreSetting from the value before to id, unless another restore has started. It
+// returns the nodes that have not confirmed, which may still be running commands that the new value forbids.
 func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
@@ -190,7 +190,7 @@ func (l *loads) add(id string, requests int) {
 	}
 }
 
-// HasStaleLoads reports whether this node is still running a request of a restore that has been stopped in s.
+// HasStaleLoads reports whether this node still runs a request of a restore that s marks as stopped.
 func (c *Commands) HasStaleLoads(s *system.State) bool {
 	c.loads.mu.Lock()
 	defer c.loads.mu.Unlock()
@@ -243,7 +243,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 	return reply
 }
 
-// reopen ends a restore and opens the gate, unless the restore was stopped. It returns the epoch of the
+// reopen ends a restore and readmits clients, unless the restore was stopped. It returns the epoch of the
 // resulting metadata.
 func (c *Commands) reopen(id string) (epoch uint64, reply resp.Value) {
 	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it

@@ -27,7 +27,7 @@ func begin(s *system.State, r inPlaceRestore) error {
 	return startInPlace(settingsOf(s), r)
 }
 
-// lastRecovery returns the highest recovery generation of any group. Every recovery raises it.
+// lastRecovery returns the highest recovery generation of any group. Every recovery from quorum loss raises it.
 func lastRecovery(s *system.State) (n uint64) {
 	for _, g := range s.Groups {
 		n = max(n, g.RecoveryGen)
@@ -153,7 +153,7 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if prepared.IsError() && !wasCommitted(s.Settings, id) { // on a retry of a committed restore, PREPARE may fail because groups have finished
+		if prepared.IsError() && !wasCommitted(s.Settings, id) { // ignore a failed PREPARE if this is a retry of a committed restore, which groups may have finished
 			return errUnprepared
 		}
 		if len(libraries) > 0 && !wasCommitted(s.Settings, id) {
@@ -206,7 +206,7 @@ func (c *Commands) regionsOf(args [][]byte) resp.Value {
 }
 
 // The phononctl of release b77a793 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
-// They map to the steps of an in-place restore without a lease.
+// They are mapped to the current steps, without the timeout for a vanished client.
 
 // hold implements PHONON.RESTORE HOLD id prefix.
 func (c *Commands) hold(args [][]byte) resp.Value {

@@ -31,7 +31,7 @@ func (c *Commands) Run() {
 		r := inPlaceOf(s.Settings)
 		switch expired, g := lease.expired(r), groups[placement.System]; {
 		case g == nil || !g.IsLeader():
-			lease = leaseWatch{} // restart the restore's lease under a new leader, because renewals fail while there is no leader
+			lease = leaseWatch{} // a new leader restarts the restore's timeout: its client could not renew it without a leader
 		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")
 		case r.Step == stepCommitted:
@@ -103,7 +103,7 @@ func (c *Commands) end(r inPlaceRestore, message string) {
 	}
 }
 
-// leaseWatch detects an in-place restore whose lease has not been renewed.
+// leaseWatch detects an in-place restore whose client has stopped sending PHONON.RESTORE RENEW.
 type leaseWatch struct {
 	last  inPlaceRestore
 	since time.Time

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// RestoreSetting holds an encoded [gatedRestore], or "" if there is none. While it is set, the [Gate] of every
-// node is closed.
+// RestoreSetting names the cluster setting that records a restore which shuts clients out (a [gatedRestore]).
+// While it is not "", every node rejects data commands: see [Gate].
 const RestoreSetting = "restore"
 
-// restorePhase is the progress of a [gatedRestore].
+// restorePhase is the progress of a restore that shuts clients out ([gatedRestore]).
 type restorePhase int
 
 const (
@@ -48,8 +48,8 @@ func Restoring(settings map[string]string) bool {
 	return settings[RestoreSetting] != "" || settings[inPlaceSetting] != ""
 }
 
-// checkNoInPlace returns an error during an in-place restore. Only a restore into an empty cluster may be
-// cancelled or restarted by deleting all keys.
+// checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
+// are safe only when restoring into an empty cluster.
 func checkNoInPlace(settings map[string]string) error {
 	if p := parseGated(settings[RestoreSetting]).restorePhase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
 		return errors.New(RestoreAdvice(settings))

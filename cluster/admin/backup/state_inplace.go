@@ -14,7 +14,7 @@ const (
 	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
 	// finished.
 	committedSetting = "restore-committed"
-	// doubtfulSetting holds the id of the last in-place restore after whose commit a group was recovered.
+	// doubtfulSetting holds the id of the last in-place restore that a group's recovery may have undone.
 	doubtfulSetting = "restore-doubtful"
 )
 
@@ -42,7 +42,7 @@ type inPlaceRestore struct {
 	Step     Step // "" if there is no restore
 	ID       string
 	Renewals uint64 // number of lease renewals; 0 if the restore has no lease
-	Recovery uint64 // the highest recovery generation when the restore started
+	Recovery uint64 // the highest recovery generation of any group at the start, to detect later recoveries
 	Prefix   string
 }
 
@@ -116,7 +116,7 @@ func renewLease(settings map[string]string, id string) error {
 	return update(settings, id, func(r *inPlaceRestore) { r.Renewals++ })
 }
 
-// markFenced records stepFenced. It must be called before the groups start rejecting commands.
+// markFenced records that clients are shut out of the restored keys. Call it before the groups enforce that.
 func markFenced(settings map[string]string, id string) error {
 	return update(settings, id, func(r *inPlaceRestore) { r.Step = stepFenced })
 }
@@ -134,8 +134,8 @@ func wasCommitted(settings map[string]string, id string) bool {
 	return id != "" && settings[committedSetting] == id
 }
 
-// doubtfulID returns the id of the last restore after whose commit a group was recovered. That group may still
-// have its old keys.
+// doubtfulID returns the id of the last in-place restore that may be incomplete: a group was recovered from
+// quorum loss after the commit, and may still have its old keys.
 func doubtfulID(settings map[string]string) string { return settings[doubtfulSetting] }
 
 // clearInPlace removes the in-place restore. That completes a committed restore and rolls back any other.

@@ -23,8 +23,8 @@ func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
 	}
 }
 
-// If an interrupted restore by release b77a793 left keys missing, the gate stays closed until they are
-// restored.
+// If a restore by release b77a793 was interrupted and left keys missing, clients stay shut out until a new
+// restore succeeds.
 func TestInPlaceRestoreResumesInterruptedLegacyRestore(t *testing.T) {
 	const partial = `replacing old "user:"`
 	for _, tt := range []struct {

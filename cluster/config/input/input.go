@@ -70,7 +70,7 @@ var units = map[string]int64{
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 }
 
-// A fraction has at most two digits, because 1.024 is 1024 in many countries.
+// sizeForm matches a size. A fraction has at most two digits, because 1.024 means 1024 in many countries.
 var sizeForm = regexp.MustCompile(`^\+?(\d+)(?:\.(\d\d?))?([a-z]*)$`)
 
 // Size parses a byte count such as 512, 64kb, 2G, 512Mi or "1.5 GiB".

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxConns limits the number of connections. A new one evicts an old one rather than being rejected,
-	// because it may be a probe, which is unknown until its request is read.
+	// maxConns limits the number of connections. At the limit, a new connection evicts an old one instead of
+	// being rejected, because it may carry a health probe.
 	maxConns = 64
 	// minConnAge is how long a connection is safe from eviction. Without it, clients that reconnect immediately
 	// would evict a probe before it is answered.

@@ -25,7 +25,7 @@ type Job struct {
 	Client   *client.Client
 	progress atomic.Pointer[Progress]
 	reached  atomic.Bool // a step has succeeded; until then errors are not retried, since the address may be wrong
-	closedBy string      // id of the restore that blocks clients; it lets this job read anyway
+	closedBy string      // id of the restore that shuts clients out, with which this job may still take a backup
 }
 
 // Progress returns the job's current progress.

@@ -28,11 +28,11 @@ type plan struct {
 	prefix  string
 	inPlace bool
 	places  map[Place]*Place
-	held    map[fsm.KeyName]bool // keys that clients hold
-	inUse   map[fsm.KeyName]bool // resources to which sessions have references
+	held    map[fsm.KeyName]bool // keys that clients hold as locks or semaphores
+	inUse   map[fsm.KeyName]bool // phonon resources to which live sessions hold references
 	kept    int                  // number of held keys and in-use resources under the prefix
-	skipped map[string]bool      // see [Replacement.Skipped]
-	// sent is the number of bytes to send, and growth the net growth in memory, by region.
+	skipped map[string]bool      // resources left unrestored because they are in use: see [Replacement.Skipped]
+	// sent holds the bytes to send, and growth the net growth in memory, both by region.
 	sent, growth map[string]int64
 }
 
@@ -43,14 +43,15 @@ func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	}
 }
 
-// sends reports whether an item must be sent to the cluster. That includes a resource's .nodelist key, which
-// determines whether the resource's own key is a cached payload.
+// sends reports whether an item must be sent to the cluster. That includes the .nodelist key (phonon's hash of
+// reference holders) of a resource under the prefix: it marks the resource's own key as a cached value.
 func (p *plan) sends(i fsm.BackupItem) bool {
 	name, _ := fsm.ResourceOf(string(i.Key))
 	return fsm.RestoreCovers(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
 }
 
-// stores reports whether an in-place restore will store an item, and records the resources that it will skip.
+// stores reports whether an in-place restore will store an item, and records resources skipped for being in
+// use.
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
 	name, ofResource := fsm.ResourceOf(key)

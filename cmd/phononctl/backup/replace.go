@@ -20,9 +20,9 @@ import (
 type Replacement struct {
 	Summary  Summary `json:"backup"`
 	Places   []Place `json:"places"`
-	Kept     int     `json:"kept"`               // keys that clients hold, and resources with references
+	Kept     int     `json:"kept"`               // locks and phonon resources left unchanged because clients hold them
 	Repeated bool    `json:"repeated,omitempty"` // this run repeats an earlier release's interrupted restore, which left keys missing
-	// Skipped names the resources whose payload or completions were not restored because they are in use.
+	// Skipped names the phonon resources whose values were not restored because processes are using them.
 	Skipped []string `json:"skipped,omitempty"`
 	Saved   string   `json:"saved,omitempty"` // the file with the previous keys
 	TookMs  int64    `json:"took_ms"`
@@ -128,7 +128,8 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	return false, nil
 }
 
-// prepare stages the backup, fences the keys and saves them. It returns the command that commits.
+// prepare uploads the backup, blocks the affected keys and saves their old values. It returns the commit
+// command.
 func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) error) error) (commit []any, err error) {
 	if _, err := r.step(ctx, "OPEN", r.id, r.prefix); err != nil {
 		return nil, err
@@ -161,7 +162,7 @@ func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) err
 	return commit, err
 }
 
-// keepRenewing renews the lease until stop is called.
+// keepRenewing sends PHONON.RESTORE RENEW until stop is called, so that the restore does not time out.
 func (r *replacement) keepRenewing(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {

@@ -111,7 +111,7 @@ func (j *Job) checkEmpty(ctx context.Context, file io.Reader) (Summary, error) {
 	return s, err
 }
 
-// load sends the blocks of a backup, node lists last (see [fsm.SplitNodelists]), and returns its function dump.
+// load sends a backup's keys, phonon's .nodelist keys last ([fsm.SplitNodelists]), and returns its functions.
 func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restored) (functions []byte, err error) {
 	send := func(b fsm.Block) error {
 		v, err := j.Client.Do(ctx, "PHONON.RESTORE", "LOAD", id, []byte(b))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// No cluster could issue fencing tokens above a near-maximal one. Tokens of ordinary epochs are accepted.
+// A backup with a fencing token near the maximum is rejected: the restored cluster could issue no higher ones.
 func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer

@@ -58,12 +58,12 @@ func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown 
 type State struct {
 	ID       string // id of the restore that shuts clients out; empty if there is none
 	InPlace  string // id of the in-place restore; empty if there is none
-	Doubtful string // id of the last in-place restore after whose commit a group was recovered
+	Doubtful string // id of the last in-place restore that may be incomplete, because a group was recovered after its commit
 	Advice   string // what an operator can do
 }
 
-// Partial reports whether an earlier release's interrupted restore left keys missing. Only an in-place restore
-// then readmits clients.
+// Partial reports whether a restore by an earlier release was interrupted and left keys missing. Clients are
+// then shut out until an in-place restore succeeds.
 func (s State) Partial() bool { return strings.HasPrefix(s.ID, "replacing ") }
 
 // State returns the cluster's restore state.

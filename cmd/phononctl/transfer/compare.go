@@ -198,9 +198,9 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	return same, nil
 }
 
-// same reads the elements that correspond to elems, a chunk of the other endpoint's value. For a string or
-// list, these are the elements starting at offset at. For other types, they are the members with the same
-// names, omitting missing ones.
+// same reads this server's counterpart of elems, a chunk of the other server's value. For a string or list,
+// that is the elements starting at the offset in at. For other types, it is the members with the same names,
+// omitting missing ones.
 func (m *endpoint) same(ctx context.Context, db int, it item, at int64, elems []string) ([]string, error) {
 	cl := m.db(db)
 	switch it.kind {

@@ -49,7 +49,7 @@ type endpoint struct {
 
 	mu      sync.Mutex
 	clients map[int]*redis.Client
-	clock   time.Time // the server's time, as sampled at the local time in asked
+	clock   time.Time // the server's time, sampled at the local time in the field asked
 	asked   time.Time // local time at which clock was requested
 }
 
@@ -192,8 +192,8 @@ func send(ctx context.Context, p redis.Pipeliner) error {
 	return nil
 }
 
-// remaining returns the time in ms until a key expires, if the server reported ttl at the given time. It is the maximum
-// for a key that does not expire.
+// remaining returns the ms until a key expires, given the ttl that the server reported at the given time. For a
+// key without a TTL it returns the largest value.
 func remaining(ttl int64, at time.Time) int64 {
 	if ttl < 0 {
 		return math.MaxInt64

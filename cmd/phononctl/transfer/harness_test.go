@@ -158,8 +158,8 @@ var readers = map[string][]string{
 	"stream": {"xrange", "-", "+"},
 }
 
-// readValues returns the type and value of each key as text, and its TTL. The server read the TTLs at some
-// point within the interval during.
+// readValues returns the type and value of each key as text, and its TTL. The result during is the time span in
+// which the server read the TTLs.
 func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, ttls []int64, during [2]time.Time) {
 	t.Helper()
 	var types, reads [][]string

@@ -68,7 +68,7 @@ func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err er
 	}
 }
 
-// The keys of a resource begin with resourcePrefix and end with one of resourceSuffixes.
+// phonon stores a shared resource in keys that begin with resourcePrefix and end with one of resourceSuffixes.
 const resourcePrefix = "phonon_"
 
 var resourceSuffixes = []string{".nodelist", ".refcount", ".times_modified", ".completions"}
@@ -85,7 +85,8 @@ func resourceOf(key string) (resource string, ok bool) {
 	return "", false
 }
 
-// referenced returns the keys of resources to which a session has a reference, or whose completion a session executes.
+// referenced returns the keys of phonon resources that a session references, or whose final value it is
+// storing.
 func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[string]bool, error) {
 	p := m.db(db).Pipeline()
 	asked := map[string]*redis.Cmd{}

@@ -21,7 +21,7 @@ func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
 		return pipe(t, c, [][]string{{"lock.acquire", name, "me", "60000"}})[0].Elems[0].Int
 	}
 	highest := int64(0)
-	for i := range 200 { // the import uses one token per copied key; the source must use more, or the last check proves nothing
+	for i := range 200 { // advance the source's fencing token beyond the one-per-key tokens that the import uses, or the last check proves nothing
 		name := fmt.Sprint("lock:", i)
 		highest = max(highest, lock(from, name))
 		pipe(t, from, [][]string{{"del", name}})

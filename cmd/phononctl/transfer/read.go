@@ -133,8 +133,8 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 // maxTTLLatency is the longest round trip, in ms, for which a TTL reading counts as accurate.
 const maxTTLLatency = 100
 
-// refreshTTLs rereads the TTLs alone if the reply with the values was slow, since the copies would otherwise
-// outlive the originals by that delay. It keeps the fastest of several replies.
+// refreshTTLs rereads only the TTLs if the reply with the values was slow, since the copied keys would
+// otherwise expire late by that delay. It keeps the fastest of several replies.
 func (m *endpoint) refreshTTLs(ctx context.Context, db int, items []item, values []value) error {
 	var expiring []int // indexes of the values that have a TTL
 	late := int64(0)
@@ -178,9 +178,9 @@ const (
 	chunkElements = 2000
 )
 
-// readChunks reads a value in chunks and calls take for each. at is the chunk's offset in elements, or in bytes
-// for a string. most limits string chunks, in bytes. A member of a set, hash or sorted set may appear in two
-// chunks, because SCAN may return duplicates.
+// readChunks reads a value in chunks and passes each to the callback take, with its offset in elements (in
+// bytes for a string). The argument most limits string chunks, in bytes. A member of a set, hash or sorted set
+// may appear in two chunks, because SCAN may return duplicates.
 func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
 	c, how := m.db(db), upstream.Types[it.kind]
 	length, err := c.Do(ctx, how.Length, it.key).Int64()

@@ -78,8 +78,8 @@ func stage(parent string) (s *staging, err error) {
 	return s, nil
 }
 
-// clean removes the staging directory and those that were moved aside. One whose replacement never arrived is
-// moved back.
+// clean removes the staging directory and the old directories that commit renamed. If the new version of one is
+// missing, it restores the old one instead.
 func (s *staging) clean() error {
 	entries, err := os.ReadDir(s.parent)
 	for _, e := range entries {

@@ -98,7 +98,7 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 	}
 }
 
-// cluster.json version 1 must keep its format, and must be all that a later run needs.
+// The plan file cluster.json must keep its version 1 format, and must be all that a later init needs.
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
 	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb")

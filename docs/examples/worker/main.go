@@ -58,15 +58,15 @@ func merge(before, from amounts) amounts {
 // total is the content of a user's file.
 type total struct {
 	Amount     int64
-	Generation uint64         // the last completion generation that was added
+	Generation uint64         // generation number of the last client.Completion added, to skip duplicates
 	Batches    map[string]int // last batch added, by part
 }
 
-// write adds a completion's record to the user's file. A completion may be executed twice, and a batch may
-// appear in two generations, so write skips generations and batches that the file already includes.
+// write adds a user's merged amounts (a client.Completion) to the user's file. A completion may be delivered
+// twice, and a batch may appear in two, so write skips those that the file already includes.
 func write(dir, user string, done client.Completion, record amounts) error {
-	// Two processes may execute the same completion concurrently if the first has not yet noticed that it lost
-	// its session. The file lock serializes their updates.
+	// Two processes may write the same merged amounts concurrently if the first has not yet noticed that it
+	// lost its session. The file lock serializes their updates.
 	guard, err := os.OpenFile(filepath.Join(dir, user+".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func (w *worker) checkpoint(ctx context.Context, batch int) error {
 	return w.c.Redis().Set(ctx, w.position(), batch, 0).Err()
 }
 
-// drain waits until all users' records are written. Meanwhile p executes completions left by dead processes.
+// drain waits until all users' amounts are written. Meanwhile p writes those left behind by dead processes.
 func (w *worker) drain(ctx context.Context, p *client.Process) error {
 	for {
 		keys, err := w.c.Redis().Keys(ctx, "phonon_*").Result()
