@@ -35,7 +35,7 @@ func oldCluster(t *testing.T) (*membership.Genesis, *config.Config) {
 
 // After an upgrade from release 64484a1, every key stays in its region, and the metadata gains no fields that
 // older nodes would not understand.
-func TestUpgradedClusterKeepsSpreadPlacement(t *testing.T) {
+func TestUpgradeKeepsKeysSpreadAcrossRegions(t *testing.T) {
 	g, conf := oldCluster(t)
 	table, err := rebalance.RoutingTable(&g.State, nil)
 	if err != nil {
@@ -57,7 +57,7 @@ func TestUpgradedClusterKeepsSpreadPlacement(t *testing.T) {
 	}
 }
 
-func TestIgnoredWarnsAboutChangedBootstrapSettings(t *testing.T) {
+func TestChangingBootstrapOnlySettingsWarns(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(c *config.Config)
 		want   []string

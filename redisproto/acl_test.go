@@ -129,7 +129,7 @@ func TestACLRejectsRemovingLastAdmin(t *testing.T) {
 }
 
 // A command on all keys with a prefix needs a single rule that covers all of them.
-func TestPrefixAccessNeedsCoveringKeyPattern(t *testing.T) {
+func TestCommandOnKeyPrefixNeedsACLPatternCoveringWholePrefix(t *testing.T) {
 	catalog := acl.NewCatalog([]acl.Command{{Name: "get"}}, nil, func(string) bool { return false })
 	for rules, wants := range map[string]map[string]bool{
 		"~*":        {"": true, "jobs:": true},
@@ -153,7 +153,7 @@ func TestPrefixAccessNeedsCoveringKeyPattern(t *testing.T) {
 
 // A starting node authenticates clients against the ACL users saved before its restart. Once it has the current
 // users, it closes connections whose credentials are no longer valid.
-func TestStaleLoginsAreClosedOnceUsersAreCurrent(t *testing.T) {
+func TestLoginsWithOutdatedPasswordsAreClosedOnceACLsAreLoaded(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	srv.SetUsers(map[string]string{"default": acl.Default, "root": "on >old ~* &* +@all", "app": "on >same ~* &* +@all"})
 	guest, root, app := dial(t, addr), dial(t, addr), dial(t, addr)

@@ -97,7 +97,7 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 }
 
 // One OBJECT subcommand runs in the backend, and the server answers another itself.
-func TestContainerMergesBackendAndLocalSubcommands(t *testing.T) {
+func TestCommandCanHaveBothBackendAndLocalSubcommands(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{
 		Spec: container("object", -2, "generic", "2.2.3", ""),

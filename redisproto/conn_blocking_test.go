@@ -108,7 +108,7 @@ func (l lateBackend) Wait(ctx context.Context, call command.Call) (resp.Value, b
 	return l.memBackend.Wait(context.Background(), call)
 }
 
-func TestPopIsUndoneAfterDisconnect(t *testing.T) {
+func TestBlockingPopIsUndoneIfClientDisconnects(t *testing.T) {
 	l := lateBackend{newMemBackend(), make(chan struct{})}
 	_, addr := start(t, DefaultConfig(), l)
 	p, q := dial(t, addr), dial(t, addr)
@@ -192,7 +192,7 @@ func TestLongPipelineRunsAfterBlockingCommand(t *testing.T) {
 
 // The server stops reading ahead by setting a read deadline, which must not lose a partially received TLS
 // record.
-func TestUnblockKeepsPartialTLSRecord(t *testing.T) {
+func TestPartialTLSRecordSurvivesEndOfBlockingCommand(t *testing.T) {
 	server, client := certificate(t)
 	srv, addr := startTLS(t, DefaultConfig(), server)
 	slow := &splitWriter{Conn: dial(t, addr).Conn}

@@ -190,7 +190,7 @@ func TestLongKeysAreRejected(t *testing.T) {
 	}
 }
 
-func TestValueLimitRejectionsAreCounted(t *testing.T) {
+func TestStringTooLongErrorsAreCountedInStats(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := dial(t, addr)
 	const refused = "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n"
@@ -323,7 +323,7 @@ func TestClientWithLargestBuffersIsEvictedFirst(t *testing.T) {
 
 // A client that sent QUIT frees its buffers only as it reads its last replies. A client that needs memory must
 // not wait for those reads while a larger client could be evicted.
-func TestEvictionDoesNotWaitForQuittingClient(t *testing.T) {
+func TestClientEvictionDoesNotWaitForSlowReaderThatSentQuit(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
 	srv, addr := start(t, cfg, newMemBackend())

@@ -132,7 +132,7 @@ func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 }
 
 // Each client does something that the event loop cannot serve, and then returns to simple commands.
-func TestEventLoopHandsOffAndReadoptsClients(t *testing.T) {
+func TestClientsMoveFromEventLoopToGoroutineAndBack(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	big := strings.Repeat("x", 200_000)
 	for what, ask := range map[string][2]string{

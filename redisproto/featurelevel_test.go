@@ -24,7 +24,7 @@ func (b versionGatedBackend) Specs() []*command.Spec {
 	return specs
 }
 
-func TestVersionGatedCommandsNeedFeatureLevel(t *testing.T) {
+func TestNewCommandsAreRejectedUntilClusterReachesFeatureLevel(t *testing.T) {
 	var all atomic.Bool
 	cfg := DefaultConfig()
 	cfg.CheckFeatureLevel = func(int) (errReply resp.Value) {

@@ -204,9 +204,9 @@ func TestIdleTimeoutExemptsSubscribers(t *testing.T) {
 	p.wantEnd()
 }
 
-// TestMessagesReachBlockedClients checks that a blocked client receives the messages of its
+// TestPubSubMessagesReachBlockedClients checks that a blocked client receives the messages of its
 // subscriptions.
-func TestMessagesReachBlockedClients(t *testing.T) {
+func TestPubSubMessagesReachBlockedClients(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	p := subscriber(t, addr)
@@ -233,7 +233,7 @@ func TestShutdownClosesSubscribers(t *testing.T) {
 }
 
 // A message published while the backend executes a subscriber's command must follow that command's reply.
-func TestMessagesFollowTheRepliesToEarlierCommands(t *testing.T) {
+func TestPubSubMessagesFollowRepliesToEarlierCommands(t *testing.T) {
 	m := newMemBackend()
 	m.block, m.inside = make(chan struct{}), make(chan struct{}, 1)
 	srv, addr := start(t, DefaultConfig(), m)
@@ -268,13 +268,13 @@ func (b echoingPublisher) Publish(ctx context.Context, messages []Message) []int
 	return b.memBackend.Publish(ctx, messages)
 }
 
-func TestOnlyOwnMessagePrecedesPublishReply(t *testing.T) {
+func TestPublisherReceivesOnlyItsOwnMessageBeforePublishReply(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), echoingPublisher{newMemBackend()})
 	subscriber(t, addr).exchange(cmd("PUBLISH", "a", "own"), pushed("a", "own")+":1\r\n"+pushed("a", "other"))
 }
 
 // A message follows the reply to any command sent before it was published, even one the server had not read.
-func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
+func TestPubSubMessagesFollowRepliesToCommandsStillInSocket(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)
 	for range 1000 {
@@ -284,7 +284,7 @@ func TestMessagesFollowTheRepliesToUnreadCommands(t *testing.T) {
 	}
 }
 
-func TestPartialCommandDoesNotDelayMessages(t *testing.T) {
+func TestPartialCommandDoesNotDelayPubSubMessages(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := subscriber(t, addr)
 	for range 100 {

@@ -188,7 +188,7 @@ func TestTrackingReportsBrokenRedirect(t *testing.T) {
 }
 
 // If a key changes while it is being read, the invalidation follows the reply with the old value.
-func TestInvalidationsWaitForReplies(t *testing.T) {
+func TestTrackingInvalidationFollowsReplyWithOldValue(t *testing.T) {
 	m := newMemBackend()
 	srv, addr := start(t, DefaultConfig(), m)
 	for _, options := range []string{"", " bcast"} {
@@ -290,7 +290,7 @@ func TestTrackingStaysOffIfBackendFails(t *testing.T) {
 }
 
 // The REDIRECT target moves to its own goroutine and keeps working.
-func TestTrackingRedirectTargetLeavesEventLoop(t *testing.T) {
+func TestTrackingRedirectTargetMovesToItsOwnGoroutine(t *testing.T) {
 	srv, addr := start(t, DefaultConfig(), newMemBackend())
 	p := newClientSet(t, addr)
 	p.runStep("s: HELLO 3")

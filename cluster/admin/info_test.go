@@ -58,7 +58,7 @@ func lastReply(t *testing.T, conf *config.Config, lines ...string) string {
 }
 
 // rueidis and valkey-go treat a server as a Redis Cluster if it answers CLUSTER SLOTS.
-func TestAutoDetectingClientsSeeStandaloneRedis(t *testing.T) {
+func TestClusterDetectingClientLibrariesSeeStandaloneRedis(t *testing.T) {
 	const refused, slot = "-ERR This instance has cluster support disabled\r\n", ":12182\r\n"
 	for _, tt := range []struct {
 		library string

@@ -47,7 +47,7 @@ func TestConfigSetAcceptsCommonSpellings(t *testing.T) {
 }
 
 // CONFIG GET omits some letters of notify-keyspace-events. The stored value must not.
-func TestStoredEventClassesRoundTrip(t *testing.T) {
+func TestNotifyKeyspaceEventsSettingRoundTrips(t *testing.T) {
 	for _, set := range []string{"", "KEA", "KEAn", "Kgn", "E$lshzxetdn", "KEAnm"} {
 		classes, ok := fsm.ParseEventClasses(set)
 		stored, okStored := fsm.ParseEventClasses(classLetters(classes))

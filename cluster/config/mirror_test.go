@@ -17,7 +17,7 @@ regions:
   west: [h3, h4]
 `
 
-func TestOwnMirrorReturnsLocalRegionSettings(t *testing.T) {
+func TestNodeUsesMirrorSettingsOfItsOwnRegion(t *testing.T) {
 	password := writeFile(t, filepath.Join(t.TempDir(), "password"), "hunter2\n", 0o600)
 	c, err := loadText(t, twoRegions+`
 mirror:
@@ -178,7 +178,7 @@ func TestMirrorPasswordWithoutTLSWarns(t *testing.T) {
 	}
 }
 
-func TestOwnMirrorLoadsTLSFiles(t *testing.T) {
+func TestMirrorSettingsLoadTLSFiles(t *testing.T) {
 	ca := newAuthority(t)
 	cert, key := ca.sign(t, "", nil)
 	c := Default()

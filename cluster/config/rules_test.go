@@ -55,7 +55,7 @@ func TestLoadNormalizesPlacementSettings(t *testing.T) {
 }
 
 // If a region is named spread, the word in a rule means that region, as it did before it became a keyword.
-func TestRegionNamedSpreadShadowsKeyword(t *testing.T) {
+func TestRegionNamedSpreadTakesPrecedenceOverPlacementKeyword(t *testing.T) {
 	c, err := loadText(t, strings.ReplaceAll(threeRegions, "eu-west-1", "spread")+`placement_rules: {"eu:": spread}`)
 	if err != nil || c.PlacementRules[0].Region != "spread" {
 		t.Errorf("rules = %v, %v; want the region named spread", c.PlacementRules, err)

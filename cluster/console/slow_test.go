@@ -83,7 +83,7 @@ func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 }
 
 // The history page of one node uses the same baseline as the overview.
-func TestNodeHistoryPageComparesWithRegionPeers(t *testing.T) {
+func TestNodeHistoryPageComparesLatencyWithNodesOfSameRegion(t *testing.T) {
 	history := l{}
 	for node, took := range map[string]int{"a-1": 300_000, "a-2": 1000, "a-3": 1000} {
 		history = append(history, l{"node", node, "region", "a", "from", 60, "step", 10, "events", l{},

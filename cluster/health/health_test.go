@@ -131,7 +131,7 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 }
 
 // The leader's view of a replica takes precedence over the replica's own report.
-func TestEvaluatePrefersLeadersViewOfReplicas(t *testing.T) {
+func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		setup  func(s *scenario)
@@ -179,7 +179,7 @@ func TestEvaluatePrefersLeadersViewOfReplicas(t *testing.T) {
 }
 
 // The leader alone reaches the same result as a node that queries all replicas.
-func TestEvaluateAtLeaderMatchesFullSurvey(t *testing.T) {
+func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 	for name, setup := range map[string]func(s *scenario){
 		"all healthy": func(*scenario) {}, "one is down": func(s *scenario) { s.dies("c") }, "one is full": func(s *scenario) { s.fills("b", storage.SpaceFull) },
 		"one is full, one is down": func(s *scenario) { s.fills("b", storage.SpaceFull); s.dies("c") },

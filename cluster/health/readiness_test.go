@@ -8,7 +8,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-func TestCheckLocalRanksReplicaProblems(t *testing.T) {
+func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 	for _, tt := range []struct {
 		name, node string
 		setup      func(s *scenario)

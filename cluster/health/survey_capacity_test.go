@@ -33,7 +33,7 @@ func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 }
 
 // A node that hosts both groups of a migration needs no extra memory, but must be within max_memory.
-func TestMigrationWithinNodeNeedsNoExtraMemory(t *testing.T) {
+func TestKeyMigrationBetweenGroupsOnOneNodeNeedsNoExtraMemory(t *testing.T) {
 	for used, fits := range map[int64]bool{90: true, 101: false} {
 		from := group.Status{Group: "from", Space: storage.Space{Room: 1000}, MemoryLimit: 100, MemoryUsed: used}
 		to := from

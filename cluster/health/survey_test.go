@@ -35,7 +35,7 @@ func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 }
 
 // A removed node exits when it is started, so restarting it cannot restore quorum.
-func TestAdviceNeverSuggestsRestartingRemovedNodes(t *testing.T) {
+func TestQuorumLossAdviceNeverSuggestsRestartingRemovedNodes(t *testing.T) {
 	g := &GroupView{Name: "a", Voters: []string{"a1", "a2", "b1"}, DownVoters: []string{"a1", "a2"}, Removed: []string{"a1"}}
 	if why := g.WhyNoLeader("phononctl recover a"); !strings.Contains(why, "; restart a2 with") {
 		t.Error(why)

@@ -62,7 +62,7 @@ func testNode(id, region string) system.Node {
 // three holds the nodes in the configuration that these tests use.
 var three = []system.Node{testNode("e1", "east"), testNode("e2", "east"), testNode("w1", "west")}
 
-func TestDecideBootstrapsJoinsOrRetries(t *testing.T) {
+func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
 	cluster := testGenesis(t)
 	all := []hello{{Node: three[0]}, {Node: three[1]}, {Node: three[2]}}
 	for _, tc := range []struct {
@@ -118,7 +118,7 @@ func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 	}
 }
 
-func TestHelloReplyAcceptsOnlyMembers(t *testing.T) {
+func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 	first := newMembership(t, testNode("e1", "east"))
 	cluster := testGenesis(t)
 	mark, spreading := first.settingsHash(), first.bootstrapSettings()
@@ -213,7 +213,7 @@ func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
 	}
 }
 
-func TestHelloRoundTripsAndRejectsMalformedInput(t *testing.T) {
+func TestPeerHandshakeRoundTripsAndRejectsMalformedInput(t *testing.T) {
 	h := hello{Node: three[0], Plan: "p", Cluster: "c", Rejected: "r", Genesis: &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}}}
 	var b bytes.Buffer
 	if err := writeHello(&b, h); err != nil {
@@ -272,7 +272,7 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 }
 
 // A node that joined after bootstrap must not pass its own replica numbers on to a founding member.
-func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
+func TestLateJoinerDoesNotSendBootstrapRecordToFoundingMember(t *testing.T) {
 	first := testGenesis(t)
 	s := first.State
 	s.LastNumber = 7
@@ -294,7 +294,7 @@ func TestLateJoinerDoesNotSendGenesisToFoundingMember(t *testing.T) {
 
 // Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 64484a1 are
 // compatible with nodes that spread keys.
-func TestSettingsHashDependsOnDefaultPlacement(t *testing.T) {
+func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
 	mark := func(by placement.Default, regions int) string {
 		n := newMembership(t, testNode("e1", "east"))
 		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]

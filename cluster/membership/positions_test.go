@@ -60,7 +60,7 @@ func TestStaleDataDirIsDetected(t *testing.T) {
 
 // Peers send back log positions that this node reported after startup. These are ahead of what it found on
 // disk, but do not mean that the disk is stale.
-func TestEchoedOwnPositionIsNotTreatedAsStale(t *testing.T) {
+func TestLogPositionEchoedByPeerDoesNotMarkDataDirStale(t *testing.T) {
 	p := open(t, t.TempDir())
 	if err := p.Admit("eu", group.Position{Vote: 1, Term: 1, Index: 1}); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestEchoedOwnPositionIsNotTreatedAsStale(t *testing.T) {
 	}
 }
 
-func TestHighestPositionsSurviveRestart(t *testing.T) {
+func TestRecordedPeerLogPositionsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	p.record(positionReport{"theirs", nodePosition{"eu": {Vote: 3, Term: 2, Index: 50}}, system.Version{}})
@@ -97,7 +97,7 @@ func TestHighestPositionsSurviveRestart(t *testing.T) {
 
 // The position of a revoked identity is dropped, even though nodes that have not seen the revocation keep
 // sending it.
-func TestPositionsOfRevokedIdentitiesAreDropped(t *testing.T) {
+func TestLogPositionsOfReplacedOrRemovedNodesAreDropped(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	logged := map[string]nodePosition{"lost": {"eu": {Index: 7}}, "kept": {"eu": {Index: 8}}}

@@ -9,7 +9,7 @@ import (
 
 // The surviving replica may lag behind the metadata that its node has learned from others. Recovering from the
 // older metadata would remove healthy voters from the other groups.
-func TestSystemRecoveryUsesNewestKnownMetadata(t *testing.T) {
+func TestSystemGroupRecoveryUsesNewestKnownMetadata(t *testing.T) {
 	at := func(epoch, generation uint64, voters ...string) *system.State {
 		s := &system.State{Features: system.FeatureMembers, Name: "test", ID: strings.Repeat("ab", 16), Epoch: epoch, Goal: "node", LastNumber: 9}
 		for _, id := range []string{"a1", "a2", "a3"} {

@@ -174,7 +174,7 @@ func TestAddingOrRemovingNodeReplacesAtMostOneVoter(t *testing.T) {
 	}
 }
 
-func TestRecoveredGroupsMoveBackAsNodesReturn(t *testing.T) {
+func TestReplicasMoveBackAsNodesReturnAfterQuorumLoss(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
 	for _, tt := range []struct {
 		what          string
@@ -204,7 +204,7 @@ func TestRecoveredGroupsMoveBackAsNodesReturn(t *testing.T) {
 }
 
 // The node whose replica a group was recovered from keeps that replica, even if the node is told to leave.
-func TestRecoverySourceKeepsReplicaWhenLeaving(t *testing.T) {
+func TestLeavingNodeKeepsReplicaThatGroupWasRecoveredFrom(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
 	if err := errors.Join(RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors), StartLeave(s, "b2", noMirrors)); err != nil {
 		t.Fatal(err)
@@ -217,7 +217,7 @@ func TestRecoverySourceKeepsReplicaWhenLeaving(t *testing.T) {
 
 // The Raft configuration still lists a replica that was lost with its disk. The node must not get that name
 // again.
-func TestAdoptMembersNeverReusesLostReplicaName(t *testing.T) {
+func TestReplicaNameIsNeverReusedAfterDiskLoss(t *testing.T) {
 	s := newState(t, "a1", "a2", "a3")
 	now := map[string]Members{"a": {[]string{"a1", "a2", "a3"}, nil}}
 	n := node("a2")

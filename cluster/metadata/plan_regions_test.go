@@ -12,7 +12,7 @@ import (
 	"phonond/fsm/system"
 )
 
-func TestRegionChangesRehomeGroups(t *testing.T) {
+func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 	s := newState(t, "a1", "a2", "a3", "b1", "b2")
 	up := []string{"a1", "a2", "b1", "b2"}
 	homes := func() string {
@@ -81,7 +81,7 @@ func TestRegionChangesRehomeGroups(t *testing.T) {
 }
 
 // Keys without a placement rule end up in the new primary region. A second migration is rejected meanwhile.
-func TestPrimaryRegionChangeDuringMigration(t *testing.T) {
+func TestMigratingKeysFollowChangeOfPrimaryRegion(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
 	for _, where := range []placement.Default{placement.DefaultSpread, placement.DefaultPrimary} {
 		if err := PlaceDefault(s, where, noMirrors); err != nil {

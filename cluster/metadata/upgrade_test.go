@@ -57,7 +57,7 @@ func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 }
 
 // The error suggests "phononctl upgrade finish" only if "upgrade hold" is what blocks the change.
-func TestFeatureLevelErrorMentionsHoldOnlyIfHeld(t *testing.T) {
+func TestErrorSuggestsUpgradeFinishOnlyAfterUpgradeHold(t *testing.T) {
 	if err := CheckFeatureLevel(stateOf(3, "yes"), 3); err != nil {
 		t.Error(err)
 	}

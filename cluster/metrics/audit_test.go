@@ -10,7 +10,7 @@ import (
 )
 
 // The test also checks that audit entries are logged regardless of the log level.
-func TestAuditFloodEvictsOnlyItsOwnEntries(t *testing.T) {
+func TestOneUsersAuditFloodDoesNotEvictOtherEntries(t *testing.T) {
 	var log strings.Builder
 	a := Audit{Log: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError + 4})), History: new(Recorder)}
 	record := func(times int, user, name, outcome string) {

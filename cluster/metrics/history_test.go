@@ -73,7 +73,7 @@ func TestRecorderBoundsEventsByCountAndAge(t *testing.T) {
 	}
 }
 
-func TestPercentilesAreAccurateToAnEighth(t *testing.T) {
+func TestLatencyPercentileErrorIsAtMostOneEighth(t *testing.T) {
 	var s Percentiles
 	if n, p50, p99 := s.Take(); n != 0 || p50 != Missing || p99 != Missing {
 		t.Errorf("Take() without observations = %d, %d, %d; want 0 and Missing", n, p50, p99)
@@ -97,7 +97,7 @@ func TestPercentilesAreAccurateToAnEighth(t *testing.T) {
 }
 
 // Each outage of a node is recorded once, and so is its return.
-func TestSamplerRecordsEachOutageAndReturnOnce(t *testing.T) {
+func TestHistoryRecordsEachNodeOutageAndRecoveryOnce(t *testing.T) {
 	h := newFakeRecorder()
 	s := Sampler{Recorder: Recorder{Uptime: h.Uptime}}
 	at := h.wall()

@@ -67,7 +67,7 @@ func TestMetricNamesPassPrometheusLint(t *testing.T) {
 	}
 }
 
-func TestScrapeReportsSourceValues(t *testing.T) {
+func TestPrometheusScrapeReportsNodeValues(t *testing.T) {
 	w := httptest.NewRecorder()
 	New(source()).Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{

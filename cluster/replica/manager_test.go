@@ -30,7 +30,7 @@ func zeroUptime() time.Duration { return 0 }
 
 // A node that granted a 10 s leader lease restarts with leases disabled. It must honor it until it has run for
 // 10 s.
-func TestLeaseGrantSurvivesQuickRestarts(t *testing.T) {
+func TestGrantedLeaderLeaseIsHonoredAcrossQuickRestarts(t *testing.T) {
 	now, dir := time.Hour, t.TempDir()
 	if err := (membership.Identity{Node: "e1", Region: "east", LeaseGrant: 10_000}).Save(dir); err != nil {
 		t.Fatal(err)

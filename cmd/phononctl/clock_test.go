@@ -8,7 +8,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-func TestClockShowsSkewAndSetNeedsConfirmation(t *testing.T) {
+func TestClockCommandShowsSkewAndConfirmsBeforeSettingTime(t *testing.T) {
 	wrong := l{m{"group", "a", "moved_ms", -3600000, "expiring_keys", 7}, m{"group", "system", "moved_ms", 2000, "expiring_keys", 0}}
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.CLOCK": m{"agreed", false, "time", "2025-12-20T03:02:41Z",

@@ -11,7 +11,7 @@ import (
 
 // Command lines accepted by the first release must keep working, with flags before or after the command, and
 // with one dash or two.
-func TestReleasedCommandLinesStillWork(t *testing.T) {
+func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int

@@ -51,7 +51,7 @@ func newTCPProxy(t *testing.T, node string) *tcpProxy {
 
 // If phononctl is partitioned from the cluster, the command gets SIGTERM early enough to exit before the lock
 // has a new holder.
-func TestPartitionedCommandExitsBeforeNextHolderStarts(t *testing.T) {
+func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	w := newTCPProxy(t, r.addr)
@@ -148,7 +148,7 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 }
 
 // A session that nearly expired and then recovered while waiting for the lock must not terminate the command.
-func TestSessionJeopardyKeepsOnlyLatestState(t *testing.T) {
+func TestSessionExpiryWarningIsClearedByLaterKeepAlive(t *testing.T) {
 	d := make(jeopardyChan, 1)
 	d.set(time.Now())
 	d.set(time.Time{})

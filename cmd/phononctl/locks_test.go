@@ -10,7 +10,7 @@ import (
 )
 
 // Tables and JSON must both be sorted, although the server lists nodes in join order and keys in hash order.
-func TestListsAreSortedOldestOrLargestFirst(t *testing.T) {
+func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 	held := func(key string, ms ...int) m {
 		var holders l
 		for _, ms := range ms {
@@ -46,7 +46,7 @@ func TestListsAreSortedOldestOrLargestFirst(t *testing.T) {
 	}
 }
 
-func TestReferencesListsResourcesAndProcesses(t *testing.T) {
+func TestReferencesCommandListsResourcesAndTheirHolders(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
 		"REF.LIST COUNT 1000": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
 		"REF.INFO many":       m{"count", 1, "generation", 4, "processes", l{m{"process", "worker", "client", "10.0.0.1:5"}}},

@@ -281,7 +281,7 @@ func TestInvalidURLErrorHidesPassword(t *testing.T) {
 }
 
 // A flag of another command has no effect, so phononctl prints a warning.
-func TestFlagOfAnotherCommandWarns(t *testing.T) {
+func TestFlagBelongingToAnotherCommandPrintsWarning(t *testing.T) {
 	node := clienttest.Start(t, cluster)
 	code, stdout, stderr := run("--addr", node.Addr+", "+node.Addr, "members", "--limit", "3")
 	if code != exitOK || stdout == "" || stderr != "phononctl: members ignores --limit\n" {
@@ -289,7 +289,7 @@ func TestFlagOfAnotherCommandWarns(t *testing.T) {
 	}
 }
 
-func TestVersionNeedsNoNode(t *testing.T) {
+func TestVersionCommandWorksWithoutServer(t *testing.T) {
 	code, stdout, stderr := run("version", "-o", "json", "--addr", "127.0.0.1:1")
 	if code != exitOK || stderr != "" || !strings.Contains(stdout, `"go": "go1.`) || !strings.Contains(stdout, `"version": "`+release.Version("")+`"`) {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)

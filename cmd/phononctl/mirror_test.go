@@ -71,7 +71,7 @@ func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 	}
 }
 
-func TestMirrorVerifyWarnsOfUnmirroredPayloads(t *testing.T) {
+func TestMirrorVerifyWarnsOfCachedKeysThatAreNotMirrored(t *testing.T) {
 	const example = `database 0, "views_alice": add a pattern such as "views_*" to include`
 	replies := maps.Clone(mirrors)
 	replies["PHONON.MIRROR VERIFIED"] = l{

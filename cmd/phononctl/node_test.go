@@ -99,7 +99,7 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 }
 
 // The first address runs an older release, so the second one is queried.
-func TestMayRestartSkipsNodeWithOlderRelease(t *testing.T) {
+func TestMayRestartCommandQueriesNextNodeIfFirstRunsOlderRelease(t *testing.T) {
 	older := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}})
 	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart", "use1-b")
 	if code != exitFailed || !strings.HasPrefix(stdout, "no: group system") || stderr != "" {

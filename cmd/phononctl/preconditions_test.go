@@ -48,7 +48,7 @@ func TestImportChecksCapacity(t *testing.T) {
 }
 
 // An import that stops at an existing key would stop there again, so status must not advise the same command.
-func TestStatusAdvisesSkipAfterConflict(t *testing.T) {
+func TestStatusSuggestsSkipFlagAfterImportHitsExistingKey(t *testing.T) {
 	withMatrixHarness(t, operationNamed("import"), func(s *matrixHarness) {
 		prepareImport(s)
 		s.expect(exitFailed, "the target has the key", "import", "--from", s.sourceURL(), "--match", "app:*", "--state", filepath.Join(s.dir, "my state"))
@@ -101,7 +101,7 @@ func TestRecoverWarnsOfInsufficientCapacity(t *testing.T) {
 }
 
 // A recovery discards the writes of a partitioned side that kept running, as phononctl recover warns.
-func TestRecoverDuringPartitionDiscardsOldSideWrites(t *testing.T) {
+func TestRecoverDuringPartitionDiscardsWritesOfOtherSide(t *testing.T) {
 	op := operationNamed("recover")
 	op.regions = op.regions[:2]
 	withMatrixHarness(t, op, func(s *matrixHarness) {

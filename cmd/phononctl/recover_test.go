@@ -8,7 +8,7 @@ import (
 	"phonond/client/clienttest"
 )
 
-func TestRecoverPreviewsLossAndNeedsConfirmation(t *testing.T) {
+func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 	left := m{"group", "system", "from", "b-1", "wall", 1766199761000, "silent", l{"a-1", "a-2"},
 		"replicas", l{m{"node", "b-1", "replica", "b-1", "term", 2, "index", 19, "wall", 1766199761000}, m{"node", "b-2", "replica", "b-2", "term", 2, "index", 18, "wall", 0}}}
 	node := clienttest.Start(t, map[string]any{

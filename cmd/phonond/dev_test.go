@@ -21,7 +21,7 @@ import (
 )
 
 // Nodes that stop together must not log each other's connection errors.
-func TestDevDiscardsLogsDuringShutdown(t *testing.T) {
+func TestDevClusterDiscardsLogsDuringShutdown(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	var log strings.Builder
 	w := untilDone{ctx, &log}
@@ -100,7 +100,7 @@ func (d *devProcess) retry(args ...any) any {
 	}
 }
 
-func TestDevKeepsRunningWhenNodeLeaves(t *testing.T) {
+func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
 	port, dir := freeDevPort(t), t.TempDir()
 	d := startDev(t, port, "--dir", dir)
 	d.await("^ready$")
@@ -116,7 +116,7 @@ func TestDevKeepsRunningWhenNodeLeaves(t *testing.T) {
 	d.retry("SET", "k", "v")
 }
 
-func TestDevKeepsDataWhenAllNodesRestart(t *testing.T) {
+func TestDevClusterKeepsDataWhenAllNodesRestart(t *testing.T) {
 	for _, storage := range []string{"memory", "disk"} {
 		t.Run(storage, func(t *testing.T) {
 			var flags []string
@@ -141,7 +141,7 @@ func TestDevKeepsDataWhenAllNodesRestart(t *testing.T) {
 	}
 }
 
-func TestDevSurvivesInvalidAndClosedInput(t *testing.T) {
+func TestDevClusterSurvivesInvalidCommandsAndClosedStdin(t *testing.T) {
 	port := freeDevPort(t)
 	d := startDev(t, port)
 	d.await("^ready$")
@@ -169,7 +169,7 @@ func TestDevSurvivesInvalidAndClosedInput(t *testing.T) {
 }
 
 // A background job gets EIO from its terminal until the shell moves it to the foreground.
-func TestDevReadsCommandsAfterReturnToForeground(t *testing.T) {
+func TestDevClusterReadsStdinAfterReturnToForeground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if got := <-readLines(t.Context(), &backgroundTerminal{3, strings.NewReader("nodes\n")}); got != "nodes" {
 			t.Errorf("line = %q, want nodes", got)

@@ -45,7 +45,7 @@ func TestCPUProfileIsWrittenToFile(t *testing.T) {
 	}
 }
 
-func TestWallFileShiftsWallClock(t *testing.T) {
+func TestWallFileFlagShiftsWallClock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "wall")
 	synctest.Test(t, func(t *testing.T) {
 		clock := wall(file)

@@ -6,7 +6,7 @@ import (
 )
 
 // Memory is returned once after many clients disconnect, and not after a few do.
-func TestScavengerRunsAfterMassDisconnect(t *testing.T) {
+func TestMemoryIsReturnedToOSAfterMassDisconnect(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		clients []int // the client count at each sample

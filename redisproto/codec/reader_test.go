@@ -197,7 +197,7 @@ var parserInputs = []string{
 	cmd("A") + "a b\r\n\r\nc\n" + cmd("B"), "\x00\n", "*1\r\n$0\r\n\r\n",
 }
 
-func TestReaderMatchesReferenceParser(t *testing.T) {
+func TestReaderMatchesNaiveParser(t *testing.T) {
 	for i, in := range parserInputs {
 		for seed := range uint64(20) {
 			check(t, smallLimits, i%2 == 0, []byte(in), seed)
@@ -275,7 +275,7 @@ func TestLongInlineCommandUsesBoundedMemory(t *testing.T) {
 }
 
 // The corpus in testdata/commands holds raw client input, not Go's fuzz format, so that it is readable.
-func TestReaderMatchesReferenceOnCorpus(t *testing.T) {
+func TestReaderMatchesNaiveParserOnCorpus(t *testing.T) {
 	files, err := filepath.Glob("testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no corpus: %v", err)

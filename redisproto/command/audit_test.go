@@ -26,7 +26,7 @@ func TestAuditTextIsOneBoundedLine(t *testing.T) {
 	}
 }
 
-func TestWithAccountPreservesSignatureFields(t *testing.T) {
+func TestAddingAuditUserPreservesOtherClientInfoInCall(t *testing.T) {
 	for _, mark := range []string{"", "run-7"} {
 		plain := Call{Client: new(Signature("host:1", "name", "", mark))}
 		c := Call{Client: new(WithAccount(*plain.Client, "root"))}

@@ -43,7 +43,7 @@ func TestSpecExtractsKeysFromArguments(t *testing.T) {
 }
 
 // Each field of a signature is recovered, whichever others are present.
-func TestCallSignatureRoundTrips(t *testing.T) {
+func TestClientInfoAttachedToCallRoundTrips(t *testing.T) {
 	for _, tt := range []struct{ name, user, mark, sender string }{
 		{"", "", "", "1.2.3.4:5"},
 		{"joe", "", "", "1.2.3.4:5 joe"},

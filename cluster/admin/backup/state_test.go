@@ -25,7 +25,7 @@ func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
 
 // If a restore by release b77a793 was interrupted and left keys missing, clients stay shut out until a new
 // restore succeeds.
-func TestInPlaceRestoreResumesInterruptedLegacyRestore(t *testing.T) {
+func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 	const partial = `replacing old "user:"`
 	for _, tt := range []struct {
 		before, prefix string

@@ -78,7 +78,7 @@ func TestProbesReportStatusWithoutAuthentication(t *testing.T) {
 }
 
 // While the liveness check hangs, every probe still gets a response, and only one check runs.
-func TestLivenessProbesShareOneHungCheck(t *testing.T) {
+func TestLivenessProbesStartNoNewCheckWhileOneHangs(t *testing.T) {
 	checks, hang := make(chan struct{}, 10), make(chan struct{})
 	s := server(func(c *Config) {
 		c.Alive = func() error {

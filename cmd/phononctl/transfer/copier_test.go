@@ -17,7 +17,7 @@ import (
 )
 
 // The state must cover exactly the completed pages, whatever their order.
-func TestStateRecordsPagesCompletedInAnyOrder(t *testing.T) {
+func TestCheckpointRecordsScanPagesCompletedInAnyOrder(t *testing.T) {
 	const pages = 200
 	c := New(Options{})
 	ended := [pages]bool{}
@@ -73,7 +73,7 @@ func TestBatchesRespectSizeLimit(t *testing.T) {
 }
 
 // RENAME requires the temporary key to be in the same slot as the final key. For the key {} that is impossible.
-func TestTempKeyHashesToSameSlot(t *testing.T) {
+func TestTempKeyHashesToSameSlotAsFinalKey(t *testing.T) {
 	for _, key := range []string{"User.123", "{tag}key", "a{tag}{b}", "a{b", "phonon_", "{}"} {
 		if temp := tempKey(key); temp == key || key != "{}" && string(route.Tag([]byte(temp))) != string(route.Tag([]byte(key))) {
 			t.Errorf("tempKey(%s) = %s, want another key in the same slot", key, temp)
@@ -154,7 +154,7 @@ func TestSecondCopierTakesOverStateFile(t *testing.T) {
 }
 
 // A copy with Replace must not resume a copy that skipped existing keys.
-func TestReplaceRestartsCopyThatSkippedKeys(t *testing.T) {
+func TestReplaceFlagRestartsInsteadOfResumingCopyThatSkippedKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.json")
 	for _, tt := range []struct {
 		existing Existing

@@ -12,7 +12,7 @@ import (
 
 // After an import from another phonond cluster, the target's fencing tokens must exceed the source's.
 // Session-held locks and references are not copied, because nothing would release them in the target.
-func TestImportFromClusterRaisesTokensAndSkipsSessionKeys(t *testing.T) {
+func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
 	source := startCluster(t, proctest.Region{Name: "a", Nodes: 1}, proctest.Region{Name: "b", Nodes: 1}).Nodes()[0].RESP
 	target := startCluster(t, proctest.Region{Name: "c", Nodes: 1}).Nodes()[0].RESP
 	from, to := dial(t, source), dial(t, target)

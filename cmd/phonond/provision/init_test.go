@@ -201,7 +201,7 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 }
 
 // The test simulates a run killed after moving the old directories aside but before moving the new ones in.
-func TestInitRecoversFromInterruptedCommit(t *testing.T) {
+func TestInitRecoversFromCrashWhileReplacingFiles(t *testing.T) {
 	dir := t.TempDir()
 	mustInit(t, dir, fourNodes)
 	write(t, filepath.Join(dir, "nodes/a/notes"), "mine")
