@@ -210,8 +210,7 @@ func latencyHistogram(c *Client, args [][]byte) resp.Value {
 	return resp.Pairs(list...)
 }
 
-// namesCommand reports whether a requested name is the command's or its parent's, as "client" is for
-// "client|list".
+// namesCommand reports whether a requested name is the command's own or its parent's, such as "client".
 func namesCommand(asked, name string) bool {
 	asked = strings.ToLower(asked)
 	return asked == name || strings.HasPrefix(name, asked+"|")

@@ -28,7 +28,7 @@ func newManager(t *testing.T, dir string, uptime func() time.Duration) *Manager 
 
 func zeroUptime() time.Duration { return 0 }
 
-// A node that granted a 10 s leader lease restarts with leases disabled. It must honor it until it has run for
+// A node that granted a 10 s leader lease restarts with leases disabled. The lease binds it until a run lasts
 // 10 s.
 func TestGrantedLeaderLeaseIsHonoredAcrossQuickRestarts(t *testing.T) {
 	now, dir := time.Hour, t.TempDir()

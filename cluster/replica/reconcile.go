@@ -61,8 +61,7 @@ func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[st
 			m.Fatal(err)
 		}
 	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
-		// The replica was deleted just before its removal was cancelled. An empty one must not vote under its
-		// name.
+		// The replica was deleted just before its removal was cancelled. An empty one must not reuse its name.
 		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error { return metadata.RenumberReplica(s, spec.Name, name) }); err != nil {
 			m.Log.Error("failed to assign a new replica number", "group", spec.Name, "error", err)
 		}

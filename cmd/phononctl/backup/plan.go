@@ -50,8 +50,7 @@ func (p *plan) sends(i fsm.BackupItem) bool {
 	return fsm.RestoreCovers(p.prefix, string(i.Key)) || i.Nodelist() && strings.HasPrefix(name, p.prefix)
 }
 
-// stores reports whether an in-place restore will store an item, and records resources skipped for being in
-// use.
+// stores reports whether an in-place restore will store an item, and records skipped in-use resources.
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
 	name, ofResource := fsm.ResourceOf(key)

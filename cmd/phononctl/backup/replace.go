@@ -128,8 +128,7 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	return false, nil
 }
 
-// prepare uploads the backup, blocks the affected keys and saves their old values. It returns the commit
-// command.
+// prepare uploads the backup, blocks the affected keys and saves their values. It returns the commit command.
 func (r *replacement) prepare(ctx context.Context, save func(func(io.Writer) error) error) (commit []any, err error) {
 	if _, err := r.step(ctx, "OPEN", r.id, r.prefix); err != nil {
 		return nil, err

@@ -85,8 +85,7 @@ func resourceOf(key string) (resource string, ok bool) {
 	return "", false
 }
 
-// referenced returns the keys of phonon resources that a session references, or whose final value it is
-// storing.
+// referenced returns the keys of phonon resources that a session references, or whose final value it stores.
 func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[string]bool, error) {
 	p := m.db(db).Pipeline()
 	asked := map[string]*redis.Cmd{}
