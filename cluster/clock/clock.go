@@ -76,6 +76,6 @@ func (c *Clocks) Now() (ms int64, ok bool) {
 	return (f.zero + c.uptime()).Milliseconds(), f.Agreed
 }
 
-// Time returns the wall-clock time that a leader should record in an entry, in Unix ms. last is the group's
-// uncorrected cluster wall time at this moment.
+// Time returns the wall-clock time that a leader should record in an entry, in Unix ms. last is the time that
+// the group would record if it just continued from its earlier entries.
 func (c *Clocks) Time(last int64) int64 { return c.latest.Load().time(c.uptime(), last) }

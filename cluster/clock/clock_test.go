@@ -95,7 +95,8 @@ func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 	}
 }
 
-// Without a majority, a group's time continues, and only a clock within MaxSkew corrects it.
+// If no majority of clocks agrees, a group's wall time keeps running, and only a clock within MaxSkew adjusts
+// it.
 func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
 	const hour = 3_600_000
 	for _, tt := range []struct {

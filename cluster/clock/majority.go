@@ -11,9 +11,9 @@ import (
 // uptime was 0. It stays constant unless the clock is stepped.
 type reading struct {
 	zero   time.Duration
-	err    time.Duration            // error bound of the estimate in zero
+	err    time.Duration            // error bound of the field zero
 	at     time.Duration            // local uptime at the node's last report
-	groups map[string]time.Duration // offset of each led group's cluster wall time from the node's clock
+	groups map[string]time.Duration // for each group that the node leads: its wall time minus the node's clock
 }
 
 // Two clocks are assumed to drift apart by at most one part in driftDivisor.
@@ -29,8 +29,8 @@ func newReading(a Report, asked, answered time.Duration) reading {
 	return r
 }
 
-// next merges a new reading r into last. If r is less precise and consistent with last, the earlier estimate is
-// kept.
+// next merges a new clock reading r into the previous one. If r is less precise and consistent with it, the
+// previous estimate is kept.
 func (last reading) next(r reading) reading {
 	err := last.err + (r.at-last.at)/driftDivisor
 	if last.err > 0 && err < r.err && (r.zero-last.zero).Abs() <= r.err+err {
@@ -47,8 +47,8 @@ type Comparison struct {
 	Clocks []Clock // one clock per node of the cluster, sorted
 	Groups []Group // each group's wall time, sorted by group name
 
-	zero, own time.Duration // reading.zero of the majority and of this node
-	earliest  time.Duration // the lowest reading.zero of any node
+	zero, own time.Duration // the Unix time at local uptime 0, by the majority's clocks and by this node's
+	earliest  time.Duration // the Unix time at local uptime 0, by the clock that is furthest behind
 }
 
 // Clock is the wall clock of a node, compared with the median of all.
@@ -67,8 +67,8 @@ type Group struct {
 	Wrong        bool // the deviation exceeds MaxSkew plus the error; false if there is no majority
 }
 
-// compare compares the clocks of all nodes. For hysteresis, a clock that was wrong in last stays wrong until
-// its skew falls to half of MaxSkew.
+// compare compares the clocks of all nodes. For hysteresis, a clock that was wrong in the previous comparison
+// stays wrong until its skew falls to half of MaxSkew.
 func compare(self string, nodes []string, heard map[string]reading, last *Comparison) *Comparison {
 	var known []reading
 	for _, node := range nodes {
@@ -114,7 +114,7 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 
 func byZero(a, b reading) int { return cmp.Compare(a.zero, b.zero) }
 
-// median returns the median of readings sorted by zero.
+// median returns the median of clock readings, which must be sorted by their field zero.
 func median(known []reading) time.Duration {
 	low, high := known[(len(known)-1)/2].zero, known[len(known)/2].zero
 	return low + (high-low)/2

@@ -43,7 +43,7 @@ func (m *Monitor) Handlers() map[string]rpc.Handler {
 func (m *Monitor) Local() Report {
 	a := Report{Wall: m.Wall().UnixMilli(), Groups: map[string]int64{}}
 	for name, at := range m.GroupTimes {
-		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // express the time as of a.Wall, which on a busy machine is already stale
+		a.Groups[name] = a.Wall + at.UnixMilli() - m.Wall().UnixMilli() // adjust the group's time to the moment when a.Wall was read, which may be a while ago
 	}
 	return a
 }
@@ -53,8 +53,8 @@ func (m *Monitor) readLocal() {
 	m.Clocks.Record(m.Peers.Self, m.Local(), start)
 }
 
-// Learn establishes the agreed wall time at the start of a leader's term. A node that has been up for a while already
-// has it. Otherwise its peer connections may not be open yet, so Learn uses hellos.
+// Learn reads the nodes' clocks at the start of a leader's term, unless this node already knows the majority's
+// time. Its RPC connections may not be open yet, so Learn uses the hello exchange instead.
 func (m *Monitor) Learn(ctx context.Context) {
 	m.readLocal()
 	if _, known := m.Clocks.Now(); known {
@@ -120,8 +120,8 @@ func (m *Monitor) Poll() {
 	})
 }
 
-// advanceLagging steps the wall time of locally led groups forward if it lags. A new leader does this with its first
-// entry, unless it does not have the agreed time yet.
+// advanceLagging steps the wall time of the groups that this node leads forward if it is behind the majority's.
+// A new leader does this with its first entry, unless it does not know the majority's time yet.
 func (m *Monitor) advanceLagging() {
 	now, known := m.Clocks.Now()
 	for name, at := range m.GroupTimes {

@@ -57,8 +57,8 @@ type Config struct {
 	// OnChange, if not nil, is called with all members after a change. Calls do not overlap; changes during a
 	// call are coalesced into the next one.
 	OnChange func([]Member)
-	// OnConflict, if not nil, is called once per RejoinInterval for each persistent conflict, on every node
-	// that detects it. If both processes have the same incarnation, one of them may not.
+	// OnConflict, if not nil, is called once per RejoinInterval while two processes claim one node ID, on every
+	// node that detects it. If both have the same incarnation number, one of them may not detect it.
 	OnConflict func(Conflict)
 }
 
@@ -66,8 +66,8 @@ const (
 	// reclaim is how long a node must have been dead before it may return with the same incarnation at
 	// another address.
 	reclaim = 30 * time.Second
-	// A conflict is reported only when it has lasted longer than it takes to notice a dead node: until
-	// then, a restarted node looks like a conflict with its previous process.
+	// A duplicate node ID is reported only when it has lasted longer than it takes to notice a dead node: until
+	// then, a restarted node seems to conflict with its previous process.
 	conflictLAN = time.Minute
 	conflictWAN = 5 * time.Minute
 	// lookupTimeout limits the resolution of one name.

@@ -22,7 +22,7 @@ var ErrStopped = errors.New("gossip: stopped")
 // Gossip is this node's participant in the gossip protocol.
 type Gossip struct {
 	cfg           Config
-	conflictDelay time.Duration // how long a conflict must persist before it is reported
+	conflictDelay time.Duration // how long two processes must claim one node ID before that is reported
 	table         *table
 	list          *memberlist.Memberlist
 	keys          *memberlist.Keyring // nil without encryption

@@ -13,11 +13,11 @@ import (
 const (
 	// maxMembers limits the nodes that are accepted. A typical cluster has a few dozen.
 	maxMembers = 1024
-	// maxConflicts is how many conflicts are remembered.
+	// maxConflicts is how many cases of two processes claiming one node ID are remembered.
 	maxConflicts = 256
-	// conflictMemory is how long a conflict is remembered after it was last observed, as a multiple of
-	// Gossip.conflictDelay. It must be long, because a conflict is observed only when one of the two processes
-	// happens to exchange state with this node.
+	// conflictMemory is how long a duplicate node ID is remembered after it was last observed, as a multiple of
+	// Gossip.conflictDelay. It must be long, because the duplicate is observed only when one of the two
+	// processes happens to exchange state with this node.
 	conflictMemory = 10
 	// forgetAfter is how long a dead node is listed and contacted. After that, it must rejoin on its own.
 	forgetAfter = 72 * time.Hour
@@ -47,7 +47,7 @@ type knownMember struct {
 	seen time.Time // when the node was last alive; zero if it is alive now
 }
 
-// span has the times when a conflict was first and last noticed.
+// span has the times when a duplicate node ID was first and last noticed.
 type span struct{ first, last time.Time }
 
 func newTable() *table {

@@ -115,9 +115,9 @@ func (g *Group) voterSpace(node string) storage.Space {
 }
 
 // updateAdmission recomputes which writes the leader accepts, and returns the reason if it rejects any. An
-// entry needs space on the leader and on a quorum of voters. So the group's level is the worse of the leader's
-// level and the worst level in the best quorum. For example, if three voters are ok, low and full, the best
-// quorum is low.
+// entry needs disk space on the leader and on a quorum of voters. So the group's space level (ok, low or full)
+// is the worse of the leader's and that of the quorum with the most space, which counts as its fullest disk.
+// For example, with three voters that are ok, low and full, that quorum is low.
 //
 // Voters without a recent report are ignored. If the rest are not a quorum, only the leader's disk counts; the
 // group may then be unable to commit, but raft detects that itself.
@@ -198,7 +198,7 @@ func (g *Group) spaceFull() error {
 // request was not applied.
 var ErrNoMemory = errors.New("the leader's memory is full")
 
-// sampleWrite is a representative client write, for health reports.
+// sampleWrite is a typical client write. Health reports use it to ask whether writes would be accepted.
 var sampleWrite = proposal{Request: (&fsm.Request{Kind: fsm.Run, ProposerID: 1, Seq: 1, Calls: fsm.Call("SET", "k", "v")}).Append(nil)}
 
 // admit returns an error if there is not enough disk space or memory for a request. Health reports call it with

@@ -52,7 +52,7 @@ func (s *spaceHarness) set(level storage.Level, names ...string) {
 	}
 }
 
-// all sets the level of every disk, and waits until the leader has polled them.
+// all sets the space level of every disk, and waits until the leader has polled them.
 func (s *spaceHarness) all(level storage.Level) {
 	for _, server := range s.servers {
 		s.set(level, string(server.ID))
@@ -234,8 +234,8 @@ func TestReelectedLeaderRefreshesDiskSpaceReports(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// One low disk among three voters does not matter. With two, the group rejects writes even if the leader's own
-// disk has space.
+// One of three voters being low on disk space does not matter. With two, the group rejects writes even if the
+// leader's own disk has space.
 func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)

@@ -28,12 +28,12 @@ func (f *changeBatch) changed(key, by string) {
 
 func (f *changeBatch) replaced() { f.all = f.wanted }
 
-// beginFeed decides whether to collect the changes of the next entry, which was proposed in term.
+// beginFeed decides whether to collect the keys that the next entry changes. term is that entry's term.
 func (g *Group) beginFeed(term uint64) {
 	g.changeBatch.wanted = g.cfg.Feed != nil && g.ledTerm.Load() == term && g.cfg.Feed.HasSubscribers()
 }
 
-// flushFeed publishes the changes of the entry that was just applied.
+// flushFeed passes the keys changed by the entry that was just applied to the [Feed].
 func (g *Group) flushFeed() {
 	f := &g.changeBatch
 	if len(f.keys) > 0 || f.all {

@@ -14,8 +14,8 @@ import (
 // key expires early. The estimate is too low if the last entries arrived late or were read from disk at
 // startup.
 type clockRef struct {
-	// arrived is when the last entry that advanced the clock or held requests reached this replica. If that is
-	// unknown, it is when the entry was applied or its snapshot restored.
+	// arrived is when this replica received the last entry that advanced the clock or contained requests. If
+	// that is unknown, it is when the entry was applied or its snapshot restored.
 	arrived time.Time
 	// index is the index of the entry that set arrived. A new leader ignores the clock estimates of replicas
 	// that have not applied that entry, because they may be too high.
@@ -43,8 +43,8 @@ type HeartbeatResponse struct {
 	Index uint64
 	// Space is the free space on the replica's disk.
 	Space storage.Space
-	// LeaseGrant is how long the replica will not help to elect another leader: see [lease]. It is 0 if no
-	// grant was requested or none could be issued.
+	// LeaseGrant is how long the replica promises not to vote for another leader: see [lease]. It is 0 if the
+	// leader asked for no such promise, or the replica could not give one.
 	LeaseGrant time.Duration
 }
 
@@ -53,7 +53,7 @@ type HeartbeatResponse struct {
 func (g *Group) Heartbeat(lease bool) HeartbeatResponse {
 	var granted time.Duration
 	if lease && g.cfg.LeaseGrant > 0 {
-		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // grant before reading the term, so that no vote can come in between
+		granted = g.raft.GrantLease(g.cfg.LeaseGrant) // promise not to vote before reading the term, so that no vote can come in between
 	}
 	p := HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	g.mu.RLock()
@@ -89,7 +89,7 @@ func (g *Group) WallTime() (ms int64, ok bool) {
 // wallAt returns the wall-clock time for an entry with the given timestamp. g.mu must be held.
 func (g *Group) wallAt(timestamp int64) int64 { return g.cfg.WallTime(timestamp + g.machine.Offset()) }
 
-// syncWallTime calls Config.SyncWallTime with the same timeout as recoverClock.
+// syncWallTime waits for Config.SyncWallTime to read the nodes' clocks, as long as recoverClock waits.
 func (g *Group) syncWallTime() {
 	if g.cfg.SyncWallTime == nil {
 		return

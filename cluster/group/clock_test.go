@@ -94,7 +94,7 @@ func (r *harness) checkClock() {
 	last, _ := r.disks[n.name].LastIndex()
 	first, _ := r.disks[n.name].FirstIndex()
 	clock, grants := int64(0), 0
-	least := int64(1 << 62) // the minimum of cluster clock minus real time over all grants so far
+	least := int64(1 << 62) // the lowest value of (cluster clock - real time) at any lock grant so far
 	for i := first; i <= min(last, n.raft.CommitIndex()); i++ {
 		var l raft.Log
 		if err := r.disks[n.name].GetLog(i, &l); err != nil {
@@ -141,7 +141,7 @@ func TestLockDoesNotExpireEarlyWhenReplicaWithLaterClockRejoins(t *testing.T) {
 				for _, other := range []string{"n1", "n2"} {
 					r.net.Delay("n3", other, late)
 				}
-				r.net.CutOneWay("n3", "n1") // n3 neither becomes leader nor learns of the grant
+				r.net.CutOneWay("n3", "n1") // n3 neither becomes leader nor learns that the lock was granted
 				r.net.CutOneWay("n3", "n2")
 				r.open("n1")
 				r.open("n2")

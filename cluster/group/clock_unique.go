@@ -21,8 +21,8 @@ type uniqueTimes struct {
 }
 
 const (
-	// maxTimeLead bounds how far TIME replies run ahead of the log's timestamps, which happens above 1000
-	// replies per ms. A new leader waits this long past the last entry before it serves.
+	// maxTimeLead bounds how far TIME replies run ahead of the log's timestamps, as they do above 1000 replies
+	// per ms. A new leader waits this long past the last entry before it serves.
 	maxTimeLead = 10 * time.Millisecond
 	// minClockStepBack is the smallest backward step that counts as an operator's correction of the cluster
 	// wall time. TIME follows such a step.
@@ -86,7 +86,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool
 	return replies
 }
 
-// withExactTimes passes a proposal's replies through [Group.exactTimes].
+// withExactTimes makes the TIME replies of a proposal unique: see [Group.exactTimes].
 func (g *Group) withExactTimes(c *proposal) {
 	done, inTx := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
 	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, inTx), err) }

@@ -35,8 +35,7 @@ func microsOf(reply resp.Value) int64 {
 	return s*1e6 + us
 }
 
-// runTimed is [runGroup] with [timeScripts]. Its callback later checks that the times it gets strictly
-// increase.
+// runTimed is [runGroup] with [timeScripts]. The test passes times to later, which checks that they increase.
 func runTimed(t *testing.T, test func(r *harness, later func(at int64))) {
 	t.Helper()
 	runGroup(t, func(r *harness) {

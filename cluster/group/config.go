@@ -24,8 +24,8 @@ type Config struct {
 	// Servers is the initial membership, identical on every node. It is used only to bootstrap empty storage. A
 	// replica that joins later leaves it empty and waits for the leader to send the log.
 	Servers []raft.Server
-	// CheckPosition, if not nil, is called with the position on disk before the storage is used. An error
-	// aborts [Open].
+	// CheckPosition, if not nil, receives the last vote and log entry on disk before the storage is used. An
+	// error aborts [Open].
 	CheckPosition func(Position) error
 	Timing        Timing
 	Limits        Limits
@@ -36,14 +36,14 @@ type Config struct {
 	// does, the replica applies no entries and serves no requests. Fatal is called at most once, from any
 	// goroutine.
 	Fatal func(error)
-	// Peers reaches the other replicas. If it is nil, every read goes through the log and no key is read locally.
+	// Peers sends RPCs to the other replicas. If it is nil, all reads go through the leader's log.
 	Peers Peers
 	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
 	// exited. If it is nil, failover waits for the election timeout.
 	FailoverOrder func(leader string) []string
-	// LeaseGrant is the duration of the lease grants that this replica issues and requests: see [lease]. It
-	// must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the longest grant that
-	// the replica may have issued before it was restarted.
+	// LeaseGrant is how long a voter promises not to elect another leader, so that the leader can read locally:
+	// see [lease]. It must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the
+	// longest such promise that the replica may have made before it was restarted.
 	LeaseGrant, PriorLeaseGrant time.Duration
 	// Uptime is a monotonic clock that should keep running during machine suspend. The default clock does not.
 	Uptime func() time.Duration
@@ -72,16 +72,17 @@ type Config struct {
 	// CheckFeatureLevel returns an error reply if a script calls a version-gated command whose feature level
 	// some nodes do not support. If it is nil, all levels are supported.
 	CheckFeatureLevel func(level int) resp.Value
-	// CanChunk reports whether all nodes support chunked requests. Nil means that they do.
+	// CanChunk reports whether all nodes support requests split over several entries. Nil means that they do.
 	CanChunk func() bool
-	// CanDrain reports whether all nodes support [fsm.SessionStop]. Nil means that they do.
+	// CanDrain reports whether all nodes can release a session's locks over several entries
+	// ([fsm.SessionStop]). Nil means that they can.
 	CanDrain func() bool
 	// MemoryFull reports whether this node has reached its memory limit. If so, the leader rejects requests
 	// that may grow the state with [ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.
 	MemoryFull func() bool
-	// WallTime returns the wall-clock time to record in an entry, in Unix ms. last is the group's uncorrected
-	// cluster wall time at that moment. TTLs do not depend on wall-clock time.
+	// WallTime returns the wall-clock time to record in an entry, in Unix ms. last is the time that the group
+	// would record if it just continued from its earlier entries. TTLs do not depend on wall-clock time.
 	WallTime func(last int64) int64
 	// SyncWallTime, if not nil, is called when this replica becomes leader. It blocks until WallTime has the
 	// clock readings that it needs, or ctx is done.
@@ -95,7 +96,7 @@ type Config struct {
 type Peers interface {
 	// Heartbeat calls [Group.Heartbeat] on a replica. With lease, it also requests a lease grant.
 	Heartbeat(replica string, lease bool, done func(HeartbeatResponse, error))
-	// Send delivers a message of package everywhere to [Group.HandleLeaseMessage] on a replica.
+	// Send delivers a read-lease message (package everywhere) to [Group.HandleLeaseMessage] on a replica.
 	Send(replica string, message []byte, done func(reply []byte, err error))
 }
 
@@ -111,8 +112,8 @@ type Timing struct {
 	// InitialElection replaces Election until the replica has seen a leader. When all nodes start together, the
 	// first candidate wins, so voters outside the home region use a longer timeout here. Default 1 s.
 	InitialElection time.Duration
-	// HomeElection is the Election of the home voters. All voters derive their failover turns from it, so that
-	// they agree on the schedule. Default 1 s.
+	// HomeElection is the election timeout of the voters in the group's home region. When the leader exits, all
+	// voters derive from it the time at which each campaigns. Default 1 s.
 	HomeElection time.Duration
 	// Lease is how long a leader stays in power without responses from a quorum. It must not exceed any voter's
 	// Election. Default 500 ms.

@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// noIntentError is the outcome of a request that the state machine rolled back for lack of write intents. The
-// group opens them and proposes the request again, so the error never leaves this package.
+// noIntentError means that a request was rolled back because it changed locally readable keys without first
+// notifying the replicas (see [intent]). The group notifies them and retries, so callers never see this error.
 type noIntentError struct{ missing fsm.Buckets }
 
 func (*noIntentError) Error() string { return "write to everywhere keys without a write intent" }
 
-// missingIntents returns the buckets of a [noIntentError], or nil for any other error.
+// missingIntents returns the key buckets that a [noIntentError] lacks write intents for, or else nil.
 func missingIntents(err error) fsm.Buckets {
 	if e, ok := errors.AsType[*noIntentError](err); ok {
 		return e.missing
@@ -25,16 +25,17 @@ func missingIntents(err error) fsm.Buckets {
 	return nil
 }
 
-// intent is the write intent that a request has opened so far: a notice to the leaseholders that the everywhere
-// keys in some buckets are about to change, so that they stop serving them locally.
+// intent is a request's write intent: a notice to the replicas that some everywhere keys (which any replica may
+// read locally) are about to change, so that they forward those reads to the leader. It names hash buckets of
+// keys.
 type intent struct {
 	buckets fsm.Buckets
 	widened int
 	open    *everywhere.Intent
 }
 
-// maxWidened is how often an intent may grow before it is opened for all keys. This keeps a request whose keys
-// keep changing, such as closing a session, from starving.
+// maxWidened is how often keys may be added to a write intent before it is extended to all keys. Otherwise a
+// request whose set of keys keeps changing, such as closing a session, could be retried forever.
 const maxWidened = 3
 
 // missesAny reports whether the write intent does not cover one of the given key buckets.
@@ -42,9 +43,9 @@ func (i *intent) missesAny(buckets fsm.Buckets) bool {
 	return slices.ContainsFunc(buckets, func(b fsm.Bucket) bool { return !i.buckets.Covers(b) })
 }
 
-// widen adds buckets to a request's intent, and calls next once log entries can declare them all. If the
-// leadership ends first, the request completes with [ErrNotLeader]. On first use, widen wraps *done, the
-// request's completion callback, so that it closes the intent.
+// widen adds key buckets to a request's write intent, and calls next once no replica reads them locally. If the
+// leadership ends first, the request fails with [ErrNotLeader]. On first use, widen wraps *done, the request's
+// result callback, so that it closes the intent.
 func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Value, error), next func()) {
 	if inner := *done; i.widened == 0 {
 		*done = func(replies []resp.Value, err error) {
@@ -65,10 +66,10 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Val
 	})
 }
 
-// predict returns the buckets of the everywhere keys that calls will probably change.
+// predict returns the hash buckets of the everywhere (locally readable) keys that calls will probably change.
 //
-// Below feature level 5, this also delays such writes until the leases granted by a leader of an older release
-// have expired.
+// Below feature level 5, predicting a write also makes it wait until the read leases granted by a leader of an
+// older release have expired.
 func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	c := g.holder.coverage.Load()
 	if c == nil {
@@ -83,8 +84,8 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	return buckets
 }
 
-// submit queues a proposal once its write intents are ready, without blocking other requests. If the leadership
-// has ended, the proposal fails with [ErrNotLeader].
+// submit queues a proposal once the replicas have stopped reading the given key buckets locally. Other requests
+// do not wait. If the leadership has ended, the proposal fails with [ErrNotLeader].
 func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
 	if len(buckets) > 0 {
 		g.submitAfter(lead, c, buckets)
@@ -93,7 +94,7 @@ func (g *Group) submit(lead *leadership, c *proposal, buckets fsm.Buckets) {
 	}
 }
 
-// submitAfter adds the buckets in more to a proposal's write intent, and queues the proposal once that is ready.
+// submitAfter adds key buckets to a proposal's write intent, and queues it once no replica reads them locally.
 func (g *Group) submitAfter(lead *leadership, c *proposal, more fsm.Buckets) {
 	if c.intent == nil {
 		c.intent = new(intent)
@@ -107,13 +108,13 @@ func (g *Group) enqueue(lead *leadership, c *proposal) {
 	}
 }
 
-// declaration returns the request by which an entry declares its write intents.
+// declaration returns the internal request that lists the key buckets an entry may change: its write intents.
 func (g *Group) declaration(buckets fsm.Buckets) *proposal {
 	r := fsm.Request{Kind: fsm.FromLeader, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
 	return &proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
 }
 
-// announce sends write intents to the leaseholders until lead ends.
+// announce notifies the replicas with read leases of upcoming writes (write intents), until lead ends.
 func (g *Group) announce(lead *leadership) {
 	defer lead.ledger.Close()
 	timer := time.NewTimer(time.Hour)
@@ -160,8 +161,8 @@ func (g *Group) grantLease(r everywhere.Request, done func(answer []byte, err er
 		done(nil, nil)
 		return
 	}
-	// Leaseholders use this leader's clock to tell which keys may have expired. Until an entry has logged that
-	// clock, the next leader may continue from an earlier leader's clock that is ahead of it: see [clockRef].
+	// Replicas with a read lease use this leader's clock to tell which keys may have expired. Until that clock
+	// is in the log, the next leader may continue from an earlier leader's, which may be ahead: see [clockRef].
 	logged := func() bool { return g.Clock() > lead.clock }
 	g.readIndex(!logged(), func(err error) {
 		if err == nil && (g.lead.Load() != lead || !logged()) {

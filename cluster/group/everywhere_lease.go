@@ -18,13 +18,13 @@ import (
 type leaseholder struct {
 	id       uint64
 	lease    everywhere.Lease
-	coverage atomic.Pointer[fsm.EverywhereKeys] // the state machine's set of everywhere keys; nil if empty
+	coverage atomic.Pointer[fsm.EverywhereKeys] // the keys that replicas may read locally; nil if there are none
 	renew    chan struct{}                      // signalled to renew the lease immediately
 }
 
 func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
-// follow refreshes the cached set of everywhere keys after the state has changed. g.mu must be held.
+// follow refreshes the cached set of locally readable keys after the state has changed. g.mu must be held.
 func (h *leaseholder) follow(m *fsm.Machine) {
 	switch c, old := m.EverywhereKeys(), h.coverage.Load(); {
 	case c.Empty():
@@ -37,15 +37,15 @@ func (h *leaseholder) follow(m *fsm.Machine) {
 	}
 }
 
-// guarded reports whether the group uses read leases and write intents.
+// guarded reports whether writes in this group must first be announced to the replicas that read locally.
 func (h *leaseholder) guarded() bool {
 	c := h.coverage.Load()
 	return c != nil && c.Guarded()
 }
 
-// ReadEverywhere serves read-only calls from this replica's state. ok is false unless the calls depend only on
-// everywhere keys, the replies are linearizable, and the state has reached index least. It also returns the
-// epoch and index of that state.
+// ReadEverywhere serves read-only calls from this replica's state, even on a follower. ok is false unless all
+// keys are under a read-everywhere prefix, the replies are linearizable, and the applied index has reached the
+// argument least. It also returns the epoch and index of that state.
 func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
 	var f fsm.Footprint
 	g.readFrom(calls, func(m *fsm.Machine) {
@@ -66,7 +66,7 @@ func (g *Group) SetEverywhere(prefixes []string) []string {
 	return append([]string{fsm.GuardEverywhere}, prefixes...)
 }
 
-// renewLease keeps this replica's read lease fresh while the group has everywhere keys.
+// renewLease keeps renewing this replica's read lease while the group has keys that replicas may read locally.
 func (g *Group) renewLease() {
 	if g.cfg.Peers == nil {
 		return

@@ -68,7 +68,8 @@ var (
 	ErrUnknownProposer = errors.New("proposer is not registered with the group")
 	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
 	ErrConflict = errors.New("a key in the read set has changed")
-	// errNotServed is the outcome of a blocking call that was in an entry, but whose keys were not ready.
+	// errNotServed means that a blocking call was proposed, but found no element or free lock when it was
+	// applied.
 	errNotServed = errors.New("blocking call not served")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
 	ErrStopped = errors.New("group is stopped")
@@ -91,11 +92,11 @@ type proposal struct {
 	// block, because its goroutine serves other requests too.
 	Done func(replies []resp.Value, err error)
 
-	intent *intent // the request's write intent; nil unless it changes everywhere keys
-	// once forbids automatic re-proposal: if the request lacks write intents, Done gets a noIntentError.
+	intent *intent // the notice to replicas to stop reading the request's keys locally; nil if none is needed
+	// once forbids an automatic retry: if the request's writes were not announced, Done gets a noIntentError.
 	once     bool
 	complete *proposal // on the last chunk of a large request: the full request
-	waiter   *waiter   // the blocked call, if it had to wait for write intents: see [Group.proposeWaiterAfter]
+	waiter   *waiter   // the blocked call, if its write had to be announced first: see [Group.proposeWaiterAfter]
 }
 
 // Group is one replica of a Raft group.
@@ -138,7 +139,7 @@ type Group struct {
 	lease          lease
 	holder         leaseholder
 	// sawLeader is true once this replica has seen a leader. The election timeout then changes from
-	// Timing.InitialElection to election, which is in ns.
+	// Timing.InitialElection to the value of the field election, in ns.
 	sawLeader atomic.Bool
 	election  atomic.Int64
 
@@ -325,9 +326,8 @@ func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 	f(from)
 }
 
-// ReadAt executes read-only calls on this replica's current state, and returns the index of that state. The
-// index is 0 if the state is from another epoch, has not reached index least, does not own the keys, or is
-// restoring them.
+// ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
+// the state is from another epoch, is older than the given index, does not own the keys, or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
 	g.readFrom(calls, func(m *fsm.Machine) {
 		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {

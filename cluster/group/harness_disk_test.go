@@ -78,7 +78,7 @@ func (d *disk) stall() {
 	d.hang = make(chan struct{})
 }
 
-// onRead makes the disk read entries through read, unless that is nil, until repair is called.
+// onRead replaces the disk's GetLog with the given function, unless that is nil, until repair is called.
 func (d *disk) onRead(read func(uint64, *raft.Log) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -59,7 +59,7 @@ func (g *Group) beginTerm() {
 		var wallTimeSync sync.WaitGroup
 		wallTimeSync.Go(g.syncWallTime)
 		clock, start := g.recoverClock()
-		wallTimeSync.Wait() // sync the wall time before serving: only the first timestamped entry may step it forward
+		wallTimeSync.Wait() // sync the wall time before serving: only the term's first timestamped entry may make it jump forward
 		g.ledTerm.Store(term)
 		lead := &leadership{term: term, clock: clock, start: start, ledger: everywhere.NewLedger(g.cfg.Uptime, term, f.Index())}
 		g.waitOutUniqueTimes(lead)
@@ -80,7 +80,7 @@ func (g *Group) beginTerm() {
 		}
 		g.log.Info("leading", "term", term)
 		g.queue.wakeProposer() // make the proposer check for expired keys
-		signal(g.expirer.wake) // the previous leader may have left closed sessions that still hold grants
+		signal(g.expirer.wake) // the previous leader may have left closed sessions that still hold locks
 		g.leader.changed()
 	})
 }
@@ -154,8 +154,8 @@ func (g *Group) watchLeader() {
 	}
 }
 
-// SetElectionTimeout changes the election timeout after the group's home region has changed: see
-// [Timing.ForVoter].
+// SetElectionTimeout changes the election timeout after the region in which the group's leader should run has
+// changed: see [Timing.ForVoter].
 func (g *Group) SetElectionTimeout(d time.Duration) {
 	if g.election.Swap(int64(d)) != int64(d) && g.sawLeader.Load() {
 		g.reloadElection()

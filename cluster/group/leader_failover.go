@@ -57,7 +57,7 @@ func (g *Group) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	if !gone(election / silenceDivisor) {
 		return
 	}
-	// Voters reject candidates while their lease grants to the old leader are in force.
+	// Voters reject candidates until their promises not to replace the old leader (lease grants) expire.
 	for left := g.raft.GrantRemaining(); left > 0; left = g.raft.GrantRemaining() {
 		if !gone(left) {
 			return

@@ -14,8 +14,8 @@ import (
 // probeInterval is how often the leader checks whether the transfer target has caught up.
 const probeInterval = 10 * time.Millisecond
 
-// transferWrites is how many average disk writes a leadership transfer's timeout allows for: two entries in
-// flight, the new term and the vote, each at twice the average latency.
+// transferWrites is the number of average disk writes that a leadership transfer's timeout includes. A transfer
+// waits for four writes (two entries in flight, the new term and the vote), each counted twice.
 const transferWrites = 8
 
 var (
@@ -47,7 +47,7 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	}
 	defer g.transferring.Store(false)
 	select {
-	case g.membershipLock <- struct{}{}: // block membership changes, whose entries would make the target lag again
+	case g.membershipLock <- struct{}{}: // block membership changes, whose entries would make the transfer target lag again
 		defer func() { <-g.membershipLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -140,7 +140,7 @@ func (g *Group) exchange(ctx context.Context, lead *leadership, f func() error) 
 	return g.whileLeading(ctx, lead, answered)
 }
 
-// whileLeading waits for a result on answered. It returns [ErrNotLeader] if lead ends first.
+// whileLeading waits for a result from the given channel. It returns [ErrNotLeader] if lead ends first.
 func (g *Group) whileLeading(ctx context.Context, lead *leadership, answered <-chan error) error {
 	for {
 		changed := g.LeaderChanged()

@@ -7,8 +7,8 @@ import (
 	"phonond/fsm"
 )
 
-// A census scans censusStep locks at a time, with censusPause in between so that requests are not delayed. Two
-// censuses are at least censusInterval apart.
+// A census (a scan of all locks for statistics) reads censusStep locks at a time, and pauses for censusPause in
+// between so that requests are not delayed. Two censuses are at least censusInterval apart.
 const (
 	censusStep     = 256
 	censusPause    = time.Millisecond
@@ -18,7 +18,7 @@ const (
 // census holds the result of the latest scan of all locks.
 type census struct {
 	last   atomic.Pointer[censusResult]
-	wanted chan struct{} // signalled when a new census is requested
+	wanted chan struct{} // signalled when a new scan of all locks is requested
 }
 
 type censusResult struct {
@@ -26,7 +26,7 @@ type censusResult struct {
 	at time.Time
 }
 
-// censusMaxAge is how long a census result stays valid.
+// censusMaxAge is how long the statistics from a scan of all locks stay valid.
 const censusMaxAge = 5 * time.Minute
 
 // Census returns the latest lock census and requests a new one. It returns nil if there is no recent result or
@@ -40,7 +40,7 @@ func (g *Group) Census() *fsm.LockStats {
 	return &last.LockStats
 }
 
-// takeCensus runs a census whenever one is requested, until the group stops.
+// takeCensus scans all locks for statistics whenever that is requested, until the group stops.
 func (g *Group) takeCensus() {
 	for pause := time.Duration(0); g.pause(pause); pause = censusInterval {
 		select {

@@ -11,13 +11,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// LockStats counts the lock, semaphore and reference events that occurred while this replica was the leader.
+// LockStats counts the events of LOCK, semaphore and REF commands that occurred while this replica was leader.
 type LockStats struct {
 	Granted   int64 // number of locks, permits and references granted
 	Contended int64 // number of grants for which a client had to wait
 	Released  int64
 	Expired   int64
-	Forced    int64 // grants revoked by LOCK.FORCE or by a command such as DEL
+	Forced    int64 // locks and other grants revoked by LOCK.FORCE or by a command such as DEL
 	Ended     int64 // sessions closed or expired
 	Wait      Histogram
 	Hold      Histogram
@@ -134,7 +134,7 @@ func (t *lockTracker) note(e *fsm.LockEvent) {
 	}
 }
 
-// waited records how long a client waited for a lock, permits or a completion.
+// waited records how long a client was blocked waiting for a lock, semaphore permits, or a payload to store.
 func (t *lockTracker) waited(keys []dbKey, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -55,8 +55,8 @@ func (g *Group) ProbeMembers(index uint64) []placement.Member {
 	return members
 }
 
-// membershipCommitted reports whether the configuration that the caller just read is committed. That is so if
-// lead, which the caller loaded beforehand, is still current and no membership change is in flight.
+// membershipCommitted reports whether the Raft configuration that the caller just read is committed. It is if
+// the leadership lead, loaded before that read, is still current and no membership change is in flight.
 //
 // Raft adopts a new configuration before a quorum has stored it. If the leader fails then, its successor may
 // continue with the old one.

@@ -77,7 +77,8 @@ func (p *proposer) step() bool {
 		return true
 	case <-p.queue.wake:
 	case <-p.timer.C:
-		// Recompute due: another entry may already have done the work for which the timer was set.
+		// Check again whether an entry is due: another one may already have expired the keys or logged the
+		// clock.
 		due = p.lead.Load() == nil || p.sleep() == 0
 	}
 	if p.lead.Load() == nil {
@@ -131,8 +132,8 @@ func (p *proposer) send(due bool) bool {
 	if len(first) > 0 {
 		p.writeLeadingChunks(lead, timestamp, wall, first)
 	}
-	// Script effects go first, because they were computed on the state before this entry. Waiters precede new
-	// requests, because they are older.
+	// The writes of scripts go first, because they were computed on the state before this entry. Blocked calls
+	// precede new requests, because they are older.
 	hasRequests := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
@@ -150,7 +151,7 @@ func (p *proposer) send(due bool) bool {
 		reads = append(reads, t.finishRead)
 	}
 	var intents fsm.Buckets
-	if p.holder.guarded() { // older releases cannot decode a declaration of write intents
+	if p.holder.guarded() { // older releases cannot decode an entry that declares write intents
 		intents = lead.ledger.Declare()
 	}
 	if len(intents) > 0 {

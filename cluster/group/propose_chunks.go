@@ -111,9 +111,9 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 	return true
 }
 
-// writeLeadingChunks commits all but the last chunk of script effects that exceed one entry, and leaves the
-// last chunk in each proposal. The effects are valid only for the current state, so no other request may come
-// between the chunks.
+// writeLeadingChunks commits all but the last chunk of a script's writes if they exceed one entry, and leaves
+// the last chunk in each proposal. The writes are valid only for the current state, so no other request may
+// come between the chunks.
 func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
 		if len(c.Request) <= chunkBytes || !p.queue.mayChunk() {

@@ -19,7 +19,7 @@ const (
 	maxScriptQueue = 16 << 10
 )
 
-// queue holds everything that waits for the next entry, including reads that go through the log.
+// queue holds everything that waits for the next log entry, including reads that go through the log.
 type queue struct {
 	mu    sync.Mutex
 	calls []*proposal
@@ -31,8 +31,8 @@ type queue struct {
 	reads       []func(error)
 	// scripts holds the requests with scripts, which are evaluated when no entry is in flight.
 	scripts []*evaluation
-	// readyKeys holds the keys whose waiters may be servable; the next entry includes their calls. The keys
-	// stay queued while the disks are full.
+	// readyKeys holds the keys whose blocked calls may now succeed; the next entry includes those calls. The
+	// keys stay queued while the disks are full.
 	readyKeys map[dbKey]struct{}
 	bytes     int64
 	limit     int64
@@ -48,8 +48,8 @@ func (q *queue) addProposal(c *proposal) error {
 	return q.addProposalIf(c, func() bool { return true })
 }
 
-// addProposalIf queues a request if leads, called under the queue's lock, returns true. On losing the
-// leadership, g.lead is cleared before the queue is failed, so a request that passes this check is either
+// addProposalIf queues a request if the callback leads, called under the queue's lock, returns true. On losing
+// the leadership, g.lead is cleared before the queue is failed, so a request that passes this check is either
 // proposed or failed.
 func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	n := int64(len(c.Request))
@@ -75,7 +75,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	return nil
 }
 
-// addReadyKeys requests an entry that includes the waiters on keys.
+// addReadyKeys asks the proposer for a log entry that retries the calls blocked on the given keys.
 func (q *queue) addReadyKeys(keys ...dbKey) {
 	if len(keys) == 0 {
 		return
@@ -105,8 +105,8 @@ func (q *queue) addScript(e *evaluation) error {
 	return nil
 }
 
-// takeScripts dequeues the next batch of script requests. A request that has reached maxConflicts forms a batch
-// of its own.
+// takeScripts dequeues the next batch of script requests. A script that has been retried maxConflicts times,
+// because keys that it read kept changing, is returned alone.
 func (q *queue) takeScripts() []*evaluation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -123,7 +123,7 @@ func (q *queue) takeScripts() []*evaluation {
 	return batch
 }
 
-// returnScripts puts evaluations that were not started back at the front of the queue.
+// returnScripts puts script requests that were not started back at the front of the queue.
 func (q *queue) returnScripts(batch []*evaluation) {
 	if len(batch) == 0 {
 		return
@@ -141,7 +141,7 @@ func (q *queue) nothingInFlight() bool {
 	return q.inFlight == 0
 }
 
-// scriptsWait reports whether any request waits to be evaluated.
+// scriptsWait reports whether any request with scripts is waiting to run.
 func (q *queue) scriptsWait() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

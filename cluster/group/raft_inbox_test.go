@@ -11,7 +11,7 @@ import (
 	"phonond/cluster/storage"
 )
 
-// send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev has the same term.
+// send acts as replica v's leader and sends it the entries prev+1 to last. Entry prev is of the same term.
 func (p *peer) send(t *testing.T, v *replica, term, prev, last, commit uint64) raft.AppendEntriesResponse {
 	t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(), Term: term, PrevLogEntry: prev, PrevLogTerm: term, LeaderCommitIndex: commit}

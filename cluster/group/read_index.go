@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// roundTimeout returns how long a ReadIndex round may take before its reads fall back to the log: half of
+// roundTimeout returns how long a ReadIndex round may take before its reads go through the log instead: half of
 // raft's leader lease timeout.
 func (g *Group) roundTimeout() time.Duration { return g.cfg.Timing.Lease / 2 }
 
@@ -61,7 +61,7 @@ type readRounds struct {
 	waiting       []func(error)
 	current       *readRound
 	number        uint64            // sequence number of the current round
-	lastConfirmed map[string]uint64 // by voter: the last round that it helped to confirm
+	lastConfirmed map[string]uint64 // by voter: the last ReadIndex round in which it was part of the quorum
 }
 
 // readRound is one poll of the voters' terms. It starts with just enough voters for a quorum, preferring those
@@ -83,7 +83,7 @@ type readRound struct {
 // hedgeDelay is how long a round waits for its initial voters before it polls the rest.
 const hedgeDelay = 5 * time.Millisecond
 
-// Every fullRoundInterval-th round polls all voters, to discover the fastest.
+// One ReadIndex round in fullRoundInterval polls all voters, to discover the fastest.
 const fullRoundInterval = 100
 
 // beginRound returns the next round, or nil if no read is waiting or a round is in progress. g.readRounds.mu

@@ -13,7 +13,7 @@ import (
 )
 
 // lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
-// granted not to elect another leader: see [raftshim.Raft.GrantLease].
+// promised not to elect another leader. Each promise is called a grant: see [raftshim.Raft.GrantLease].
 //
 // The leader measures each grant from before it sent the request, and shortens it to allow for clock drift. It
 // checks the lease after reading the state, so process pauses are harmless.
@@ -21,9 +21,9 @@ type lease struct {
 	until atomic.Int64 // expiry on the Config.Uptime clock, in ns; 0 if there is no lease
 
 	mu        sync.Mutex
-	lead      *leadership              // the leadership that the grants belong to
-	grants    map[string]time.Duration // expiry of each voter's grant, by replica
-	grantsEnd time.Duration            // when every grant ever requested will have expired
+	lead      *leadership              // the leadership to which the voters granted the lease
+	grants    map[string]time.Duration // by replica: when its promise not to elect another leader expires
+	grantsEnd time.Duration            // when all the voters' promises not to vote will have expired, even unconfirmed ones
 	suspended bool                     // set during a leadership transfer
 }
 
@@ -76,7 +76,7 @@ func (g *Group) requestGrants(lead *leadership) {
 	}
 }
 
-// noteGrant records that a voter may have issued a grant at the given uptime.
+// noteGrant records that a voter may have promised, at the given uptime, not to vote for the lease duration.
 func (l *lease) noteGrant(at, lease time.Duration) {
 	l.grantsEnd = max(l.grantsEnd, at+lease+lease/driftDivisor)
 }
@@ -121,7 +121,7 @@ func (g *Group) suspendLease(ctx context.Context) (resume func()) {
 		}
 		return l.grantsEnd - g.cfg.Uptime()
 	}
-	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // a grant that arrives late extends the wait
+	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) { // a voter's promise not to vote may arrive late, which extends the wait
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -143,7 +143,7 @@ type confirmedRead struct {
 }
 
 // beginRead calls done once read-only calls can be served linearizably. Without a valid lease it uses
-// [Group.readIndex], which also explains clock. On error, the confirmedRead is not ready.
+// [Group.readIndex]. clock is true if the replies depend on the time. On error, the confirmedRead is not ready.
 func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 	lead := g.lead.Load()
 	next := g.nextDeadline.Load()

@@ -11,7 +11,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// RecoveryTarget is the replica that starts a group's next recovery generation.
+// RecoveryTarget is the new replica from which a group restarts after it has permanently lost its quorum.
 type RecoveryTarget struct {
 	Replica string           // name of the new replica
 	Storage *storage.Storage // the new replica's storage, which must be empty

@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// auditedCall is an administrative or destructive command that a script executed on its fork.
+// auditedCall is an administrative or destructive command that a script ran, before its writes are committed.
 type auditedCall struct {
 	call  command.Call
 	reply resp.Value
@@ -17,7 +17,7 @@ type auditedCall struct {
 // maxAudited limits how often one command is recorded per request, since a script may call it in a loop.
 const maxAudited = 16
 
-// noteAudited buffers a call for the audit log until the outcome of the script's effects is known.
+// noteAudited buffers a call for the audit log until it is known whether the script's writes were committed.
 func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	same := 0
 	for _, a := range s.audited {
@@ -36,7 +36,7 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	s.audited = append(s.audited, auditedCall{c, reply})
 }
 
-// auditCalls writes the buffered calls to the audit log. err is the outcome of proposing the effects.
+// auditCalls writes the buffered calls to the audit log. err is the outcome of proposing the script's writes.
 func (t *speculation) auditCalls(err error) {
 	if err != nil && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
 		return // the script's effects were not applied, so there is nothing to audit

@@ -11,16 +11,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// builtinScript is a request whose single script is equivalent to a well-known lock script. The well-known
-// script is logged in its place and executed by built-in code, so the request needs no fork and does not delay
-// the proposer.
+// builtinScript is a request whose only script is equivalent to a well-known lock script, such as Redlock's
+// unlock. That one is logged instead and runs as Go code, so the leader need not run Lua on a copy of the
+// state.
 type builtinScript struct {
 	*Group
 	*evaluation
 	call command.Call
 }
 
-// asBuiltin returns the request as a builtinScript, or nil if it must be evaluated.
+// asBuiltin returns the request as a builtinScript, or nil if the Lua interpreter must run it.
 func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 	calls := e.Request.Calls
 	if e.Retry || e.skipBuiltin || len(calls) != 1 || e.Request.Kind != fsm.Run || len(e.Request.Reads) > 0 {
@@ -43,8 +43,8 @@ func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 }
 
 // Script returns the SHA1 and text of the script that a call runs. known is false unless the script is cached;
-// the first EVAL of a script is always evaluated, which caches it for EVALSHA. If wait is false, known is also
-// false while an entry is being applied.
+// the first EVAL of a script always runs in the interpreter, which caches it for EVALSHA. If wait is false,
+// known is also false while an entry is being applied.
 func (g *Group) Script(c command.Call, wait bool) (sha, text string, known bool) {
 	if c.Spec.Scripting == command.RunFunction {
 		return "", "", false
@@ -104,8 +104,8 @@ func (n *builtinScript) run() {
 	})
 }
 
-// propose proposes the well-known script. If one of its keys changes before the entry is applied, the script
-// might fail, so the client's script is evaluated instead.
+// propose proposes the built-in lock script. If one of its keys changes before the entry is applied, it might
+// fail, so the client's own script is then run in the interpreter instead.
 func (n *builtinScript) propose() {
 	_, _, ok, reads := n.try()
 	if !ok || n.cfg.MemoryFull() || n.spaceError(n.cfg.Space()) != nil {

@@ -10,8 +10,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// local executes the commands that do not involve the state machine, and rejects those that scripts may not
-// use. It returns the zero Value for state machine commands.
+// local executes a script's commands that do not involve the state machine, and rejects those that scripts may
+// not use. It returns the zero Value for state machine commands.
 func (s *scriptCalls) local(args [][]byte) resp.Value {
 	name := strings.ToLower(string(args[0]))
 	switch {

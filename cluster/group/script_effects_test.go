@@ -20,7 +20,7 @@ func (echoScripts) Run(ctx context.Context, _ string, call func([][]byte) resp.V
 	return call(argv), ctx.Err() == nil
 }
 
-// writes holds a state-changing call of every write command that scripts may use.
+// writes lists one example call, which changes the state, for every write command that scripts may use.
 const writes = `
 SET s 1
 SET s 2 EX 100 GET
@@ -152,8 +152,8 @@ FLUSHDB
 FLUSHALL
 `
 
-// The effect that is logged for a script's call must cause the same keyspace events as the call itself. The
-// test fails if a write command is missing from writes.
+// The command that is logged for a script's call must cause the same keyspace events as the call itself. The
+// test fails if the constant writes omits a write command.
 func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex

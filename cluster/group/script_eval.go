@@ -14,7 +14,7 @@ import (
 
 const (
 	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that takes longer
-	// becomes a slow script: it keeps running while entries are proposed without its effects.
+	// counts as slow: it keeps running in the background, and its writes go into a later entry.
 	slowScriptThreshold = 2 * time.Millisecond
 	// maxScriptBatch limits the script requests evaluated for one entry.
 	maxScriptBatch = 512
@@ -44,8 +44,8 @@ var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 // which it ran has ended.
 type evaluation struct {
 	Request fsm.Request
-	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even
-	// without effects, because only the log can tell whether that attempt was applied and with which replies.
+	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even if
+	// it writes nothing, because only the log can tell whether that attempt was applied and with which replies.
 	// No entry is needed if this replica already has the replies.
 	Retry bool
 	// Done is called exactly once, like [proposal.Done].
@@ -54,7 +54,7 @@ type evaluation struct {
 	tries       int
 	skipBuiltin bool   // evaluate the script even if it is a known lock script
 	refreshed   bool   // the node has already refreshed its function libraries for this request
-	intent      intent // write intent for the everywhere keys that earlier attempts tried to change
+	intent      intent // stops replicas from locally reading the keys that earlier attempts tried to write
 }
 
 // submitScript queues a request with scripts for evaluation. e.Done receives the outcome.
@@ -93,19 +93,19 @@ func (g *Group) admitNonScripts(calls []command.Call) error {
 	return nil
 }
 
-// evaluated is an evaluation with its result.
+// evaluated is a request whose scripts have run on a copy of the state, with the result.
 type evaluated struct {
 	*evaluation
 	speculation
 	lead     *leadership     // the leadership during which the scripts ran
 	redirect *fsm.WrongGroup // not nil if another group owns some of the keys
-	pristine bool            // no earlier script in the batch had changed the fork
+	pristine bool            // no earlier script in the batch had changed the copy of the state
 	replayed bool            // an earlier attempt was applied, and replies holds its replies
 	replies  []resp.Value
 	err      error
 }
 
-// try evaluates a request on its fork.
+// try runs a request with scripts on its fork, a private copy of the state.
 func (g *Group) try(t *evaluated) {
 	if t.replayed {
 		return
@@ -140,16 +140,16 @@ func (g *Group) try(t *evaluated) {
 	}
 }
 
-// scriptBatch is a batch of evaluations for which the proposer waits.
+// scriptBatch is a batch of script requests whose results the proposer waits for.
 type scriptBatch struct {
 	mu       sync.Mutex
-	waiting  []*evaluated // evaluations that have not started yet
+	waiting  []*evaluated // script requests that have not started yet
 	done     []*evaluated
 	closed   bool // the proposer has stopped waiting for this batch
 	finished chan struct{}
 }
 
-// next returns the next evaluation to start, or nil if none is left or the batch is closed.
+// next returns the next script request to start, or nil if none is left or the batch is closed.
 func (b *scriptBatch) next() *evaluated {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -171,8 +171,8 @@ func (b *scriptBatch) add(t *evaluated) bool {
 	return !b.closed
 }
 
-// close marks the end of the proposer's wait. It returns the results so far and the evaluations that were not
-// started.
+// close marks the end of the proposer's wait. It returns the results so far and the script requests that were
+// not started.
 func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -183,7 +183,7 @@ func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	return b.done, left
 }
 
-// fork prepares a batch to run on a copy of the state, as an entry with the given timestamp will find it.
+// fork prepares a batch of scripts to run on a copy of the state as of the given timestamp.
 func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int64) *scriptBatch {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -199,7 +199,7 @@ func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int6
 	return b
 }
 
-// run evaluates the requests of a batch in order, until their effects fill an entry.
+// run runs the script requests of a batch in order, until their writes fill a log entry.
 func (g *Group) run(b *scriptBatch) {
 	defer close(b.finished)
 	size, alone := 0, true
@@ -211,20 +211,20 @@ func (g *Group) run(b *scriptBatch) {
 			return
 		}
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
-		// End the batch if the fork holds changes that will not be proposed (the script was rolled back or
-		// needs write intents), if the effects fill an entry, or if waiters must be served before the next
-		// script.
+		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
+		// back or must announce its writes first), if the writes fill an entry, or if blocked calls must be
+		// served next.
 		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) {
 			return
 		}
 	}
 }
 
-// evaluate runs a batch and returns the results that are ready in time. It requeues the evaluations that were
-// not started.
+// evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
+// were not started.
 func (p *proposer) evaluate(lead *leadership, batch []*evaluation, timestamp, wall int64) []*evaluated {
 	b := p.fork(lead, batch, timestamp, wall)
-	unlimited := batch[0].tries >= maxConflicts // takeScripts returns such a script as a batch of its own
+	unlimited := batch[0].tries >= maxConflicts // a script that keeps conflicting runs alone, without a time limit
 	p.loops.Go(func() { p.run(b) })
 	var over <-chan time.Time
 	if !unlimited {
@@ -265,10 +265,10 @@ func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 	g.enqueue(lead, c)
 }
 
-// effects returns a proposal with an evaluation's effects. It returns nil in three cases:
-//   - The effects need write intents. The request is evaluated again once they are ready.
-//   - The evaluation failed. Done has received the error.
-//   - The evaluation can be served like a read. The caller must reply.
+// effects returns a proposal with the writes that a request's scripts made. It returns nil in three cases:
+//   - The writes must first be announced to replicas that read locally. The scripts then run again.
+//   - The request failed. Done has received the error.
+//   - The request can be served like a read. The caller must reply.
 func (g *Group) effects(t *evaluated) *proposal {
 	switch {
 	case missingIntents(t.err) != nil:
@@ -302,16 +302,16 @@ func (g *Group) effects(t *evaluated) *proposal {
 	}}
 }
 
-// evaluateAfter evaluates a request again after adding more to its write intent. The earlier effects are
-// discarded, because the keys that they read may change in the meantime.
+// evaluateAfter reruns a script request once replicas have stopped reading the given key buckets locally. The
+// first run's writes are discarded, because the keys that it read may change in the meantime.
 func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	e := t.evaluation
 	e.tries-- // this attempt does not count as a conflict
 	e.intent.widen(t.lead, more, &e.Done, func() { g.submitScript(e) })
 }
 
-// finishRead replies to an evaluation that needs no entry. err is the result of [Group.readIndex]; nil means
-// that the scripts saw a sufficiently recent state.
+// finishRead replies to a script request that needs no log entry. err is the result of [Group.readIndex]; nil
+// means that the scripts saw a sufficiently recent state.
 func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
@@ -331,8 +331,8 @@ func (g *Group) publish(messages []Message) {
 	}
 }
 
-// scripts evaluates a batch. It returns the proposals with effects, which go first in the next entry, and the
-// evaluations to serve like reads.
+// scripts runs a batch of script requests. It returns proposals for those that wrote something, which go first
+// in the next entry, and the others, which are served like reads.
 func (p *proposer) scripts(lead *leadership, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil

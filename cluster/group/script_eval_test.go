@@ -34,7 +34,7 @@ func (lineScripts) Flags(text string) ScriptFlags {
 	}
 }
 
-// release is equivalent to redis-py's lock release script.
+// release is a placeholder text that the test engine treats as redis-py's lock release script.
 const release = "release it if it is mine"
 
 func (lineScripts) LockScript(_, text string) string {
@@ -648,7 +648,7 @@ func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
 	})
 }
 
-// A script reads another script's effects before they are in the log. Those may never be committed.
+// A script reads another script's writes before they are in the log, although they may never be committed.
 func TestScriptReadingUncommittedEffectsGoesThroughLog(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()

@@ -12,7 +12,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// library provides functions whose names are their [lineScripts] source. A node has them only after a refresh.
+// library is a test engine for FCALL: a function's name is its source code (see [lineScripts]). A node knows
+// the functions only after it has called Refresh.
 type library struct {
 	lineScripts
 	fresh *atomic.Int64 // number of times that a node has refreshed its function libraries

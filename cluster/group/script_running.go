@@ -14,7 +14,7 @@ type killed struct{}
 
 func (killed) Error() string { return "Script killed by user with SCRIPT KILL..." }
 
-// runningScripts tracks the evaluations in progress.
+// runningScripts tracks the scripts and functions that are running.
 type runningScripts struct {
 	mu  sync.Mutex
 	now map[*runningScript]bool
@@ -33,7 +33,7 @@ type RunningFunction struct {
 	Began   time.Time
 }
 
-// begin registers an evaluation until end is called. The evaluation must use the returned context, which SCRIPT
+// begin registers a running script until end is called. The script must use the returned context, which SCRIPT
 // KILL cancels.
 func (r *runningScripts) begin(parent context.Context) (ctx context.Context, s *runningScript, end func()) {
 	ctx, kill := context.WithCancelCause(parent)
@@ -52,7 +52,7 @@ func (r *runningScripts) begin(parent context.Context) (ctx context.Context, s *
 	}
 }
 
-// setFunction records the function that an evaluation is running; f is nil once it has returned.
+// setFunction records the FCALL function that a request is running; f is nil once it has returned.
 func (r *runningScripts) setFunction(s *runningScript, f *RunningFunction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -46,13 +46,13 @@ type Message struct {
 	Channel, Payload string
 }
 
-// speculation executes the calls of one request on a fork of the state, to capture their reads, effects and
+// speculation runs one request on a fork (a private copy of the state), to capture its reads, writes and
 // replies.
 type speculation struct {
 	g            *Group
 	ctx          context.Context
 	fork         *fsm.Machine
-	stateVersion uint64 // the fork's state version at the start
+	stateVersion uint64 // the version of the state before the request ran
 
 	reads       []command.KeyVersion
 	seen        map[dbKey]struct{} // the keys in reads, as a set
@@ -61,18 +61,18 @@ type speculation struct {
 	effects     []command.Call
 	messages    []Message
 	audited     []auditedCall
-	begun       int   // len(effects) when the current script started
-	size        int   // total size of effects, in bytes
+	begun       int   // number of writes recorded before the current script started
+	size        int   // total size of the recorded writes, in bytes
 	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
 	inTx        bool  // whether the calls are a MULTI/EXEC transaction
-	replyBudget int64 // bytes that further replies may still use
+	replyBudget int64 // bytes left until the replies reach their size limit
 	undone      bool  // a script was rolled back
 	running     *runningScript
 }
 
-// The bounds of the effects and replies that a request with scripts may bring into the log.
+// Size limits for the writes and replies of a request with scripts, both of which go into the log.
 const (
-	maxEffects     = 64 << 20 // maximum total size of a request's effects, in bytes
+	maxEffects     = 64 << 20 // maximum total size of the writes of a request's scripts, in bytes
 	maxScriptReply = 16 << 20 // maximum total size of the replies, which the state machine stores for deduplication
 	effectOverhead = 8        // bytes counted per argument in addition to its length
 )
@@ -121,7 +121,7 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 // call executes a call that is not inside a script.
 func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
 
-// record executes a call with try, and records its reads and effects.
+// record executes a call with the function try, and records the keys that it read and the writes that it made.
 func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
 	t.noteReads(c)
 	before := t.fork.StateVersion()
@@ -141,7 +141,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 // need a map for them.
 const maxMergedDelKeys = 8
 
-// add appends an effect. It merges consecutive DELs of one script, which are cheaper to apply as one call.
+// add records a write for the log. It merges consecutive DELs of one script, which are cheaper as one call.
 func (t *speculation) add(c command.Call) {
 	t.size += sizeOf(c.Args)
 	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
@@ -194,8 +194,8 @@ func sizeOf(args [][]byte) (n int) {
 	return n
 }
 
-// effectOf returns the deterministic call to log for c: on any replica and at any later time, it has the effect
-// that c had on the fork. ok is false if c had no effect.
+// effectOf returns the deterministic call to log for c: on any replica and at any later time, it changes the
+// state as c did when the script ran. ok is false if c changed nothing.
 func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
 	table := t.g.cfg.Machine.Table
 	cmd := table.Lookup(c.Args)
@@ -209,7 +209,7 @@ func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command
 	return command.Call{Spec: &table.Lookup(args).Spec, DB: c.DB, Args: args}, true
 }
 
-// request encodes the request that applies the effects.
+// request encodes the log request that applies the scripts' writes on every replica.
 func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
 	r := fsm.Request{
 		Kind: fsm.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
@@ -278,7 +278,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	effects, messages, size, before := len(t.effects), len(t.messages), t.size, t.fork
 	audited := len(t.audited)
 	t.begun = effects
-	if t.inTx { // later calls in the transaction need a fork without the script's changes
+	if t.inTx { // later calls in the transaction need a copy of the state without the script's changes
 		before = t.fork.Copy()
 	}
 	reply, complete := run(ctx, s)
@@ -288,7 +288,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	case !complete || ctx.Err() != nil:
 	case reply.Size() > t.replyBudget:
 		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
-			reply = resp.Value{} // the router resends the call, which then has the full reply budget
+			reply = resp.Value{} // the router resends the call in a new request, whose replies may again use the full size limit
 		}
 	default:
 		return reply

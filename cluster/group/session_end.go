@@ -11,8 +11,8 @@ import (
 
 var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
-// endSessions closes expired sessions. Those that hold everywhere keys are closed in the background, so that
-// the others do not wait for write intents.
+// endSessions closes expired sessions. Those that hold everywhere (locally readable) keys are closed in the
+// background, because the replicas must be notified first and the other sessions should not wait for that.
 func (g *Group) endSessions(lead *leadership, ids []string) {
 	ids, everywhereIDs, buckets := g.splitEverywhere(ids)
 	if len(everywhereIDs) > 0 {
@@ -21,7 +21,8 @@ func (g *Group) endSessions(lead *leadership, ids []string) {
 	g.stopSessions(lead, ids, nil)
 }
 
-// splitEverywhere separates the sessions whose close or next drain releases everywhere keys from the rest.
+// splitEverywhere separates the sessions whose next release of locks changes locally readable keys from the
+// rest.
 func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, buckets fsm.Buckets) {
 	if g.holder.coverage.Load() == nil {
 		return ids, nil, nil
@@ -38,8 +39,8 @@ func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, bu
 	return plain, everywhereIDs, buckets
 }
 
-// stopSessions proposes closing sessions and waits for the outcome. Below feature level 5, an entry must
-// release all grants of the sessions that it closes, so they may be spread over several entries.
+// stopSessions proposes closing sessions and waits for the outcome. Below feature level 5, one entry must
+// release all locks of a session that it closes, so the sessions may be spread over several entries.
 func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets) {
 	for len(ids) > 0 {
 		var err error
@@ -57,8 +58,8 @@ func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets
 	}
 }
 
-// sessionsPerEntry returns the length of the longest prefix of ids that holds at most [fsm.DrainLimit] grants,
-// but at least 1.
+// sessionsPerEntry returns how many of the sessions ids one entry can close: those that together hold at most
+// [fsm.DrainLimit] locks and other grants, but at least 1.
 func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -70,8 +71,9 @@ func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	return max(n, 1)
 }
 
-// drainSessions proposes one entry that releases grants of closed sessions, and reports whether it was applied.
-// The cursor rotates through the sessions, so that a large one does not starve small ones.
+// drainSessions proposes one entry that releases some of the locks that closed sessions still hold, and reports
+// whether it was applied. The cursor rotates through the sessions, so that a large one does not starve small
+// ones.
 func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -92,8 +94,7 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	return err == nil, err
 }
 
-// drainEverywhere proposes one entry that releases everywhere keys of closed sessions, and then wakes the
-// expirer.
+// drainEverywhere is like drainSessions for locks on locally readable keys. It then wakes the session expirer.
 func (g *Group) drainEverywhere(lead *leadership, ids []string, buckets fsm.Buckets) {
 	if g.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, drainLimit) != nil {
 		g.pause(expirerMaxSleep)

@@ -35,7 +35,7 @@ type trackedSession struct {
 	id            string
 	ttl           time.Duration
 	lastKeepAlive time.Time     // when the last keep-alive arrived
-	slack         time.Duration // sessionExpirer.slack at the time of the last keep-alive
+	slack         time.Duration // the process's total suspended time (sessionExpirer.slack) at the last keep-alive
 	at            time.Time     // when the session is checked next
 	heapIndex     int           // index in sessionExpirer.due; -1 while the session is being expired
 	ending        bool
@@ -47,8 +47,8 @@ const (
 	// suspendThreshold late means that the process was suspended.
 	expirerMaxSleep  = time.Second
 	suspendThreshold = 250 * time.Millisecond
-	// maxSessionsPerEntry limits the sessions that one entry expires or drains, so that other requests are
-	// served during a mass expiry.
+	// maxSessionsPerEntry limits the sessions that one entry expires or releases locks of, so that other
+	// requests are served during a mass expiry.
 	maxSessionsPerEntry = 512
 )
 
@@ -90,7 +90,7 @@ func (k *sessionExpirer) changed(s fsm.Session, ended bool) {
 		if known.heapIndex >= 0 {
 			heap.Remove(&k.due, known.heapIndex)
 		}
-		signal(k.wake) // the closed session may still hold grants to release
+		signal(k.wake) // the closed session may still hold locks to release
 	}
 }
 
@@ -161,7 +161,7 @@ func (k *sessionExpirer) noteSuspension(d time.Duration) {
 	k.slack += d
 }
 
-// expireSessions alternates between expiring due sessions and draining closed ones, until the group stops.
+// expireSessions alternately expires sessions and releases the locks of closed ones, until the group stops.
 func (g *Group) expireSessions() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
@@ -201,8 +201,8 @@ func (g *Group) expireSessions() {
 // linearizable read.
 func (g *Group) touchSession(session string) bool { return g.expirer.touch(session) }
 
-// Sessions returns the number of sessions that this replica tracks as leader, including sub-sessions of
-// sessions homed in other groups.
+// Sessions returns the number of sessions that this replica tracks as leader. That includes sub-sessions, which
+// represent a session opened in another group.
 func (g *Group) Sessions() int {
 	g.expirer.mu.Lock()
 	defer g.expirer.mu.Unlock()

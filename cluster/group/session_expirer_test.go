@@ -133,7 +133,7 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 			t.Errorf("lock was granted after %v, want 5s to 5.5s", since)
 		}
 		synctest.Wait()
-		if now, _ := n.Digest(); now > index+3 { // one entry each for the expiry, the expired session's waiter, and the next waiter
+		if now, _ := n.Digest(); now > index+3 { // three entries: the session's expiry, the error for its blocked call, and the next lock grant
 			t.Errorf("wrote %d entries, want at most 3", now-index)
 		}
 		for _, w := range all {

@@ -16,8 +16,8 @@ type snapshotSchedule struct {
 	offset float64 // the fraction by which this replica lowers the limits, from 0 to 1
 	last   int64   // number of entries applied at the last snapshot
 
-	// The baselines from which the limits count. A new schedule starts with a time in the past and negative
-	// counts, so that the first snapshot is due early.
+	// The time and counts from which the snapshot limits are measured. A new schedule starts with a time in the
+	// past and negative counts, so that the first snapshot is due early.
 	since          time.Time
 	entries, bytes int64
 }
@@ -31,7 +31,8 @@ func newSchedule(l Limits, offset float64) *snapshotSchedule {
 
 func part[N ~int64](n N, f float64) N { return N(float64(n) * f) }
 
-// offsetOf returns a replica's schedule offset. Offsets are spread evenly between 0 and 1.
+// offsetOf returns the fraction by which a replica takes its first snapshot early. The replicas' fractions are
+// spread evenly between 0 and 1.
 func offsetOf(node string, servers []raft.Server) float64 {
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == node })
 	return float64(max(i, 0)) / float64(max(len(servers), 1))
@@ -45,8 +46,8 @@ func (s *snapshotSchedule) due(entries, bytes int64, low bool) bool {
 		l.SnapshotBytes /= lowSpaceDivisor
 	}
 	if entries == s.last {
-		// Nothing was written since the last snapshot. An idle period of any length consumes at most this
-		// replica's fraction of the interval; the rest elapses after writes resume.
+		// Nothing was written since the last snapshot. Idle time counts toward SnapshotInterval only up to this
+		// replica's fraction of it, so that the replicas do not all take a snapshot when writes resume.
 		if turn := time.Now().Add(-part(l.SnapshotInterval, s.offset)); s.since.Before(turn) {
 			s.since = turn
 		}
@@ -55,7 +56,7 @@ func (s *snapshotSchedule) due(entries, bytes int64, low bool) bool {
 	return entries-s.entries >= l.SnapshotEntries || bytes-s.bytes >= l.SnapshotBytes || time.Since(s.since) >= l.SnapshotInterval
 }
 
-// taken resets the baselines after a snapshot.
+// taken records that a snapshot was taken, so that the limits count from now.
 func (s *snapshotSchedule) taken(entries, bytes int64) {
 	s.since, s.last, s.entries, s.bytes = time.Now(), entries, entries, bytes
 }

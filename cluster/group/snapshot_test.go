@@ -44,8 +44,8 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// The changes in a snapshot are not reported individually. The change log's consumer learns that it may have
-// missed some, and sees the state that includes them.
+// A restored snapshot does not list the keys that changed. The reader of fsm.Changes (the mirror) learns that
+// it may have missed changes, and sees the state that includes them.
 func TestChangeLogRestartsAtRestoredSnapshot(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var changes *fsm.Changes

@@ -21,7 +21,7 @@ type counters struct {
 	requests atomic.Int64
 	elected  atomic.Int64 // how often this replica has become leader
 
-	scripts       atomic.Int64 // evaluations of requests with scripts, retries included
+	scripts       atomic.Int64 // runs of requests with scripts, retries included
 	scriptRetries atomic.Int64 // retries caused by a change to a key that the script had read
 
 	snapshots     atomic.Int64
@@ -82,7 +82,7 @@ type Status struct {
 
 	Elected           int64 // how often the replica has become leader since the start
 	Entries, Requests int64 // numbers of entries and requests applied since the replica started
-	Scripts           int64 // evaluations of requests with scripts on this node, retries included
+	Scripts           int64 // runs of requests with scripts on this node, retries included
 	ScriptRetries     int64 // retries caused by a change to a key that the script had read
 	Waiting           int   // blocked calls queued on this leader
 	Snapshots         int64 // snapshots written since the start

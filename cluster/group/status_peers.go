@@ -39,7 +39,7 @@ func (g *Group) Peers() []Peer {
 	return list
 }
 
-// recentEnds is the number of samples by which [Status.Recent] trails the log.
+// recentEnds is how many seconds [Status.Recent] trails the last log index, which is sampled once per second.
 const recentEnds = 3
 
 // logEnds holds the latest samples of the last log index, one per second. Under load every follower lags by the

@@ -28,7 +28,8 @@ type Result struct {
 	read     confirmedRead
 }
 
-// Deferred reports whether the result is a confirmed read that has yet to be executed by [Result.Resolve].
+// Deferred reports whether the result is a read that has passed ReadIndex, but that [Result.Resolve] must still
+// run.
 func (r *Result) Deferred() bool { return r.read.Ready() }
 
 // Resolve executes a deferred read on the calling goroutine, so that reads run concurrently. It does nothing

@@ -22,8 +22,8 @@ type Wait struct {
 	Done            []uint64 // sequence numbers of earlier calls whose replies the node has received: see [fsm.Request]
 	Call            *fsm.BlockingCall
 	Since           time.Time // when the client started waiting
-	// Ended is true if the client has stopped waiting. The call then gets its earlier reply, if any, or one
-	// that is available immediately, or else ErrCancelled.
+	// Ended is true if the client has stopped waiting. The call then gets the reply of an earlier attempt that
+	// was served, or else is tried once, or else fails with ErrCancelled.
 	Ended bool
 	// Reply is called once, with the reply or with one of the errors of this package. It must not
 	// block.
@@ -48,10 +48,10 @@ func (g *Group) submitWait(wait *Wait) {
 	errReply := g.machine.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
 	ready := g.ready(w)
-	// Check the proposer up front. Otherwise the entry that could serve the call would reject it and serve a
-	// younger waiter instead.
+	// Check now that the caller's proposer ID is registered. Otherwise the entry that could serve the call
+	// would reject it and serve a younger waiter instead.
 	unknown := !wait.Ended && !g.machine.HasProposer(wait.ProposerID)
-	// Add the waiter while g.mu still blocks Apply. Otherwise an entry could make its key ready unnoticed.
+	// Add the waiter while g.mu still blocks Apply. Otherwise an entry could push to its key unnoticed.
 	var next followUp
 	switch {
 	case replied, unknown:
@@ -111,9 +111,9 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	}
 }
 
-// ready reports whether a waiter can be served. A queued call must also be first in the queues of all its keys.
-// Older calls of the same client are ignored, so that a client retrying through another node does not wait
-// behind itself. g.mu must be held.
+// ready reports whether a blocked call can be served. A call that waits for a lock must also be first in the
+// queues of all its keys. Older calls of the same client are ignored, so that a client retrying through another
+// node does not wait behind itself. g.mu must be held.
 func (g *Group) ready(w *waiter) bool {
 	if !g.machine.Ready(w.call) {
 		return false
@@ -134,7 +134,7 @@ func (g *Group) ready(w *waiter) bool {
 	})
 }
 
-// memoize caches the result of ask per waiter, since one waiter can head the queues of a thousand keys.
+// memoize caches a predicate's result per waiter, since one waiter can head the queues of a thousand keys.
 func memoize(ask func(*fsm.BlockingCall) bool) func(*waiter) bool {
 	known := map[*waiter]bool{}
 	return func(w *waiter) bool {
@@ -174,8 +174,8 @@ func (g *Group) EndWait(wait *Wait) {
 // serve the call, although an entry already in flight still may.
 func (g *Group) CancelWait(wait *Wait) { g.followUp(g.waiters.endWait(wait, false)) }
 
-// followUp sends the replies and proposes the call that a change to the waiter table has left to do. No lock
-// may be held.
+// followUp does the work that is left after a change to the waiter table: it sends replies and proposes a call.
+// No lock may be held.
 func (g *Group) followUp(next followUp) {
 	if next.replaced != nil {
 		next.replaced.Reply(noReply, ErrUncertain)
@@ -209,9 +209,9 @@ func (g *Group) proposal(w *waiter) *proposal {
 	return &proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
 }
 
-// proposeWaiterAfter queues a waiter's call once write intents for buckets are ready. The caller must have
-// called [waiter.joinEntry]. [Group.waitersFor] decides whether and where the call is proposed, because another
-// entry may serve it in the meantime and younger waiters must not precede it.
+// proposeWaiterAfter queues a blocked call once replicas have stopped reading the given key buckets locally.
+// The caller must have called [waiter.joinEntry]. [Group.waitersFor] decides whether and where the call is
+// proposed, because another entry may serve it in the meantime and younger waiters must not precede it.
 func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	lead := g.lead.Load()
 	if lead == nil {
@@ -233,7 +233,7 @@ func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	})
 }
 
-// awaitsOrdinaryKey reports whether w waits for a key that can change without a write intent.
+// awaitsOrdinaryKey reports whether w waits for a key outside the read-everywhere prefixes.
 func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
 	c := g.holder.coverage.Load()
 	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })

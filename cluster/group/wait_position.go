@@ -41,7 +41,7 @@ func (t *waiterTable) takePosition(w *waiter) {
 	w.keepAge()
 }
 
-// keepAge backdates a waiter to its client's queue position, if that is older.
+// keepAge sets a waiter's start time to when its client first joined the queue, if that is earlier.
 func (w *waiter) keepAge() {
 	if w.queuePosition != nil && w.queuePosition.since.Before(w.wait.Since) {
 		w.wait.Since = w.queuePosition.since

@@ -43,7 +43,7 @@ func (t *waiterTable) dequeue(w *waiter) {
 	queues := t.queuesFor(w)
 	for _, k := range w.keys {
 		if removeFrom(queues, k, w) && !w.call.Reads {
-			t.mark(k) // the next waiter may have been blocked only by w, or may need a redirect
+			t.mark(k) // the next waiter may have been blocked only by w, or the key may have migrated
 		}
 	}
 	removeFrom(t.bySession, w.call.Session, w)
@@ -66,7 +66,7 @@ func removeFrom[K comparable](lists map[K][]*waiter, k K, w *waiter) (left bool)
 	return true
 }
 
-// changed marks a key that has waiters when an entry stores or deletes it.
+// changed is called when an entry stores or deletes a key. It marks the key so that its waiters are rechecked.
 func (t *waiterTable) changed(db int, key string) {
 	if t.count.Load() == 0 {
 		return
@@ -78,7 +78,8 @@ func (t *waiterTable) changed(db int, key string) {
 	}
 }
 
-// swapped marks the awaited keys of databases a and b after SWAPDB. If a equals b, that database was flushed.
+// swapped marks all keys with waiters in databases a and b for a recheck, after SWAPDB. If a equals b, that
+// database was flushed.
 func (t *waiterTable) swapped(a, b int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,7 +92,7 @@ func (t *waiterTable) swapped(a, b int) {
 	}
 }
 
-// mark records that k may be ready. t.mu must be held.
+// mark records that the calls blocked on k may now be servable. t.mu must be held.
 func (t *waiterTable) mark(k dbKey) {
 	if t.marked == nil {
 		t.marked = map[dbKey]struct{}{}
@@ -99,7 +100,7 @@ func (t *waiterTable) mark(k dbKey) {
 	t.marked[k] = struct{}{}
 }
 
-// takeMarked returns the marked keys and removes the marks.
+// takeMarked returns and clears the set of keys whose blocked calls may now be servable.
 func (t *waiterTable) takeMarked() []dbKey {
 	if t.count.Load() == 0 {
 		return nil
@@ -114,8 +115,8 @@ func (t *waiterTable) takeMarked() []dbKey {
 	return keys
 }
 
-// next returns the first queued call on k that still needs serving, or nil. It skips calls that have ended, and
-// calls whose clients already hold the key: those are about to get their replies and block no one.
+// next returns the first call waiting for lock k that still needs serving, or nil. It skips calls that have
+// ended, and calls whose clients already hold the lock: those are about to get their replies and block no one.
 func (t *waiterTable) next(k dbKey, holds func(*waiter) bool) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,7 +128,7 @@ func (t *waiterTable) next(k dbKey, holds func(*waiter) bool) *waiter {
 	return nil
 }
 
-// inQueue lists the queued calls for a key.
+// inQueue lists the calls that wait their turn for a key, such as LOCK.ACQUIRE with WAIT.
 func (t *waiterTable) inQueue(db int, key string) (list []fsm.QueuedCall) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,7 +138,7 @@ func (t *waiterTable) inQueue(db int, key string) (list []fsm.QueuedCall) {
 	return list
 }
 
-// sessionEnded marks the waiters of a closed session as urgent, since they can only get an error.
+// sessionEnded lets the blocked calls of a closed session skip their queues, since they can only get an error.
 func (t *waiterTable) sessionEnded(id string) {
 	if t.count.Load() == 0 {
 		return
@@ -160,14 +161,14 @@ func (t *waiterTable) markUrgent(w *waiter) {
 	}
 }
 
-// anyUrgent reports whether a queued call for a key is urgent.
+// anyUrgent reports whether a call waiting for lock k must be served out of turn: see markUrgent.
 func (t *waiterTable) anyUrgent(k dbKey) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.urgent > 0 && slices.ContainsFunc(t.queued[k], func(w *waiter) bool { return w.urgent })
 }
 
-// awaited reports whether an entry may have to serve waiters for any key of the calls.
+// awaited reports whether blocked calls are waiting on any key that the given calls may change.
 func (t *waiterTable) awaited(calls []command.Call) bool {
 	if t.count.Load() == 0 {
 		return false

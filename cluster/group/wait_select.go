@@ -16,12 +16,12 @@ const (
 	maxWaitersPerEntry = 1024
 )
 
-// waitersFor selects the waiters that an entry with the given calls may serve, and returns their proposals,
-// oldest first. It considers readyKeys and the keys that the calls write or release.
+// waitersFor selects the blocked calls that an entry with the given calls may serve, and returns their
+// proposals, oldest first. It considers readyKeys and the keys that the calls write or release.
 //
-// For each key it selects as many waiters as the entry could serve. Waiters that are already in an entry in
-// flight are selected in addition, in case that entry does not serve them. So are the waiters in announced,
-// whose write intents are ready, unless they already have a reply.
+// For each key it selects as many waiters as the entry could serve. It also selects those that are in an entry
+// in flight, in case that entry does not serve them, and those in the argument announced, whose writes the
+// replicas have been notified of, unless they already have a reply.
 func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
@@ -103,7 +103,7 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 	return requests
 }
 
-// splitAnnounced separates the proposals of waiters whose write intents are ready from the other queued
+// splitAnnounced separates blocked calls whose writes were announced to the replicas from other queued
 // requests.
 func splitAnnounced(queued []*proposal) (calls, announced []*proposal) {
 	calls = queued[:0]
@@ -129,8 +129,8 @@ func (g *Group) expiredBy(timestamp int64) (expired []dbKey) {
 	return expired
 }
 
-// releasedBy returns the keys that calls release by closing or draining sessions, up to [fsm.DrainLimit]
-// grants. Waiters on any further keys go into the next entry: see [Group.serveReadyKeys].
+// releasedBy returns the keys that calls release on behalf of closed sessions, up to [fsm.DrainLimit] locks and
+// other grants. Waiters on any further keys go into the next entry: see [Group.serveReadyKeys].
 func (g *Group) releasedBy(calls []*proposal) (released []dbKey) {
 	grants := 0
 	for _, c := range calls {

@@ -30,11 +30,11 @@ type waiter struct {
 	state         waiterState
 	wait          *Wait              // the latest attempt, which receives the reply
 	entries       int                // how many entries in flight contain the call
-	selectedIn    uint64             // the last [selection] that included this waiter
+	selectedIn    uint64             // number of the last [selection] of waiters for an entry that included this one
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
 	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
-	queuePosition *queuePosition     // the client's queue position; only for queued calls
-	intent        *everywhere.Intent // the call's write intent, held open until the reply: see [waiterTable.keepIntent]
+	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
+	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [waiterTable.keepIntent]
 }
 
 type waiterState uint8
@@ -46,7 +46,7 @@ const (
 	// until that entry's outcome is known, unless the leadership is lost.
 	stateInFlight
 	// stateAnswered: the waiter has left its queues, but an entry in flight still contains its call. It stays
-	// in the table until that entry's outcome is known, which becomes the reply if the call is resent.
+	// in the table until that entry's outcome is known, so that a resend of the call gets that outcome.
 	stateAnswered
 )
 
@@ -82,9 +82,9 @@ type waiterTable struct {
 	queued     map[dbKey][]*waiter  // lock and other queued calls by key, oldest first
 	bySession  map[string][]*waiter // the waiters whose calls name a session
 	positions  map[positionID]*queuePosition
-	marked     map[dbKey]struct{} // keys that may be ready: see [Group.serveReadyKeys]
-	urgent     int                // how many waiters are urgent
-	selections uint64             // sequence number of the latest selection
+	marked     map[dbKey]struct{} // keys whose waiters must be rechecked: see [Group.serveReadyKeys]
+	urgent     int                // number of waiters that must be served out of turn
+	selections uint64             // how many times waiters have been selected for an entry
 }
 
 // followUp is the work left for [Group.followUp] once the locks are released.
@@ -92,7 +92,7 @@ type followUp struct {
 	known     bool    // the waiter is in the table and will get a reply
 	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
 	cancelled *Wait   // the attempt to fail with ErrCancelled
-	overtaken bool    // the cancelled call's lock is free but goes to an older waiter; reply once that grant is committed
+	overtaken bool    // the lock is free but goes to an older waiter; fail this call only once that grant is committed
 	propose   *waiter // the waiter to include in the next entry
 }
 
@@ -150,7 +150,7 @@ func (t *waiterTable) replace(w *waiter, receiver *Wait, ready bool) followUp {
 }
 
 // end handles a client that has stopped waiting. If its call is in flight, the entry's outcome is the reply.
-// Otherwise the call is proposed if it is ready, and cancelled if not. t.mu must be held.
+// Otherwise the call is proposed if it can be served, and cancelled if not. t.mu must be held.
 func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 	switch {
 	case w.state == stateInFlight:
@@ -163,8 +163,7 @@ func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 	}
 }
 
-// endWait calls end for the waiter of the given attempt. It does nothing if a newer attempt has replaced that
-// one.
+// endWait ends the blocked call whose client has stopped waiting. It does nothing if the call was resent since.
 func (t *waiterTable) endWait(wait *Wait, ready bool) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,7 +181,7 @@ func (t *waiterTable) find(wait *Wait) *waiter {
 	return t.waiterOf(wait)
 }
 
-// waiterOf is find with t.mu held.
+// waiterOf returns the waiter whose current attempt is wait, or nil. t.mu must be held.
 func (t *waiterTable) waiterOf(wait *Wait) *waiter {
 	w := t.byID[waitID{wait.ProposerID, wait.Seq}]
 	if w == nil || w.wait != wait || w.state == stateAnswered {
@@ -242,9 +241,9 @@ func (t *waiterTable) remove(w *waiter) (receiver *Wait) {
 	return receiver
 }
 
-// keepIntent attaches an open write intent to a waiter, and reports whether it did. An ordinary key is not
-// reserved while the waiter's intent is being announced, so a younger call may take it. Keeping the intent open
-// ensures that this happens at most once.
+// keepIntent keeps a waiter's write intent open until its reply, and reports whether it did. While the replicas
+// are being notified of the write, a younger call may take a key outside the read-everywhere prefixes that the
+// waiter also needs. With the intent kept open, the waiter is overtaken in this way at most once.
 func (t *waiterTable) keepIntent(w *waiter, i *everywhere.Intent) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -85,7 +85,7 @@ func (w *blockedCall) poll() string {
 	}
 }
 
-// eventually polls after three seconds.
+// eventually waits three seconds, and then returns the call's reply, or "" if there is none.
 func (w *blockedCall) eventually() string {
 	time.Sleep(3 * time.Second)
 	return w.poll()
@@ -257,7 +257,7 @@ func TestWaitersAreServedOldestFirst(t *testing.T) {
 		for _, w := range []*blockedCall{young, old, oldest} {
 			n.submitWait(w.Wait)
 		}
-		// The request's first command, DEL a, writes a key for which only the newest waiter waits.
+		// The request first deletes key a, on which only the newest of the blocked calls waits.
 		out := <-n.submit(n.request(call("DEL", "a"), call("RPUSH", "b", "1"), call("RPUSH", "b", "2"), call("RPUSH", "b", "3")))
 		if out.err != nil {
 			t.Fatal(out.err)
@@ -388,8 +388,8 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 	})
 }
 
-// Two entries in flight contain the same call. The first fails it and the second serves it. If the call is
-// resent in between, its reply must be the element that the second entry popped.
+// Two entries in flight contain the same blocked pop. It gets nothing in the first, and an element in the
+// second. If the call is resent in between, its reply must be that element.
 func TestResentWaitGetsOutcomeOfEntryStillInFlight(t *testing.T) {
 	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
 	for _, over := range []bool{false, true} {
@@ -433,7 +433,7 @@ func TestWaitersFailWithNotLeaderWhenLeadershipIsLost(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		r.net.Isolate(n.name)
-		push := n.submit(n.request(call("RPUSH", "k", "lost"))) // the entry also contains the first waiters
+		push := n.submit(n.request(call("RPUSH", "k", "lost"))) // this entry also contains the oldest blocked pops
 		time.Sleep(time.Minute)
 		if out := <-push; out.err == nil {
 			t.Fatal("a partitioned leader acknowledged a write")

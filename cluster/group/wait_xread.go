@@ -41,7 +41,7 @@ func (g *Group) readOnce(wait *Wait, err error) {
 	wait.Reply(reply, err)
 }
 
-// replyToReaders runs a ReadIndex round and then replies to those read-only waiters that are ready. The others
+// replyToReaders runs a ReadIndex round and then replies to the blocked XREAD calls that have data. The others
 // keep waiting unless their clients have stopped. arrive is true for newly arrived calls.
 func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
@@ -67,8 +67,8 @@ func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	})
 }
 
-// readableNow returns the stream waiters on k that can be served without an entry, and reports whether an entry
-// could serve any of the others. g.mu must be held.
+// readableNow returns the calls blocked on stream k that can be served without a log entry, and reports whether
+// a log entry could serve any of the others. g.mu must be held.
 func (g *Group) readableNow(k dbKey, ready func(*waiter) bool) (now []*waiter, recheck bool) {
 	for _, w := range g.waiters.ofStream(k) {
 		if _, ok := g.machine.ReadNow(w.call, false); ok {

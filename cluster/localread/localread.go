@@ -28,7 +28,8 @@ type Reads struct {
 	Owner func(c command.Call) (group string, ok bool)
 	// Run executes read-only calls atomically on the leader of a group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Everywhere reports whether all keys of a call are everywhere keys, according to this node's metadata.
+	// Everywhere reports whether all keys of a call are under a read-everywhere prefix, to this node's
+	// knowledge.
 	Everywhere func(c *command.Call) bool
 	// Move returns the number of the latest migration (0 if none) and whether it is still running.
 	Move func() (number uint64, underWay bool)
@@ -49,11 +50,11 @@ type Reads struct {
 	move    lastMigration
 	failing map[string]neighborHealth // neighbors whose last read failed
 
-	invalidatedAt atomic.Int64 // uptime at the last call of Invalidate
+	invalidatedAt atomic.Int64 // uptime at the last call of Invalidate; leader positions fetched earlier are ignored
 
 	answered atomic.Int64 // bounded-staleness calls served
 	ages     atomic.Int64 // total staleness of the calls counted in answered, in ns
-	latest   atomic.Int64 // calls served for everywhere keys
+	latest   atomic.Int64 // linearizable reads served locally, for keys under a read-everywhere prefix
 }
 
 // Replica is the subset of group.Group that this package uses.
@@ -74,8 +75,8 @@ type position struct {
 
 // groupProgress tracks the staleness of the local replica of a group.
 type groupProgress struct {
-	reached    position // the latest position that the replica has reached
-	next       position // a later position that the replica may not have reached yet
+	reached    position // the leader's latest log position that the replica has reached
+	next       position // a later log position of the leader, which the replica may not have reached yet
 	refreshing bool
 }
 
@@ -112,15 +113,15 @@ func (r *Reads) Answered() (calls int64, ages time.Duration) {
 	return r.answered.Load(), time.Duration(r.ages.Load())
 }
 
-// AnsweredLatest returns the number of calls served locally for everywhere keys.
+// AnsweredLatest returns the number of linearizable reads that were served locally, without the leader.
 func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 
 // Client tracks what one client has observed, for read-your-writes and monotonic reads. It is not safe for
 // concurrent use.
 type Client struct {
 	reads *Reads
-	since time.Duration       // when the client last got a reply without a log position
-	seen  map[string]position // latest observed position by group; its asked is nonzero only if fetched after c.since
+	since time.Duration       // when the client last got a reply from the leader, whose log position is unknown
+	seen  map[string]position // by group: the newest log position observed; its time is set only if it was fetched after c.since
 }
 
 // Begin returns the state of a client that has just sent READONLY, and may already have seen replies from any
@@ -129,7 +130,7 @@ func (r *Reads) Begin() *Client {
 	return &Client{r, r.Uptime(), map[string]position{}}
 }
 
-// SawLatest records that the client got a reply that did not come from Read. Later reads must not be older.
+// SawLatest records that the client got a reply from the leader. Its later local reads must not be older.
 func (c *Client) SawLatest() {
 	c.since = c.reads.Uptime()
 	for name, p := range c.seen {
@@ -138,7 +139,7 @@ func (c *Client) SawLatest() {
 }
 
 // Read serves calls locally. If ok is false, the caller must route them to the leader. If together is set, all
-// calls read the same state. Unless allowStale is set, only everywhere keys are served.
+// calls read the same state. Unless allowStale is set, only keys under a read-everywhere prefix are served.
 func (c *Client) Read(ctx context.Context, calls []command.Call, together, allowStale bool) (replies []resp.Value, ok bool) {
 	if !allowStale && !c.reads.Covers(calls) {
 		return nil, false
@@ -148,7 +149,7 @@ func (c *Client) Read(ctx context.Context, calls []command.Call, together, allow
 	})
 }
 
-// ReadLatest is like [Client.Read] for everywhere keys, without per-client state.
+// ReadLatest serves linearizable local reads of keys under a read-everywhere prefix, without per-client state.
 func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool) {
 	if !r.Covers(calls) {
 		return nil, false
@@ -159,7 +160,7 @@ func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together b
 	})
 }
 
-// Covers reports whether calls access only everywhere keys.
+// Covers reports whether calls access only keys under a read-everywhere prefix, which any replica may serve.
 func (r *Reads) Covers(calls []command.Call) bool {
 	for i := range calls {
 		if !r.Everywhere(&calls[i]) {
@@ -215,7 +216,7 @@ func readableLocally(s *command.Spec) bool {
 func (c *Client) read(ctx context.Context, name string, calls []command.Call, allowStale bool) (replies []resp.Value, ok bool) {
 	r, seen := c.reads, c.seen[name]
 	var p position
-	if !allowStale || r.Covers(calls) { // without allowStale, Read has already checked Covers
+	if !allowStale || r.Covers(calls) { // without allowStale, Read has already checked that all keys are read-everywhere
 		if replies, p, ok = r.readLatest(ctx, name, seen, calls); ok {
 			c.saw(name, p)
 			return replies, true
@@ -245,7 +246,7 @@ func (c *Client) read(ctx context.Context, name string, calls []command.Call, al
 	return replies, ok
 }
 
-// readLatest serves calls for everywhere keys from a state no older than seen.
+// readLatest serves linearizable local reads of read-everywhere keys, from a state no older than position seen.
 func (r *Reads) readLatest(ctx context.Context, name string, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
 	if g := r.Replica(name); g == nil {
 		replies, p, ok = r.readFromNeighbor(ctx, readRequest{name, seen, true, calls})
@@ -263,8 +264,9 @@ func readLatestLocal(g Replica, seen position, calls []command.Call) (replies []
 	return replies, p, ok && p.epoch >= seen.epoch
 }
 
-// accepts reports whether a client that has observed seen may read a state at position p. It must see its own
-// writes and never go back in time. Equal timestamps do not order two events, so the comparisons are strict.
+// accepts reports whether a client that has observed log position seen may read a state at position p. It must
+// see its own writes and never go back in time. Equal timestamps do not order two events, so comparisons are
+// strict.
 func (c *Client) accepts(seen, p position) bool {
 	barrier := time.Duration(c.reads.invalidatedAt.Load())
 	recent := p.asked > max(c.since, barrier)
@@ -277,7 +279,7 @@ func (c *Client) accepts(seen, p position) bool {
 	return p.index >= seen.index && (recent || seen.asked > barrier)
 }
 
-// saw records a position that the client has observed. p.asked is zero if it came from a local read.
+// saw records a log position that the client has observed. p.asked is zero unless the leader reported it.
 func (c *Client) saw(name string, p position) {
 	s := c.seen[name]
 	if s.epoch == p.epoch {
@@ -346,15 +348,15 @@ func (r *Reads) learn(name string, p position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := r.groupProgress(name)
-	// Under write load the replica always trails the newest position, so keep the current target until the
-	// replica reaches it or it gets too old.
+	// Under write load the replica always trails the leader's newest position, so keep waiting for the earlier
+	// one until the replica reaches it or it gets too old.
 	if k.next.asked <= k.reached.asked || k.next.epoch != p.epoch || p.asked-k.next.asked > r.MaxAge/2 {
 		k.next = p
 	}
 }
 
-// refresh fetches the leader's log position in the background, unless a fetch is running or a recent position
-// is still pending.
+// refresh fetches the leader's log position in the background, unless a fetch is running or the replica has yet
+// to reach a recently fetched position.
 func (r *Reads) refresh(name string) {
 	r.mu.Lock()
 	k := r.groupProgress(name)

@@ -121,11 +121,11 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 
 var errRequest = errors.New("malformed local read request")
 
-// readRequest asks a neighbor to execute calls on a state no older than seen.
+// readRequest asks another node in the region to execute calls on a state no older than the position seen.
 type readRequest struct {
 	group  string
 	seen   position
-	latest bool // the keys are everywhere keys, and the read must be linearizable
+	latest bool // the keys are under a read-everywhere prefix, and the read must be linearizable
 	calls  []command.Call
 }
 

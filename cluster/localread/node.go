@@ -75,14 +75,14 @@ func New(n Node) *Reads {
 	return r
 }
 
-// readEverywhere reports whether all keys of c are everywhere keys. It is false below feature level 5, where a
-// node of an earlier release in this region would serve multi-key reads unsafely.
+// readEverywhere reports whether all keys of c are under a read-everywhere prefix. It is false below feature
+// level 5, where a node of an earlier release in this region would serve multi-key reads unsafely.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
 	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)
 }
 
-// WaitsForIntent reports whether c may change an everywhere key: it names one, or it is a keyless write.
+// WaitsForIntent reports whether c may change a key that replicas read locally, and so must notify them first.
 func (n *Node) WaitsForIntent(c command.Call) bool {
 	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
 		return false
@@ -91,8 +91,8 @@ func (n *Node) WaitsForIntent(c command.Call) bool {
 	return covered > 0 || all == 0
 }
 
-// KeepRegistered keeps the proposer id for writes to everywhere keys registered with all groups, until the node
-// stops.
+// KeepRegistered keeps the proposer id that is used for writes to read-everywhere keys registered with all
+// groups, until the node stops.
 func (n *Node) KeepRegistered() {
 	for n.Tasks.Pause(pollInterval, false) {
 		if len(n.State.Load().Everywhere) == 0 {
@@ -104,8 +104,8 @@ func (n *Node) KeepRegistered() {
 	}
 }
 
-// countEverywhereKeys returns the number of everywhere keys in c and its total number of keys. Both are 0 if
-// the cluster has no read-everywhere prefix.
+// countEverywhereKeys returns how many keys of c are under a read-everywhere prefix, and how many keys c has.
+// Both are 0 if the cluster has no such prefix.
 func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 	s := n.State.Load()
 	if s == nil || len(s.Everywhere) == 0 {

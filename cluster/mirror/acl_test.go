@@ -47,7 +47,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 	}
 	c.do(1, "SET", "large.1", strings.Repeat("x", 3*startByteLimit))
 	expectEqual(t, r, addr, "live:")
-	for _, command := range []string{ // the mirror sends these changes as deltas where that is shorter than the value
+	for _, command := range []string{ // the mirror sends these changes as incremental commands if that is shorter than the value
 		"APPEND s.1 g", "SETRANGE s.1 2 z", "HDEL h.1 a", "HSET h.1 b 3", "LPOP l.1", "LPUSH l.1 x y", "LSET l.1 1 e", "SREM s.2 a",
 		"ZREM z.1 a", "XADD x.1 5 c d", "XTRIM x.1 MAXLEN 4", "XDEL x.1 4", "XACK x.1 g 2", "ZADD z.1 5 b", "PERSIST s.3", "DEL gone.1",
 	} {
@@ -55,7 +55,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 		r.follow(0)
 	}
 	expectEqual(t, r, addr, "live:")
-	if err := m.Resync(""); err != nil { // a resync makes the mirror send SCAN
+	if err := m.Resync(""); err != nil { // a full resync makes the mirror SCAN the target Redis
 		t.Fatal(err)
 	}
 	expectEqual(t, r, addr, "live:")

@@ -90,8 +90,8 @@ func (d *batch) all() [][]any {
 	return append(del.commands, d.commands...)
 }
 
-// put adds the commands that set a target key to an image. It sends only a delta if change is non-nil and the
-// previous value is known, and the whole value otherwise.
+// put adds the commands that write a key's value to the target Redis. It sends only a delta if change is
+// non-nil and the previous value is known, and the whole value otherwise.
 func (c *copier) put(ctx context.Context, d *batch, db int, key string, i fsm.Image, change *fsm.Change) error {
 	to, ok := c.database(db)
 	if !ok {

@@ -11,8 +11,8 @@ import (
 )
 
 // Transaction size limits. The limit halves after a transaction slower than slowTransaction, and doubles after
-// a large one faster than fastTransaction. The cursor does not advance during a transaction, so a slow one
-// risks a takeover after takeoverTimeout.
+// a large one faster than fastTransaction. During a slow transaction the writer looks dead to the other nodes,
+// one of which replaces it after takeoverTimeout.
 const (
 	startByteLimit  = 1 << 20
 	minByteLimit    = 64 << 10
@@ -55,8 +55,8 @@ func (c *copier) commit(ctx context.Context, d *batch) error {
 	return c.throttle(ctx, len(commands))
 }
 
-// throttle pauses as long as the rate limit requires after the given number of commands. It keeps sending
-// cursor heartbeats, or another node would take over.
+// throttle pauses as long as the rate limit requires after the given number of commands. It keeps updating its
+// heartbeat in the target Redis, or another node would replace it as the writer.
 func (c *copier) throttle(ctx context.Context, commands int) error {
 	limit := c.mirror.cfg.Target.RateLimit
 	if limit == 0 {
@@ -85,8 +85,8 @@ func (c *copier) transact(send func(next cursor) error) error {
 	return err
 }
 
-// nextCursor returns the cursor for the next transaction to write. It holds the position reached before that
-// transaction: see advance.
+// nextCursor returns the cursor (the progress record in the target) for the next transaction to write. It holds
+// the position reached before that transaction: see advance.
 func (c *copier) nextCursor() cursor {
 	at, offset := c.reached, c.offset
 	for _, s := range c.sweeps {
@@ -95,8 +95,8 @@ func (c *copier) nextCursor() cursor {
 			at = s.from
 		}
 	}
-	// Standby nodes use epoch and seen to judge whether the writer's replica is current, so reread both for
-	// every transaction, even in the middle of a large value.
+	// Standby nodes judge from the cursor's fields epoch and seen whether the writer's replica is up to date,
+	// so reread both for every transaction, even in the middle of a large value.
 	var epoch, seen uint64
 	c.source.View(func(m *fsm.Machine) { epoch, seen = m.Epoch(), m.StateVersion() })
 	if epoch != c.epoch {

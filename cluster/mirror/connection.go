@@ -48,17 +48,17 @@ var (
 	errRefused = errors.New("the mirror cannot write to this Redis")
 )
 
-// connection is a connection to the target. Every write on it is fenced: it takes effect only if the cursor is
-// unchanged since this connection last read it.
+// connection is a connection to the target Redis. Every write on it is guarded by WATCH: it takes effect only
+// if the cursor (the mirror's progress hash) is unchanged since this connection last read it.
 type connection struct {
 	client     *redis.Client
 	redis      *redis.Conn
 	addr       string
-	key        string // the cursor's key
-	cursorDB   int    // the cursor's database, selected between transactions
+	key        string // key of the cursor, the hash that records the mirror's progress
+	cursorDB   int    // the database that holds the cursor; it is selected between transactions
 	cursor     cursor // the cursor as last read from the target
 	missingDBs []int  // configured databases that the target does not have
-	selection  string // checksum of the key selection: see [Target.selection]
+	selection  string // checksum of the settings that choose which keys to copy: see [Target.selection]
 	stop       func() bool
 }
 
@@ -127,7 +127,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
 	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
-	// resign can still write.
+	// this node can still give up the writer role in the target.
 	conn.stop = context.AfterFunc(ctx, func() { time.AfterFunc(resignTimeout, func() { _ = conn.client.Close() }) })
 	err := conn.checkServer(ctx)
 	if err == nil {
@@ -192,7 +192,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 }
 
 // checkTransactions returns an error if the server rejects MULTI. The commands after a rejected MULTI would
-// execute immediately, unfenced.
+// execute immediately, even if another node has become the writer.
 func (conn *connection) checkTransactions(ctx context.Context) error {
 	p := conn.redis.Pipeline()
 	p.Do(ctx, "MULTI")
@@ -269,8 +269,8 @@ func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, 
 	return conn.outcome(done.Err(), next)
 }
 
-// outcome returns errCursorChanged if the transaction was aborted by a cursor change, or if the cursor read afterwards
-// is not next, which means that another node has written since.
+// outcome returns errCursorChanged if another node has written to the target: either WATCH aborted the
+// transaction, or the cursor read afterwards differs from the one just written.
 func (conn *connection) outcome(err error, next cursor) error {
 	if errors.Is(err, redis.Nil) || err == nil && conn.cursor != next {
 		return errCursorChanged

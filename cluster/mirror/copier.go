@@ -19,10 +19,10 @@ const (
 	batchDelay = 5 * time.Millisecond
 	// heartbeatInterval is how often an idle writer updates the cursor, and how often a standby node reads it.
 	heartbeatInterval = time.Second
-	// takeoverTimeout is how long the cursor may go without an update before another node takes over.
+	// takeoverTimeout is how long the writer may be silent in the target before a standby node replaces it.
 	takeoverTimeout = 3 * time.Second
-	// maxTakeoverTimeout caps copier.takeoverTimeout, which doubles each time this node loses the writer role
-	// without having made progress.
+	// maxTakeoverTimeout caps how long a standby waits before it replaces a silent writer. The wait doubles
+	// each time this node loses the writer role without having made progress.
 	maxTakeoverTimeout = time.Minute
 	// maxRetryDelay is the maximum backoff after an error.
 	maxRetryDelay = 2 * time.Second
@@ -44,20 +44,20 @@ type copier struct {
 	// The fields from here to mu are owned by the run goroutine.
 
 	conn            *connection
-	known           cursor // the last cursor seen in the target; epoch and seen do not regress if the target loses writes
+	known           cursor // the newest cursor seen in the target, remembered even if the target loses writes
 	byteLimit       int    // the current transaction size limit; see startByteLimit
 	takeoverTimeout time.Duration
 	mayReplace      bool // a resync was requested, so pre-existing keys in the target may be overwritten
 	outage          outage
 
-	// The next seven fields describe the target's contents. They are valid only while the target's cursor
-	// equals c.written: see resume.
+	// The next seven fields describe the target's contents. They are valid only while no other node has written
+	// to the target, that is, while its cursor equals c.written: see resume.
 
 	written    cursor   // the last cursor that this node wrote
-	generation string   // the recovery generation that the fields below refer to
-	epoch      uint64   // the group's epoch in that generation
-	reached    position // all changes up to here are copied, except those left to pending sweeps
-	sweeps     []*sweep // pending sweeps
+	generation string   // identifies the group's last disaster recovery, to which the fields below refer
+	epoch      uint64   // the group's epoch, which a recovery or restore raises
+	reached    position // all changes up to here are copied, except those that a pending database scan will find
+	sweeps     []*sweep // pending scans of whole databases, for changes that the change list lacks
 	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 
 	ownership ownership
@@ -107,7 +107,7 @@ func (c *copier) serve(ctx context.Context) error {
 		c.resign(ctx)
 		c.conn.close()
 	}()
-	for { // recheck the cursor on every pass: takeOver may have switched to another address
+	for { // check again who the writer is: takeOver may have switched to another Redis address
 		if err := c.checkCluster(); err != nil {
 			return err
 		}
@@ -155,7 +155,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		behind, ahead := c.compareReplica(conn.cursor)
 		c.noteSuccess(Standby)
 		// A writer that updates the cursor is alive, but its replica may be partitioned from the group. So if
-		// our replica is ahead, reset the timeout only when the writer's replica has advanced too.
+		// our replica is ahead, keep waiting only as long as the writer's replica advances too.
 		if conn.cursor.heartbeat != last.heartbeat && (conn.cursor.seen != last.seen || !ahead) {
 			last, since = conn.cursor, time.Now()
 		}
@@ -193,7 +193,7 @@ func (c *copier) standBy(ctx context.Context) error {
 // takeOver makes this node the writer.
 func (c *copier) takeOver(ctx context.Context) error {
 	conn, last := c.conn, c.conn.cursor
-	// A writer that seems dead may have switched to a new master after a failover.
+	// The writer may only seem dead: after a Redis failover, it may be writing to the new master.
 	if last.writer != "" && len(c.mirror.cfg.Target.Addresses) > 1 {
 		now, err := c.mirror.target().dial(ctx, c.cursorKey())
 		if err != nil {
@@ -240,8 +240,8 @@ func (c *copier) resign(ctx context.Context) {
 // resignTimeout is how long shutdown waits for the target.
 const resignTimeout = 300 * time.Millisecond
 
-// copy copies changes until an error, which is errCursorChanged if another node has taken over. It returns nil when the
-// replica's recovery generation changes.
+// copy copies changes until an error, which is errCursorChanged if another node has become the writer. It
+// returns nil when a disaster recovery of the group has replaced the local replica.
 func (c *copier) copy(ctx context.Context) error {
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
@@ -304,8 +304,8 @@ func (c *copier) wake() {
 }
 
 // checkKeys returns an error if the target holds keys that the mirror does not seem to have written. It is
-// called when this group has no cursor, and inspects the keys of all groups. A cursor of any other group of
-// this cluster proves that the keys are the mirror's.
+// called before this group's first copy, and inspects the keys of all groups. If another group of this cluster
+// has a cursor (progress hash) in the target, the keys are the mirror's.
 func (c *copier) checkKeys(ctx context.Context) error {
 	if c.mayReplace || c.mirror.ours.Load() || c.resync.Load() {
 		return nil

@@ -8,11 +8,11 @@ import (
 	"phonond/fsm"
 )
 
-// maxUncovered caps the examples per database, so that one database does not crowd out the others.
+// maxUncovered caps how many keys per database are listed as examples of data that the settings do not copy.
 const maxUncovered = 5
 
-// findUncovered counts the payloads in a database that the settings do not copy. A payload is the string key
-// named after a resource that has a node list.
+// findUncovered counts the phonon payloads in a database that the mirror's settings do not copy. A payload is a
+// string key R for which phonon's hash of reference holders, phonon_R.nodelist, exists.
 func (v *verifier) findUncovered(ctx context.Context, db int) error {
 	var count uint64
 	var examples []string
@@ -45,7 +45,8 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 	return nil
 }
 
-// howToCover returns advice on how to get a key copied that is neither included nor explicitly excluded.
+// howToCover returns advice on changing the mirror's settings so that a key is copied. The key is neither
+// included nor explicitly excluded.
 func (m *Mirror) howToCover(db int, key string) string {
 	if bookkeeping(key) {
 		return "keys with such a name are never copied: rename the resource"

@@ -32,7 +32,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 	add(1, "door.lock")
 	add(2, "User.2")
 	add(3, "a[1]_b")
-	c.do(4, "HSET", "phonon_legacy.nodelist", "process", "1766000000") // a node list in the format that phonon writes
+	c.do(4, "HSET", "phonon_legacy.nodelist", "process", "1766000000") // phonon's hash of the processes that reference the key legacy
 	c.do(4, "SET", "legacy", "1")
 	for i := range 3 * pageSize {
 		add(5, fmt.Sprint("User.", i))
@@ -56,7 +56,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 	}
 }
 
-// A wildcard include pattern copies only payloads, both in the initial sweep and for later changes.
+// A wildcard include pattern copies the data but not phonon's own keys, both initially and for later changes.
 func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -84,7 +84,7 @@ func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 	}
 }
 
-// A cursor with a different settings checksum triggers a full resync.
+// The mirror recopies all keys if the target stores a different checksum of the settings.
 func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -14,21 +14,21 @@ type cursor struct {
 	epoch     uint64 // the group's epoch
 	version   uint64 // all changes up to this version of the group's state are in the target
 	index     uint64 // the log index of the entry that produced version
-	seen      uint64 // the writer's replica version at its last transaction; may be newer than version
+	seen      uint64 // the state version of the writer's replica at its last transaction; may be ahead of the copy
 	offset    int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 	writer    string // the writer's node id, "" for none
 	heartbeat uint64 // heartbeat counter, incremented by every update
-	selection string // checksum of the key selection: see [Target.selection]
+	selection string // checksum of the settings that choose which keys to copy: see [Target.selection]
 
 	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
 
-	generation string // the recovery generation of the writer's replica, in decimal
+	generation string // identifies the last disaster recovery that the writer's replica has seen, in decimal
 	ownership  string // the keys that the group owns, according to the writer
-	changed    string // the heartbeat count when the generation or ownership last changed, "" if never
-	basis      string // checksum of what all cursors published when the last resync started
+	changed    string // the value of heartbeat when the two fields above last changed, "" if never
+	basis      string // checksum of all groups' key ownership when the last full resync started
 }
 
-// firstGeneration is the recovery generation of a group that was never recovered.
+// firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
 const firstGeneration = "0"
 
 // cursorKey goes between the target's prefix and the group name in a cursor's key.

@@ -30,7 +30,7 @@ func TestMirrorSkipsDatabaseMissingFromTarget(t *testing.T) {
 	if s := m.Status()[0]; !strings.Contains(s.Error, "database 5") {
 		t.Errorf("status error = %q, want it to name database 5", s.Error)
 	}
-	if v, err := proctest.Call(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key and the cursor
+	if v, err := proctest.Call(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key, and the hash that records the mirror's progress
 		t.Errorf("DBSIZE = %v, %v; want 2", v, err)
 	}
 

@@ -9,7 +9,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// A transaction that executes after its deadline deletes the cursor; a timely one does not.
+// A transaction that executes after its deadline deletes the mirror's progress hash, which forces a full
+// resync.
 func TestTransactionPastDeadlineDeletesCursor(t *testing.T) {
 	t.Parallel()
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}

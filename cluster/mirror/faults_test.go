@@ -162,7 +162,7 @@ func TestMirrorRecoversFromTargetFailures(t *testing.T) {
 	})
 }
 
-// The target's memory is filled with keys that the cluster has deleted and that only a sweep can find.
+// The target is full of keys that the cluster has deleted, and that the mirror can find only by scanning it.
 func TestSweepDeletesKeysFromOutOfMemoryTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -203,7 +203,7 @@ func TestFlushDBReachesOutOfMemoryTarget(t *testing.T) {
 	await(t, "the deletions", func() bool { return target.DBSize(t.Context()).Val() == 1 })
 }
 
-// Unless the writer updates the cursor of a full target, the nodes keep taking over from each other.
+// Unless the writer updates its heartbeat in a full target, the nodes keep replacing each other as the writer.
 func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -221,7 +221,7 @@ func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 	}
 }
 
-// A new writer whose change list starts after the cursor's position must sweep to find the missing changes.
+// A new writer's list of changed keys starts later than the target's last update, so it must scan all keys.
 func TestNewWriterSweepsGapInChangeList(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -269,8 +269,8 @@ func TestForeignKeysInTargetBlockMirrorUntilResync(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// Foreign keys block every group, not only the one that would own them. If one group copied, its cursor would
-// mark the keys as the mirror's.
+// Keys written by another client block every group, not only the one that would own them. Once one group had
+// copied, its progress hash in the target would mark those keys as the mirror's.
 func TestForeignKeysInTargetBlockAllGroups(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

@@ -11,8 +11,8 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Another node takes over between a transaction and the WATCH pipelined after it. The sender must notice, or
-// its next transaction would succeed.
+// Another node becomes the writer between a transaction and the WATCH pipelined after it. The old writer must
+// notice, or its next transaction would succeed.
 func TestWriterDetectsTakeoverBetweenExecAndWatch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -51,8 +51,8 @@ func (b *advancingReplica) View(f func(*fsm.Machine)) {
 	b.replica.View(f)
 }
 
-// The cluster clock shifts while a list grows. The sweep that corrects expiry times resends the whole list, so
-// a delta against an older value must not be applied on top.
+// The cluster clock shifts while a list grows. The mirror resends the whole list to correct its expiry time, so
+// it must not also send the appended elements.
 func TestExpirySweepDoesNotDuplicateConcurrentAppends(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

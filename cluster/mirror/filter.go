@@ -9,8 +9,8 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// DefaultInclude is the default for Target.Include. It matches phonon's payload keys, such as
-// phonon_Update.user.1, User.123 and Session.1.imps, which all contain a dot.
+// DefaultInclude is the default for Target.Include. It matches the keys in which the phonon library stores
+// application data, such as phonon_Update.user.1, User.123 and Session.1.imps, which all contain a dot.
 var DefaultInclude = []string{"*.*"}
 
 // filter selects the keys to copy by name.
@@ -27,9 +27,9 @@ func matchesAny(patterns []string, key string) bool {
 
 // copiesValue reports whether a key that passes the name filter is copied.
 //
-// Keys with holders are skipped, and so are strings stored by SET NX with a TTL. The latter include the
-// receipts that clients write when REF.MERGE is unavailable, which cannot be recognized by name:
-// phonon_Update.receipt.1 is the payload of a collection called "receipt".
+// Locks and other held keys are skipped, and so are strings stored by SET NX with a TTL. The latter include the
+// markers (receipts) with which clients deduplicate merges when REF.MERGE is unavailable. Their names do not
+// identify them: phonon_Update.receipt.1 may be the data of a collection called "receipt".
 func copiesValue(key string, i fsm.Image) bool {
 	return !i.Held() && (i.Type() == "string" || !processKey.MatchString(key))
 }
@@ -53,8 +53,8 @@ func bookkeeping(key string) bool {
 	return false
 }
 
-// processKey matches the collection in which a phonon process lists its references. A string with such a name
-// is instead the payload of a Go cache that uses the default prefix and UUID names.
+// processKey matches the key under which a phonon process lists the resources that it uses. A string with such
+// a name is application data instead, stored by a Go cache with the default prefix and UUID names.
 var processKey = regexp.MustCompile(`^phonon_[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // mayMatchProcessKey reports whether pattern could match a name without a dot, as processKey's names are.

@@ -17,12 +17,11 @@ func TestFilterSkipsExcludedAndBookkeepingKeys(t *testing.T) {
 		{"User.123.lock", false, false},
 		{"phonon_User.123.nodelist", false, false},
 		{"phonon_phonon_Update.user.1.refcount", false, false},
-		{"phonon_0f8fad5b-d9cb-469f-a165-70867728950e", false, true}, // named like a process's reference list, but copied if it is a string
+		{"phonon_0f8fad5b-d9cb-469f-a165-70867728950e", false, true}, // named like a phonon process's own key, but copied if it is a string
 		{"phonon_Update.receipt.1", true, true},
 		{"phonon_session", false, true},
 		{"phonon.heartbeat", false, false},
-		// The mirror's cursors. If they passed the filter, one group's sweep would delete the other groups'
-		// cursors.
+		// The mirror's progress hashes. If they passed the filter, one group would delete those of the others.
 		{"phonond:mirror:us-east-1", false, false},
 		{"phonond:mirror:eu.west:part", false, false},
 	} {

@@ -9,7 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// The writer checks the cursor even when it has nothing to send.
+// The writer notices that the target was flushed even when it has nothing to send.
 func TestIdleWriterRefillsFlushedTarget(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -43,7 +43,7 @@ func TestStandbyReplacesDeadWriterWhileIdle(t *testing.T) {
 	await(t, "the node to copy again", func() bool { s := m.Status()[0]; return s.Writer == "a" && s.Role == Writer })
 }
 
-// A standby drops a resync request; keeping it would start a needless resync after a later takeover.
+// A standby node drops a resync request, which would cause a needless resync once it becomes the writer.
 func TestStandbyIgnoresResyncRequest(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

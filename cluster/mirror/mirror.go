@@ -87,13 +87,13 @@ func (t *Target) selection(missingDBs []int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
 	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
-		// Releases up to b77a793 skip strings that match processKey, so their copies are incomplete.
+		// Releases up to b77a793 skip string keys named phonon_<UUID>, so their copies are incomplete.
 		fmt.Fprint(h, " uuid")
 	}
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
-// cursorDB returns the target database that holds the cursors.
+// cursorDB returns the target database that holds the mirror's progress hashes (cursors).
 func (t *Target) cursorDB() int {
 	cursorDB := -1
 	for db := range fsm.Databases {
@@ -114,9 +114,9 @@ type Source interface {
 	Now() int64
 	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
 	SinceLeader() time.Duration
-	// Generation returns the replica's recovery generation, which is 0 if the group was never recovered.
+	// Generation identifies the group's last disaster recovery that the replica has seen; 0 if there was none.
 	Generation() uint64
-	// Outdated reports whether, to this node's knowledge, a later recovery has superseded the given generation.
+	// Outdated reports whether this node knows of a disaster recovery later than the one with the given number.
 	Outdated(generation uint64) bool
 }
 
@@ -151,7 +151,7 @@ type Mirror struct {
 	tasks       sync.WaitGroup
 	mu          sync.Mutex
 	copiers     []*copier   // one copier per group, sorted by group name
-	ours        atomic.Bool // set once one of this cluster's cursors was seen in the target
+	ours        atomic.Bool // set once the target was found to hold a progress hash (cursor) of this cluster
 	credentials atomic.Pointer[credentials]
 }
 

@@ -15,17 +15,17 @@ import (
 	"phonond/redisproto/upstream"
 )
 
-// The copiers of all groups write to one target, each based on its own replica. A replica that lags or belongs
-// to a superseded recovery generation may write a key that another group owns by then, and the new owner has no
+// The copiers of all groups write to one target, each based on its own replica. A replica that lags, or that
+// predates a disaster recovery, may write a key that another group owns by then, and the new owner has no
 // change that would correct it.
 //
-// So each cursor publishes its writer's recovery generation and key ownership, and a writer resyncs whenever
-// any cursor's have changed since its last resync started. A wrong write always precedes a change to the
-// offending cursor, and therefore a resync by the key's owner. All of this state lives in the target, so it
-// survives partitions and restarts.
+// So each group's cursor (its progress hash in the target) publishes the recovery generation and key ownership
+// that its writer sees. A writer resyncs whenever these have changed in any cursor since its last resync
+// started. The faulty writer's cursor always changes after the wrong write, so the key's owner then resyncs.
+// All of this state lives in the target, so it survives partitions and restarts.
 
-// stallTimeout is how long a migration must stall before its partial progress is published. Each publication
-// costs a resync.
+// stallTimeout is how long a key migration must stall before the writer publishes in the target which keys have
+// moved so far. Each publication costs a full resync.
 const stallTimeout = 5 * time.Second
 
 // ownership is a writer's view of which group owns which keys.
@@ -34,10 +34,10 @@ type ownership struct {
 	latest    string    // the replica's current [fsm.Machine.Ownership]
 	since     time.Time // when latest last changed
 
-	others string    // what the other groups' cursors publish: see [copier.readOthers]
+	others string    // the key ownership published by the other groups' writers: see [copier.readOthers]
 	readAt time.Time // when the other groups' cursors were last read
 
-	basis string // [basisOf] at the start of the last resync
+	basis string // checksum of all groups' key ownership ([basisOf]) when the last resync started
 }
 
 // followOwnership starts a resync if keys may have changed groups since the last resync started.
@@ -65,8 +65,8 @@ func (c *copier) followOwnership(ctx context.Context) error {
 	return nil
 }
 
-// readOthers returns the generation and ownership published by the other groups' cursors. It is "" if the
-// cluster has had no migration or recovery.
+// readOthers returns the key ownership and last recovery that the other groups' writers have published in the
+// target. It is "" if the cluster has had no migration or recovery.
 func (c *copier) readOthers(ctx context.Context, conn *connection) (text string, err error) {
 	cursors, err := c.readCursors(ctx, conn)
 	for _, group := range slices.Sorted(maps.Keys(cursors)) {
@@ -101,7 +101,7 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 	return cursors, nil
 }
 
-// basisOf returns a checksum of a group's own ownership and of what the other groups publish, "" if both are empty.
+// basisOf returns a checksum of the key ownership that this group and the others publish, "" if both are empty.
 func basisOf(own, others string) string {
 	if own == "" && others == "" {
 		return ""

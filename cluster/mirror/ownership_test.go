@@ -9,8 +9,8 @@ import (
 	"phonond/fsm"
 )
 
-// A partitioned region keeps writing to keys that the recovered group migrates away. The new owner has no
-// change that would correct them.
+// After a disaster recovery, the old leader in a partitioned region keeps writing keys that have since migrated
+// to another group. That group has no change that would correct them in the target.
 func TestMirrorRepairsDiscardedWritesToMigratedKeys(t *testing.T) {
 	t.Parallel()
 	for name, discarded := range map[string]struct {
@@ -56,7 +56,7 @@ func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 	r.expectEqual()
 }
 
-// A sweep must not delete another group's keys, even if a stale routing table assigns them to this group.
+// The mirror must not delete another group's keys, even if a stale routing table assigns them to this group.
 func TestSweepIgnoresStaleRoutingTable(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -74,7 +74,7 @@ func TestSweepIgnoresStaleRoutingTable(t *testing.T) {
 	}
 }
 
-// A key is deleted just before its slot is closed, and the migration never finishes.
+// A key is deleted just before its slot starts to migrate, and the migration never finishes.
 func TestDeletionIsCopiedDespiteStalledMigration(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -139,7 +139,7 @@ func verifyGroups(t *testing.T, m *Mirror) []Comparison {
 	return m.Verified()
 }
 
-// A group was recovered on both sides of a partition, so epochs and versions cannot tell which generation won.
+// A disaster recovery ran on both sides of a partition, so epochs and versions cannot tell which one won.
 func TestMirrorFollowsWinnerOfConcurrentRecoveries(t *testing.T) {
 	t.Parallel()
 	for name, writes := range map[string]int{"winner has fewer writes": 1, "winner has more writes": 9} {

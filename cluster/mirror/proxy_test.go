@@ -17,7 +17,7 @@ type gate struct {
 	mu     sync.Mutex
 	open   sync.Cond
 	closed bool
-	word   []byte // the during callback runs once, just before this word is forwarded
+	word   []byte // forwarding this word triggers the callback during, once: see interrupt
 	during func()
 	ends   []string // the local addresses of the connections to the target
 }

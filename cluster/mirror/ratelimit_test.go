@@ -64,8 +64,8 @@ func TestRateLimitPauseDoesNotTriggerTakeover(t *testing.T) {
 	})
 }
 
-// The connection drops during a rate-limit pause. No sweep is needed, because the preceding transaction was
-// executed.
+// The connection drops during a rate-limit pause. The preceding transaction was executed, so the mirror need
+// not scan the database for missed changes.
 func TestDisconnectDuringRateLimitPauseNeedsNoSweep(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

@@ -76,8 +76,8 @@ func newRegion(t *testing.T) *region {
 	return r
 }
 
-// fork returns a replica in a new recovery generation that starts from the current log. The node does not copy
-// from it yet.
+// fork returns a new replica that starts from the current log, as after a disaster recovery. The node does not
+// copy from it yet.
 func (r *region) fork(from *replica, generation uint64) *replica {
 	c := *from.c
 	c.entries = slices.Clone(c.entries)
@@ -96,7 +96,7 @@ func (r *region) replaceEast(next *replica) {
 	r.mirror.Add(next, next.changes)
 }
 
-// migrate logs a migration of the slots below end. Only from applies the entries.
+// migrate appends a migration of the slots below end to the logs. Only the source replica applies it.
 func migrate(number string, from, to *replica, end int) {
 	text, slot := from.Name()+">"+to.Name(), strconv.Itoa(end)
 	from.c.do(0, "move.begin", number, text)

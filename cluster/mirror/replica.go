@@ -25,8 +25,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			mine.epoch, mine.seen = m.Epoch(), m.StateVersion()
 			behind, ahead = c.later(c.known, mine), c.later(mine, at)
 			if !sameGeneration(c.known.generation, mine.generation) {
-				// A generation that this node has not heard of is a later one. A replica of a new generation is
-				// empty until its first snapshot.
+				// A recovery generation that this node has not heard of is newer than its own. After a
+				// recovery, a replica is empty until its first snapshot.
 				behind = !c.later(mine, c.known) || m.Index() == 0
 			}
 			more = sameGeneration(at.generation, mine.generation) && at.epoch == m.Epoch() && c.changes.Done(at.version)
@@ -36,7 +36,7 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 }
 
 // later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot
-// order two recovery generations: both sides of a partition may have advanced from the same state.
+// order states from two different recoveries: both sides of a partition may have advanced from the same state.
 func (c *copier) later(a, b cursor) bool {
 	if !sameGeneration(a.generation, b.generation) {
 		return c.outdated(b.generation) && !c.outdated(a.generation)
@@ -44,7 +44,7 @@ func (c *copier) later(a, b cursor) bool {
 	return a.epoch > b.epoch || a.epoch == b.epoch && a.seen > b.seen
 }
 
-// sameGeneration reports whether two recovery generations are equal, or either is unknown.
+// sameGeneration reports whether a and b name the same disaster recovery of a group, or either is unknown.
 func sameGeneration(a, b string) bool { return a == b || a == "" || b == "" }
 
 func (c *copier) replicaGeneration() string { return strconv.FormatUint(c.source.Generation(), 10) }

@@ -54,7 +54,7 @@ type replica struct {
 	changes *fsm.Changes
 
 	generation uint64
-	outdated   []uint64     // the generations that its node considers superseded
+	outdated   []uint64     // the disaster recoveries that the replica's node considers superseded
 	silence    atomic.Int64 // the duration that SinceLeader returns
 }
 

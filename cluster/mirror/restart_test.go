@@ -30,7 +30,7 @@ func TestRestartedWriterDoesNotWriteStaleValues(t *testing.T) {
 	m, r := c.start("a", Target{Addresses: []string{addr}})
 	expectEqual(t, r, addr, "")
 	m.Close()
-	target("HSET", cursorKey+"east", "writer", "a") // put the writer back in the cursor: a killed node would not have resigned
+	target("HSET", cursorKey+"east", "writer", "a") // name the node as the writer again: had it crashed, it would not have given up the role
 
 	m, r = c.prepare("a", Target{Addresses: []string{addr}})
 	r.follow(last / 2)

@@ -65,7 +65,7 @@ func TestRestartedWriterReconnectsWhileReplicaLags(t *testing.T) {
 	}
 	m, r := c.start("a", Target{Addresses: []string{gate.addr()}})
 	expectEqual(t, r, addr, "")
-	gate.set(true) // block the writer's traffic, so that it cannot resign
+	gate.set(true) // block the writer's traffic, so that it cannot give up its role in the target
 	m.Close()
 	m, r = c.startAt("a", Target{Addresses: []string{addr}}, 50)
 	await(t, "the node to stand by", func() bool { return m.Status()[0].Target != "" })
@@ -76,7 +76,7 @@ func TestRestartedWriterReconnectsWhileReplicaLags(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// Without MULTI, commands would not be fenced by the cursor.
+// Without MULTI, a deposed writer's commands could still change the target.
 func TestMirrorRejectsTargetThatForbidsMulti(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -106,7 +106,7 @@ func TestChangingIncludePatternsCopiesExistingKeys(t *testing.T) {
 	expectEqual(t, r, addr, "")
 }
 
-// After the cursor is deleted, a node whose replica is older than the target must not write.
+// After the mirror's progress hash is deleted, a node whose replica is older than the target must not write.
 func TestLaggingNodeDoesNotWriteAfterCursorIsDeleted(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)

@@ -20,13 +20,13 @@ type Status struct {
 	Writer string `json:"writer"` // the writer according to the cursor, "" if there is none
 
 	LagEntries uint64 `json:"lag_entries"` // log entries since the oldest change not yet copied
-	LagMs      int64  `json:"lag_ms"`      // the maximum of that change's age, the oldest pending sweep's age, and the replica's staleness
-	Waiting    int    `json:"waiting"`     // changed keys not yet copied, plus keys that sweeps have not reached
+	LagMs      int64  `json:"lag_ms"`      // the largest of: the age of the oldest uncopied change, of a pending scan, and of the replica's state
+	Waiting    int    `json:"waiting"`     // changed keys not yet copied, plus keys that database scans have not reached
 
 	Copied   uint64 `json:"copied"`  // keys copied since the node started
 	Deleted  uint64 `json:"deleted"` // keys deleted since the node started
 	Commands uint64 `json:"commands"`
-	Resyncs  uint64 `json:"resyncs"` // how often all pending sweeps, full or partial, have finished since the node started
+	Resyncs  uint64 `json:"resyncs"` // how often the mirror has finished all pending database scans since the node started
 
 	Error   string `json:"error"`    // the last error
 	ErrorMs int64  `json:"error_ms"` // the age of the last error, -1 if there was none
@@ -47,7 +47,7 @@ type State string
 // The states of a group's copy.
 const (
 	OK          State = "ok"
-	Resync      State = "resync"      // a sweep is running
+	Resync      State = "resync"      // the mirror is scanning whole databases for missed changes
 	Stale       State = "stale"       // the local replica is stale, so the target may be missing changes that this node has not seen
 	Unreachable State = "unreachable" // the target does not respond
 	Incomplete  State = "incomplete"  // a database is missing from the target; its keys are not copied
@@ -73,10 +73,10 @@ type storedStatus struct {
 	index   uint64 // log index of the first change being copied
 	clock   int64  // cluster clock of the first change being copied
 
-	sweeps []sweep // snapshot of the copier's pending sweeps, taken by noteSuccess
+	sweeps []sweep // copy of the copier's pending database scans, taken by noteSuccess
 
-	// unattended is the time of the last cursor update. It is set only while the local replica is too old to
-	// take over.
+	// unattended is when a writer last updated the target. It is set only while the local replica is too far
+	// behind for this node to become the writer.
 	unattended time.Time
 }
 
@@ -97,9 +97,9 @@ type Comparison struct {
 	Error    string   `json:"error"`    // why the comparison was aborted, "" if it was not
 	TookMs   int64    `json:"took_ms"`
 
-	// Uncovered counts the payloads that the settings omit. They do not count as differences.
+	// Uncovered counts phonon's data keys that the mirror's settings do not copy. They are not differences.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // examples with advice, at most maxUncovered per database
+	UncoveredExamples []string `json:"uncovered_examples"` // some of the keys that the settings omit, with advice; at most maxUncovered per database
 }
 
 // Equal reports whether the comparison is finished and has found no difference.
@@ -148,12 +148,12 @@ const (
 	// heartbeatSlack is how long the leader may be silent before that counts as lag, so that a caught-up copy
 	// reports 0.
 	heartbeatSlack = time.Second
-	// staleAfter is the age at which a replica counts as stale. A normal election or takeover finishes sooner.
+	// staleAfter is the age at which a replica counts as stale. A normal election or change of writer is
+	// faster.
 	staleAfter = takeoverTimeout + heartbeatInterval
 )
 
-// replicaAge returns how long the group may have had changes that neither this node nor the target has seen,
-// and the reason.
+// replicaAge returns for how long this node and the target may have been missing the group's changes, and why.
 func (c *copier) replicaAge() (age time.Duration, reason string) {
 	c.mu.Lock()
 	unattended := c.storedStatus.unattended
@@ -176,7 +176,7 @@ const (
 	// maxLogged is the maximum number of distinct errors logged per outage.
 	maxLogged = 10
 	// recoveredAfter is the error-free time after which an outage is over. It exceeds takeoverTimeout, because
-	// some errors occur only during a takeover.
+	// some errors occur only when a node tries to become the writer.
 	recoveredAfter = takeoverTimeout + maxRetryDelay
 )
 

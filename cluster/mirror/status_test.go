@@ -32,7 +32,7 @@ func (l *logBuffer) count(s string) int {
 	return strings.Count(l.text.String(), s)
 }
 
-// An outage is logged once, although every reconnect succeeds and only the takeover after it is rejected.
+// An outage is logged once, although every reconnect succeeds and only the first write after it is rejected.
 func TestTargetOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
@@ -113,7 +113,7 @@ func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 	}
 }
 
-// The status shows lag until the initial sweep of a new target has finished.
+// The status shows lag until the initial copy to a new target has finished.
 func TestPendingSweepCountsAsLag(t *testing.T) {
 	t.Parallel()
 	const keys = 2000

@@ -25,15 +25,15 @@ type pendingChange struct {
 	toCopy bool // false if the key must be deleted from the target
 }
 
-// payload returns a key's value and whether to copy it. Missing keys and held keys, such as locks, must not be
-// in the target.
+// payload returns a key's value and whether to copy it. Missing keys, locks and other keys with holders must
+// not be in the target.
 func payload(m *fsm.Machine, db int, key string) (i fsm.Image, toCopy bool) {
 	i, ok := m.Image(db, key)
 	return i, ok && copiesValue(key, i)
 }
 
-// step copies up to a page of changes and runs one page of the pending sweeps. It reports whether more work is
-// ready.
+// step copies up to pageSize changed keys, and continues the pending database scans by one page. It reports
+// whether more work is ready.
 func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var list []pendingChange
 	var end position
@@ -56,7 +56,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 		end = c.endPosition(m)
 	})
 	if newEpoch {
-		c.written = cursor{} // the target has nothing from this epoch: start over
+		c.written = cursor{} // the target's data predates the group's last recovery or restore: start over
 		c.resume()
 		return true, nil
 	}
@@ -86,7 +86,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	return len(list) == pageSize, nil
 }
 
-// endPosition returns the position reached once all taken changes are copied.
+// endPosition returns how far the target is up to date once the changes taken from the list are copied.
 func (c *copier) endPosition(m *fsm.Machine) position {
 	if first, ok := c.changes.Oldest(); ok {
 		return positionBefore(&first)
@@ -175,7 +175,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	for _, list := range slices.Backward(rest) {
 		c.changes.Return(list)
 	}
-	for _, s := range c.sweeps { // the memory may be full of keys that only a sweep finds
+	for _, s := range c.sweeps { // the target may be full of deleted keys that only a scan finds
 		for s.findExtra && err == nil {
 			err = c.deleteExtra(ctx, s)
 		}

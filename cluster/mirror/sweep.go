@@ -13,9 +13,9 @@ import (
 // one page of it after each batch of changes.
 type sweep struct {
 	db           int
-	from         position // the cursor stays at this position until the sweep is done
+	from         position // the progress recorded in the target stays at this position until the sweep is done
 	newerThan    uint64   // only keys with a newer version are sent; 0 for all
-	onlyExpiring bool     // send only keys with a TTL, which the target may have expired early because of a wrong offset
+	onlyExpiring bool     // send only keys with a TTL, which the target may have expired early because of a clock shift
 	readFrom     uint64   // the scan position in the cluster's keys
 	read         int      // keys scanned so far, whether sent or not
 	began        time.Time
@@ -25,8 +25,8 @@ type sweep struct {
 	scanFrom  string
 }
 
-// resume determines what the target is missing. It is called whenever this node starts copying, including after
-// an error, and when the group's epoch changes.
+// resume determines which changes the target is missing. It is called whenever this node starts copying,
+// including after an error, and after a recovery or restore of the group.
 func (c *copier) resume() {
 	at, generation := c.conn.cursor, c.replicaGeneration()
 	if at == c.written && at.selection == c.conn.selection && generation == c.generation { // no other node has written, and the settings are unchanged
@@ -51,8 +51,8 @@ func (c *copier) resume() {
 	})
 }
 
-// findGaps adds sweeps for changes missing from the change list. It also adds them when the offset between Unix
-// time and the cluster clock has changed, which invalidates the expiry times in the target.
+// findGaps schedules database scans (sweeps) for changes missing from the change list. It also does so when the
+// cluster clock has shifted against Unix time, which invalidates the expiry times in the target.
 func (c *copier) findGaps(m *fsm.Machine) {
 	if known := c.changes.Since(); known > c.reached.version {
 		since := c.reached.version
@@ -85,8 +85,8 @@ func (c *copier) startResync() {
 	}
 }
 
-// addSweep adds a sweep, or merges it into a pending sweep of the same database. It does not merge into one
-// that has sent a page or is in the middle of its SCAN, which would not revisit the keys it has passed.
+// addSweep schedules a database scan, or merges it into a pending one of the same database. It does not merge
+// into one that has already sent keys or started its SCAN, which would not revisit the keys it has passed.
 func (c *copier) addSweep(s sweep) {
 	if _, ok := c.mirror.cfg.Target.database(s.db); !ok {
 		return

@@ -121,10 +121,10 @@ func (r *stressTest) duration(most time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(most)))
 }
 
-// countersDB is the database of the watched keys. No command moves or empties it.
+// countersDB is the database of the counters that the test checks. No command moves or empties it.
 const countersDB = 5
 
-// many is the number of rarely changing keys, enough for a sweep to take several pages.
+// many is the number of rarely changing keys, enough for a database scan to take several pages.
 const many = 1500
 
 // write adds a command to the log.
@@ -231,7 +231,7 @@ func (r *replica) index() (index uint64) {
 	return index
 }
 
-// watched is the number of keys whose values only grow.
+// watched is the number of counter keys that the test checks; their values only grow.
 const watched = 8
 
 // watcher reads the watched keys of the target. A key may disappear, but then it must come back

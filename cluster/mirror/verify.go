@@ -190,7 +190,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 	}
 }
 
-// resyncDue reports whether a migration or recovery has finished that the cursor does not reflect yet.
+// resyncDue reports whether a key migration or recovery has finished for which no resync has started yet.
 func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
 	if v.mirror.cfg.Layout.Moving() {
 		return false, nil

@@ -92,7 +92,7 @@ func (t *topology) canLoseRegion() error {
 	return nil
 }
 
-// spread returns the highest possible number of voters with at most limit in each region.
+// spread returns how many voters a group can have if no region may hold more than limit of them.
 func (t *topology) spread(limit int) int {
 	n := 0
 	for _, ids := range t.at {
@@ -101,8 +101,8 @@ func (t *topology) spread(limit int) int {
 	return n
 }
 
-// away returns the regions other than home: the nearest first, witness regions last. Regions at the
-// same distance keep the given order.
+// away returns the regions other than the given one: the nearest first, and witness (vote-only) regions last.
+// Regions at the same distance keep the given order.
 func (t *topology) away(home string) []string {
 	near := slices.DeleteFunc(slices.Clone(t.regions), func(r string) bool { return r == home })
 	byDistance := func(a, b string) int { return cmp.Compare(t.distance(home, a), t.distance(home, b)) }
@@ -131,7 +131,7 @@ func (t *topology) system() Group {
 			break
 		}
 	}
-	// If one region must hold a quorum, make it the home region.
+	// If one region must hold a quorum, let it be the first region, in which the leader should run.
 	d := t.newAssignment(System, t.regions[0])
 	for limit := want / 2; len(d.voters) < want; limit++ {
 		d.fromHome(limit, want)
@@ -173,7 +173,7 @@ type assignment struct {
 	current Group          // the group's current placement; empty for a new group
 }
 
-// newAssignment starts placing a group. home is used only if the group does not exist yet.
+// newAssignment starts placing a group. home, the leader's region, is used only if the group is new.
 func (t *topology) newAssignment(name, home string) *assignment {
 	d := &assignment{topology: t, home: home, taken: map[string]int{}}
 	for _, g := range t.current {
@@ -216,7 +216,7 @@ func (d *assignment) take(region string, chosen []string) (string, bool) {
 	return best, true
 }
 
-// fromHome adds voters from the home region until it has limit of them or the group has want voters.
+// fromHome adds voters from the leader's region, up to limit there and up to want in the whole group.
 func (d *assignment) fromHome(limit, want int) {
 	for d.taken[d.home] < limit && len(d.voters) < want {
 		id, ok := d.take(d.home, d.voters)
@@ -227,8 +227,8 @@ func (d *assignment) fromHome(limit, want int) {
 	}
 }
 
-// fromAway adds voters from the other regions round-robin, at most limit from each, until the group has want
-// voters.
+// fromAway adds voters from the other regions round-robin, up to limit per region and up to want in the whole
+// group.
 func (d *assignment) fromAway(limit, want int) {
 	for round := 1; round <= limit; round++ {
 		found := false
@@ -280,7 +280,7 @@ func (d *assignment) learners() []string {
 // group returns the finished group. Preferred leaders are ordered by distance from home, then by how few other
 // groups prefer the node.
 func (d *assignment) group(name string) Group {
-	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // -1 for the home region
+	rank := func(id string) int { return slices.Index(d.away, d.regionOf[id]) } // the region's rank by distance; -1 for the leader's own region
 	leaders := slices.DeleteFunc(slices.Clone(d.voters), func(id string) bool {
 		return slices.Contains(d.witness, d.regionOf[id])
 	})

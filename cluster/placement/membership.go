@@ -65,9 +65,9 @@ func NextStep(leader string, members []Member, voters, learners []string) Step {
 	}
 	wanted := slices.Concat(voters, learners)
 
-	// Demote a dead voter that is to become a learner immediately, like one that is to be removed. The system
-	// group has such a voter if a node is powered off while it leaves. If a group of three kept that vote, only
-	// two voters would be up, too few to promote the replacement.
+	// A dead voter that is to become a learner is demoted immediately, just as one that is to leave is removed.
+	// This happens in the system group if a node is powered off while it leaves. If a group of three kept that
+	// voter, only two voters would be up, too few to promote the replacement.
 	for _, m := range members {
 		if m.Voter && !m.Up && m.Name != leader && !slices.Contains(voters, m.Name) && slices.Contains(learners, m.Name) && up >= quorum(voting-1) {
 			return Step{Action: Demote, Name: m.Name}

@@ -129,7 +129,7 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 	}
 }
 
-// open reports whether a node has opened the named replica. A node must delete its old replica first.
+// open reports whether the named replica can be running: its node must not have an older replica in the group.
 func open(members []Member, name string) bool {
 	return ReplicaNode(name) == name || !slices.ContainsFunc(members, func(m Member) bool { return m.Name == ReplicaNode(name) })
 }

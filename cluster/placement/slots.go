@@ -16,8 +16,8 @@ type Rule struct {
 	Region string
 }
 
-// Everywhere takes the place of a rule's region to make its keys readable locally in every region. Such a rule
-// does not place keys, so the cluster state stores it separately from placement rules.
+// Everywhere is given instead of a region in a placement rule, to make the keys readable locally in every
+// region. Such a rule does not place keys, so the cluster state stores it separately from the other rules.
 const Everywhere = "everywhere"
 
 // MaxRules is the maximum number of placement rules. Every command matches its keys against all of them.

@@ -47,7 +47,7 @@ func (p Placement) Warnings() []string {
 	var warnings []string
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 
-	stops := map[string][]string{} // by list of groups: the nodes whose failure stops exactly those groups
+	stops := map[string][]string{} // the nodes whose failure costs groups their quorum, keyed by the list of those groups
 	var order []string
 	for _, n := range p.nodes {
 		if groups := strings.Join(p.StopsWithout(n.ID), ", "); groups != "" {
@@ -91,8 +91,8 @@ func (p Placement) Warnings() []string {
 	return warnings
 }
 
-// mirroredBy returns the groups that survive the loss of n, but whose mirror in n's region would stall for lack
-// of another replica there.
+// mirroredBy returns the groups that survive the loss of n, but that n's region could not copy to its mirror
+// Redis any more, because it has no other replica of them.
 func (p Placement) mirroredBy(n Node) (groups []string) {
 	if !n.Mirror {
 		return nil

@@ -91,8 +91,8 @@ func (q *Notifier) publishAll(events []fsm.Event) {
 	}
 }
 
-// sessionChannel, followed by a session id, is the channel that notifies a client of lost grants. A client that
-// misses the message finds out from SESSION.KEEPALIVE.
+// sessionChannel, followed by a session id, is the channel that tells a client that it has lost locks. A client
+// that misses the message finds out from SESSION.KEEPALIVE.
 const sessionChannel = "__session__:"
 
 // appendEvent appends the messages for e. Keyspace events have the same format and order as in Redis.

@@ -113,7 +113,7 @@ func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a
 		var news <-chan struct{}
 		a, news = f.since(q)
 		if !waiting || a.Missed || len(a.Keys) > 0 {
-			a.Groups = led() // read after the changes: becoming leader resets the feed, so no gap goes unreported
+			a.Groups = led() // read after the changes: if this node has just become leader, the next poll sees the reset
 			return a
 		}
 		select {

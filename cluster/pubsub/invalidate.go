@@ -23,7 +23,7 @@ type invalidator struct {
 	lastTrack time.Time // when a client last enabled tracking
 	// freshAt holds, by group, the start time of the last poll that its leader answered.
 	freshAt map[string]time.Time
-	// flushedAt holds, by group, when its silence last invalidated all cached keys.
+	// flushedAt holds, by group, when all cached keys were last invalidated because its leader was silent.
 	flushedAt map[string]time.Time
 }
 
@@ -128,7 +128,7 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 		case err != nil:
 			h.Tasks.Pause(retryInterval, false)
 			continue
-		case a.Missed && len(a.Groups) > 0: // if the node leads no group, the new leader's feed reports the reset
+		case a.Missed && len(a.Groups) > 0: // a reset matters only if the node leads a group; else the new leader reports it
 			h.Server().InvalidateAll()
 		case len(a.Keys) > 0:
 			h.Server().Invalidate(a.Keys)

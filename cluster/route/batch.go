@@ -17,9 +17,9 @@ const (
 	Writes                 // writes, which go into a log entry
 )
 
-// BatchKey returns the group and kind of calls. Calls of different clients with the same key may share a
-// request. A batch is answered as a whole, so only fast calls with short replies qualify; for others BatchKey
-// returns "" and [Unbatched].
+// BatchKey returns the group and kind of calls. Calls of different clients with the same group and kind may
+// share a request. A batch is answered as a whole, so only fast calls with short replies qualify; for others
+// BatchKey returns "" and [Unbatched].
 func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	if !r.Sessions.Ready(calls) {
 		return "", Unbatched

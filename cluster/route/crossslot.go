@@ -16,7 +16,7 @@ type keyScope struct {
 	key     []byte // the key or the pattern
 	command string // the command name, if the scope is a whole database
 	region  string // the group that owns the keys; "" if they may span groups
-	home    string // the group's home region
+	home    string // the region in which the group's leader should run
 }
 
 func (n keyScope) String() string {
@@ -94,8 +94,8 @@ func (t *Table) crossSlot(watched []command.KeyVersion, calls []command.Call) re
 	return resp.Err(fmt.Sprintf("%s: %v, %v. %s", resp.ErrCrossSlot.Str, all[0], all[i], all[i].advice()))
 }
 
-// WrongGroup explains why a script running in region cannot execute c. It returns "" if region owns all keys of
-// c.
+// WrongGroup returns the error text for a script in the given region that calls c on keys of another region. It
+// returns "" if the region owns all keys of c.
 func (t *Table) WrongGroup(region string, c *command.Call) string {
 	if t.only == region {
 		return ""
@@ -139,7 +139,7 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	if n < 0 {
 		return t.Region(pattern)
 	}
-	const prefix = "phonon_" // phonon's key prefix, which may not be part of the key's tag
+	const prefix = "phonon_" // phonon's key prefix, which is not always part of the tag that places the key
 	head := tag[:n]
 	region := t.regionOfPrefix(head)
 	switch rest, ok := bytes.CutPrefix(head, []byte(prefix)); {

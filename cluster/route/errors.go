@@ -36,9 +36,9 @@ func (e *Error) readTimedOut() bool { return e.Request == 0 && errors.Is(e.Cause
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// rejectedForSpace reports whether the request was rejected for low disk space or memory, so that calls needing
-// neither would be accepted. It is false if an earlier attempt may have been applied, because the calls must
-// not be resent under a new id then.
+// rejectedForSpace reports whether the request was rejected for low disk space or memory, so that its calls
+// that need neither can be resent. It is false if an earlier attempt may have been applied, because resending
+// under a new id could then apply them twice.
 func (e *Error) rejectedForSpace() bool {
 	if e.Maybe {
 		return false

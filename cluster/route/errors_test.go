@@ -139,7 +139,7 @@ func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
 	})
 }
 
-// A request that times out while waiting for a sequence number was never sent.
+// A request that times out waiting for a free slot among the in-flight requests was never sent.
 func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")

@@ -44,7 +44,7 @@ type node struct {
 	groups     map[string]*group.Group
 	ln         net.Listener
 	served     sync.WaitGroup
-	generation atomic.Uint64 // the node's view of every group's recovery generation
+	generation atomic.Uint64 // the number of the last disaster recovery that the node reports for every group
 }
 
 const linkPort = 7379

@@ -13,7 +13,7 @@ import (
 type Places struct {
 	Before, After *Table
 	// Halted is non-nil once a canceled migration has stopped. Keys in slots below Halted[from][to] had
-	// migrated by then. If Return is set they migrate back; otherwise no more keys migrate.
+	// migrated by then. If Return is set they migrate back; otherwise they stay, and no more keys migrate.
 	Halted map[string]map[string]int
 	Return bool
 }
@@ -39,8 +39,8 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 // keys. It may lag, which costs a redirect.
 type Progress struct {
 	move   uint64
-	first  uint64                         // the migration's number before it was halted; else equal to move
-	closed atomic.Pointer[map[string]int] // the slot that each group has reached; copy-on-write
+	first  uint64                         // the number that the migration had before it was canceled; else equal to move
+	closed atomic.Pointer[map[string]int] // by group: the slot below which it has stopped serving outgoing keys; copy-on-write
 }
 
 // NewProgress returns the progress of a migration that has just started.
@@ -50,8 +50,8 @@ func NewProgress(move uint64) *Progress {
 	return p
 }
 
-// Halt returns the progress of the migration after its cancellation, which gives it the next number (see
-// [fsm.MoveHalt]). Groups may report either number.
+// Halt returns the progress of the migration after it was canceled. Canceling gives a migration the next number
+// (see [fsm.MoveHalt]), and groups may report either number.
 func (p *Progress) Halt() *Progress {
 	next := &Progress{move: p.move + 1, first: p.move}
 	next.closed.Store(p.closed.Load())
@@ -142,11 +142,11 @@ const splitTimeout = time.Second
 
 // redirects is a pipeline's retry state during a migration.
 type redirects struct {
-	redirect bool          // some keys of this round are migrating
+	redirect bool          // some keys of the pipeline's current requests are migrating
 	learned  bool          // a redirect has updated the table
 	pause    time.Duration // the last backoff
-	split    bool          // the keys of a call in this round are split between groups
-	since    time.Time     // end of the first round with split keys; not its start, since a round may be slow
+	split    bool          // the migration has put the keys of one current call into different groups
+	since    time.Time     // when keys were first found split between groups; taken after the requests, which may be slow
 }
 
 // note records a wrong-group redirect.
@@ -169,8 +169,8 @@ func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, 
 	return true
 }
 
-// awaitMigration backs off if keys of this round are migrating. On timeout it fails all remaining calls, so
-// that none overtakes another.
+// awaitMigration backs off if keys of the requests just sent are migrating. On timeout it fails all remaining
+// calls, so that none overtakes another.
 func (p *pipeline) awaitMigration() {
 	d := &p.redirects
 	if !d.redirect {

@@ -37,7 +37,7 @@ type pipeline struct {
 	*Router
 	ctx         context.Context
 	calls       []command.Call
-	original    []command.Call // the client's calls, if built-in scripts replace some of them in calls; else nil
+	original    []command.Call // the calls as the client sent them, if some were replaced by built-in lock scripts; else nil
 	fixedGroups []string       // if non-nil, the group for each call, regardless of its keys
 	unit        *unit          // if non-nil, the transaction or blocking call to send in place of the single call
 	replies     []resp.Value
@@ -45,9 +45,9 @@ type pipeline struct {
 
 	next     int   // index of the first call not yet dispatched
 	retry    []int // dispatched calls without a final reply, in order
-	reopened []int // indexes of the calls whose sub-session has been reopened
+	reopened []int // indexes of the calls that were already retried once after a NOSESSION error
 
-	requests  []*request // the current round: at most one per group
+	requests  []*request // the requests that are sent concurrently (a round): at most one per group
 	size      int        // number of calls in requests
 	bytes     int
 	maxReads  int  // limit on the reads per request; 0 for none
@@ -101,7 +101,7 @@ func (p *pipeline) fillRound() {
 			p.retry = append(p.retry, i)
 			break
 		}
-		if p.separate && len(p.retry) > 0 { // there may be one round per call, so scanning all calls each time is quadratic
+		if p.separate && len(p.retry) > 0 { // each call may need its own request, and rescanning all calls each time is quadratic
 			break
 		}
 	}
@@ -268,8 +268,8 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 	}
 }
 
-// lostSubsession reports whether a call failed because a sub-session that this node had cached as open does not
-// exist. If so, the cache entry is dropped, so that a retry reopens it.
+// lostSubsession reports whether a call failed because its session is not open in the key's group, although
+// this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
 func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
 	return session.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
 }

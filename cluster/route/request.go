@@ -25,7 +25,7 @@ type request struct {
 	readOnly      bool
 	kind          fsm.RequestKind
 	watched       []command.KeyVersion
-	pinnedAddress string // if set, the request fails unless this is still the group's [Router.address]
+	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
 	wait          *wait  // set for a blocking call
 
 	ids          *requestIDs // the source of the request id; nil for reads
@@ -78,7 +78,7 @@ type attempt struct {
 	node       string          // the replica's node; "" if no leader is known
 	changed    <-chan struct{} // closed when the group's leader may have changed
 	began      time.Time
-	generation uint64 // the group's recovery generation when the attempt started
+	generation uint64 // the number of the group's last disaster recovery when the attempt started
 	peer       *rpc.Peer
 	frame      uint64      // the id of the frame sent to peer, or 0
 	wait       *group.Wait // set for a blocking call
@@ -105,7 +105,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		defer q.ids.finish(q.decoded.Seq)
 	}
 	backoff := minBackoff
-	registered := false // the previous iteration registered the proposer id
+	registered := false // whether the previous attempt ended by registering the proposer id
 	for {
 		a := r.try(q)
 		var err error
@@ -178,7 +178,7 @@ func (q *request) recordFailure(is outcome) {
 
 // failure returns the final error of a request that gets no replies.
 func (q *request) failure(ctx context.Context, err error) *Error {
-	// A leader that rejects a blocking call has checked that no earlier attempt was served.
+	// If a leader rejected a blocking call, it has checked that no earlier attempt was served.
 	maybe := q.maybeApplied && (q.wait == nil || ctx.Err() != nil)
 	return &Error{Group: q.group, Maybe: maybe, Request: q.decoded.Seq, Cause: err}
 }
@@ -293,7 +293,7 @@ func (a *attempt) finish(res group.Result) { a.reply <- rpc.Reply{Result: res} }
 // markStale makes a request that predates a recovery of its group fail with a conflict, because the state that
 // it relies on may be lost. If an earlier attempt was applied and survived, the client still gets its replies.
 func (q *request) markStale() {
-	var read command.KeyVersion // the key to report as changed; any key of the group will do
+	var read command.KeyVersion // the key to report as changed, to force a conflict; any key of the group will do
 	if len(q.watched) > 0 {
 		read = q.watched[0]
 	} else if keys, _ := q.calls[0].Spec.Keys(nil, q.calls[0].Args); len(keys) > 0 {

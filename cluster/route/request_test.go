@@ -72,7 +72,7 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// One rejected and one applied attempt per request, plus one registration.
+		// Each request takes at most one rejected and one applied attempt, and the proposer registers once.
 		if n := r.nodes["e"].groups["east"].Status().Requests; n > 100+1+100 || n < 101 {
 			t.Errorf("100 first commands took %d requests, want 101 to 201", n)
 		}
@@ -173,7 +173,7 @@ func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 	})
 }
 
-// A call whose keys a migration has split gets its full timeout, however long the earlier calls take.
+// A RENAME whose keys a migration has put into different groups gets its full timeout after a slow script.
 func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")

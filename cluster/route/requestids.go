@@ -78,8 +78,8 @@ func (o *requestIDs) ack() uint64 {
 	return o.acked
 }
 
-// registerProposer registers the proposer id of ids with a group, unless that was done after began. So when
-// many requests find the id unknown together, only the first registers it.
+// registerProposer registers this node's proposer id with a group, unless that was done after the time began.
+// So when many requests find the id unknown together, only the first registers it.
 func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name string, began time.Time) {
 	select {
 	case ids.registering <- struct{}{}:
@@ -97,8 +97,8 @@ func (r *Router) registerProposer(ctx context.Context, ids *requestIDs, name str
 	}
 }
 
-// KeepRegistered refreshes the registration of slowProposer with a group. Writes to everywhere keys are rare,
-// so most would otherwise find the id expired and pay extra round trips.
+// KeepRegistered refreshes the registration of slowProposer with a group. It is used only for the rare writes
+// to read-everywhere keys, most of which would otherwise find the id expired and pay extra round trips.
 func (r *Router) KeepRegistered(ctx context.Context, group string) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()

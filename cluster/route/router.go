@@ -28,7 +28,7 @@ type Config struct {
 	Table func() *Table
 	// Regions returns the names of the region groups, in order.
 	Regions func() []string
-	// Generation returns the recovery generation of a group; 0 if it has never been recovered.
+	// Generation returns the number of a group's last disaster recovery; 0 if it has never been recovered.
 	Generation func(group string) uint64
 	// Replicas returns the nodes with a replica of a group, voters first.
 	Replicas func(group string) []string
@@ -39,7 +39,8 @@ type Config struct {
 	Compile func(sha, text string) resp.Value
 	// LockScript returns the built-in lock script that is equivalent to a script, or "".
 	LockScript func(sha, text string) string
-	// MayWait, if non-nil, reports whether a write may have to wait for a write intent; see package everywhere.
+	// MayWait, if non-nil, reports whether a write may have to wait until replicas stop reading its keys
+	// locally.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration
@@ -53,14 +54,15 @@ type Router struct {
 	cfg      Config
 	peers    *rpc.Peers
 	proposer uint64 // the proposer id of this process
-	// slowProposer is the proposer id for writes that may wait for a write intent. An in-flight request delays
-	// its proposer's acknowledgements, so ordinary writes with the same id would fill the deduplication window.
+	// slowProposer is a second proposer id, for writes that may wait until replicas stop reading their keys
+	// locally. The group keeps all replies since a proposer's oldest request in flight, so a slow request would
+	// fill that window for ordinary writes with the same id.
 	slowProposer uint64
 	waitIDs      waitIDs
 	usage        usage
 
 	detached context.Context
-	// AbortDetached cancels the [Router.Detached] context, even if that loses an element or a grant.
+	// AbortDetached cancels the [Router.Detached] context, even if that loses a popped element or a lock.
 	AbortDetached context.CancelFunc
 
 	mu         sync.Mutex
@@ -68,7 +70,7 @@ type Router struct {
 	leaders    map[string]string // leader hints, for groups whose leader no local replica knows
 
 	scripts atomic.Pointer[map[string]bool] // SHA1s of the scripts loaded into all groups
-	// scriptsAfter is the Unix time in ms until which scripts are not loaded into all groups.
+	// scriptsAfter is the Unix time in ms until which EVAL skips loading its script into the other groups.
 	scriptsAfter atomic.Int64
 	builtinEval  *command.Spec // the spec of EVAL for built-in scripts, which need not be loaded into all groups
 	nextReplica  atomic.Uint64 // round-robin counter, used while the leader is unknown
@@ -87,8 +89,8 @@ func New(cfg Config) *Router {
 	return r
 }
 
-// Detached returns the context for work that outlives its client, such as undoing a grant that the client never
-// received.
+// Detached returns the context for work that outlives its client, such as releasing a lock that the client
+// never learned it had acquired.
 func (r *Router) Detached() context.Context { return r.detached }
 
 type idSpace struct {

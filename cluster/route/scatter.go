@@ -156,10 +156,10 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 // low bits are the current group's cursor.
 type scanPosition struct {
 	group int // the group being scanned, as an index into Config.Regions
-	// A key may migrate to a group that was already visited, so a scan during a migration makes another pass
-	// over all groups. It ends after a pass during which no migration started, provided that none was running
-	// when the pass began, or none started during the previous pass either. again is set if another pass is
-	// needed. move holds the low bits of the latest migration's number at the start of the current pass.
+	// A key may migrate to a group that was already visited, so a SCAN repeats its pass over all groups if a
+	// migration started during the pass. If that migration is still running then, one more pass follows, and
+	// again is set to remember it. move holds the low bits of the latest migration's number at the start of the
+	// current pass.
 	again bool
 	move  uint64
 }

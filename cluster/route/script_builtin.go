@@ -7,22 +7,21 @@ import (
 	"phonond/redisproto/command"
 )
 
-// This file replaces clients' lock scripts by equivalent built-in scripts. The leader does not have to evaluate
-// those, so the scripts of many clients can share a log entry. A built-in script that fails changes nothing,
-// and the original is sent instead: the error must name a line of the original, and its writes before the error
-// must persist.
+// This file replaces clients' lock scripts by equivalent built-in scripts. The leader need not interpret those,
+// so the scripts of many clients can share a log entry. A built-in script that fails changes nothing, and the
+// client's own script is sent instead: the error must name a line of it, and its earlier writes must persist.
 
 // replaced reports whether call i was replaced by a built-in script.
 func (p *pipeline) replaced(i int) bool {
 	return p.original != nil && &p.original[i].Args[0] != &p.calls[i].Args[0]
 }
 
-// retryOriginal schedules the client's original script for call i.
+// retryOriginal schedules call i again with the client's own script instead of the built-in one.
 func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], append(p.retry, i) }
 
 // withBuiltins returns a copy of calls with lock scripts replaced by built-in ones, or nil if none can be
-// replaced. If a built-in script fails, the original runs after all other calls, so a script is replaced only
-// if no later call shares a key with it.
+// replaced. If a built-in script fails, the client's own runs after all other calls, so a script is replaced
+// only if no later call shares a key with it.
 func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
 	if r.cfg.LockScript == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.RunsScript() }) {
 		return nil

@@ -38,8 +38,8 @@ func shaOf(text []byte) string {
 }
 
 // prepareScript does the work needed before a script command is sent, and returns the reply if no group is
-// involved. Loading a script into all groups must wait for the earlier calls of the pipeline, so ready is false
-// if it is needed and first is false.
+// involved. first is true if all earlier calls of the pipeline have finished. Loading a script into all groups
+// must wait for that, and ready is false until then.
 func (r *Router) prepareScript(ctx context.Context, c *command.Call, first bool) (reply resp.Value, ready bool) {
 	text := scriptText(c)
 	switch {

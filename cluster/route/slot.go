@@ -36,7 +36,7 @@ func Tag(key []byte) []byte {
 	return key
 }
 
-// resource returns R if key is an auxiliary key of the phonon resource R.
+// resource returns R if key is one that the phonon library keeps for the object R, such as R.lock.
 func resource(key []byte) ([]byte, bool) {
 	dot := bytes.LastIndexByte(key, '.')
 	if dot < 0 {
@@ -117,7 +117,7 @@ type Table struct {
 	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
 
-	homes map[string]string // home region by group, for error messages; defaults to the group's name
+	homes map[string]string // by group: the region where its leader should run, for error messages; defaults to its name
 }
 
 // slotRanges maps slots to regions. The ranges are sorted and contiguous.

@@ -24,7 +24,7 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 		"{a}b.lock":               "a",
 		"phonon_{}User.1.reflist": "{}User.1",
 
-		// the keys of one phonon resource
+		// the keys that the phonon library uses for the object User.1
 		"User.1":                       "User.1",
 		"phonon_User.1.nodelist":       "User.1",
 		"phonon_User.1.refcount":       "User.1",
@@ -32,7 +32,7 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 		"phonon_User.1.reflist":        "User.1",
 		"User.1.lock":                  "User.1",
 
-		// a resource whose name begins with phonon_
+		// a phonon object whose own name begins with phonon_
 		"phonon_Update.user.2":                 "phonon_Update.user.2",
 		"phonon_phonon_Update.user.2.nodelist": "phonon_Update.user.2",
 		"phonon_Update.user.2.lock":            "phonon_Update.user.2",
@@ -48,7 +48,7 @@ func TestTagExtractsHashTagOrResourceName(t *testing.T) {
 		"lock":                  "lock",
 		"phonon.nodelist":       "phonon.nodelist",
 
-		// the resource name would be empty
+		// the name before the suffix would be empty
 		".lock":            ".lock",
 		"phonon_.nodelist": "phonon_.nodelist",
 		"phonon_.lock":     "phonon_",
@@ -189,7 +189,7 @@ func TestRoutingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzTag checks that all auxiliary keys of a phonon resource share a slot.
+// FuzzTag checks that all keys that phonon keeps for one object, such as its lock and refcount, share a slot.
 func FuzzTag(f *testing.F) {
 	for _, s := range []string{"User.1", "phonon_x", "{a}b", "x.lock", "a{", "", "}{", "{}"} {
 		f.Add(s)
@@ -198,8 +198,8 @@ func FuzzTag(f *testing.F) {
 		if resource == "" {
 			return
 		}
-		// The payload key may look like an auxiliary key of another resource, so the auxiliary keys are
-		// compared only with each other.
+		// The object's own name may look like another object's auxiliary key (such as x.lock), so the auxiliary
+		// keys are compared only with each other.
 		want := Slot([]byte(fmt.Sprintf("phonon_%s.nodelist", resource)))
 		for _, shape := range []string{"phonon_%s.refcount", "phonon_%s.times_modified", "phonon_%s.reflist", "%s.lock"} {
 			if key := fmt.Sprintf(shape, resource); Slot([]byte(key)) != want {

@@ -101,7 +101,7 @@ func TestLockReleaseScriptSucceedsOnLowDisk(t *testing.T) {
 			}
 			return ""
 		}
-		for _, text := range []string{take, release, take} { // a built-in script is used only once the group has the original
+		for _, text := range []string{take, release, take} { // a built-in script is used only once the group has cached the client's own
 			if v := n.do("EVAL", text, "1", held, "v", "100000"); v.IsError() {
 				t.Fatalf("EVAL %s = %+v, want success", text, v)
 			}

@@ -124,8 +124,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	return resp.List(q.replies...)
 }
 
-// fenced reports whether an in-place restore has rejected the transaction. A rejected write transaction has
-// that error in every reply.
+// fenced reports whether the transaction was rejected because a backup is being restored over its keys. A
+// rejected write transaction has that error in every reply.
 func fenced(q *request) bool {
 	retryable := 0
 	for _, v := range q.replies {
@@ -136,8 +136,8 @@ func fenced(q *request) bool {
 	return retryable > 0 && (q.readOnly || retryable == len(q.replies))
 }
 
-// openSubsessions opens the sub-sessions that a transaction needs. It bypasses the cache, because a transaction
-// cannot be retried after a NOSESSION error.
+// openSubsessions opens the transaction's sessions in the group of its keys, where needed. It bypasses the
+// cache of open ones, because a transaction cannot be retried after a NOSESSION error.
 func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
 		r.Sessions.Forget(c)
@@ -145,8 +145,8 @@ func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (err
 	return r.Sessions.Prepare(ctx, calls)
 }
 
-// Undo executes a call that puts back what an earlier blocking call took. It does nothing if the group is
-// recovered in the meantime: the recovery may have lost the earlier call, and the element would be duplicated.
+// Undo executes a call that puts back what an earlier blocking call took. It does nothing after a disaster
+// recovery of the group, which may have lost the earlier call, so that the element would be duplicated.
 func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 	calls := []command.Call{c}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)

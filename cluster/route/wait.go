@@ -63,18 +63,19 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	b := ws.of(name)
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
-	if call.Reads { // a read never reaches the log, so it cannot carry acknowledgements
+	if call.Reads { // XREAD never reaches the log, so it cannot acknowledge the replies of earlier calls
 		n = 0
 	}
 	done := slices.Clone(b.done[:n])
-	b.done = append(b.done[n:], done...) // rotate, so that the next request acknowledges other calls
+	b.done = append(b.done[n:], done...) // rotate the list, so that the next request acknowledges other finished calls
 	req := fsm.Request{Kind: fsm.Wait, ProposerID: ws.proposer, Seq: ws.next, Done: done, Calls: []command.Call{c}}
 	w := &wait{group.Wait{ProposerID: ws.proposer, Seq: ws.next, Done: done, Call: call}, client}
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
-// finish records that a call has finished. If replied is set, the reply came from the log, so the group has
-// processed the call's acknowledgements. An error reply proves nothing, since it may bypass the log.
+// finish records that a blocking call has finished. If replied is set, its reply came from the log, so the
+// group has dropped the earlier replies that the call acknowledged. An error may bypass the log and proves
+// nothing.
 func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -109,7 +110,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call) (reply resp.Value, ok
 		if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
 			return nil, errReply
 		}
-		// The first attempt ignores that ctx may be done, so a call with a very short timeout still gets an
+		// Send the first attempt even if ctx is done, so that a call with a very short timeout still gets an
 		// available element or lock.
 		q := r.waitIDs.begin(ctx, name, c)
 		q.wait.Since = since

@@ -59,7 +59,8 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 	})
 }
 
-// A node without a replica takes the sender of an "unknown proposer" error for the leader, and registers there.
+// A node without a replica assumes that the sender of an "unknown proposer" error is the leader, and registers
+// there.
 func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		var elsewhere, opened atomic.Int32
@@ -111,7 +112,7 @@ func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
 	})
 }
 
-// Concurrent calls acknowledge different earlier calls, so the group keeps no reply forever.
+// The group keeps a blocking call's reply until a later call acknowledges it. None may be kept forever.
 func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")

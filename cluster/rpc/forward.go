@@ -15,7 +15,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// generationMark separates a group's name from its recovery generation in an address. No name contains it.
+// generationMark separates a group's name from the number of its last recovery. No group name contains it.
 const generationMark = "#"
 
 // GroupAddress returns the name of a group as used in frames. The address of a recovered group includes its

@@ -105,7 +105,7 @@ type waitSources struct {
 
 type waitSource struct {
 	conn *remoteWaits
-	last uint64 // the last frame id; a peer's ids keep growing across connections
+	last uint64 // id of the proposer's last frame; a peer's frame ids keep growing across connections
 	at   time.Time
 
 	seq   uint64    // the highest sequence number among the proposer's blocking calls
@@ -118,7 +118,7 @@ const sourceExpiry = time.Hour
 // admit returns when a blocking call started waiting, or false if the frame comes from a replaced connection.
 //
 // A frame carries the time waited so far but not its own transit time, which varies. To keep waiters in order,
-// a call never counts as older than one of the same proposer with a lower sequence number.
+// a call never counts as older than an earlier call (by sequence number) from the same proposer.
 func (wc *waitSources) admit(req *fsm.Request, conn *remoteWaits, frame uint64, since time.Time) (time.Time, bool) {
 	wc.mu.Lock()
 	defer wc.mu.Unlock()

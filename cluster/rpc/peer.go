@@ -18,7 +18,7 @@ const (
 	// then go to another node, and locks and elements to waiters on healthy nodes.
 	pingInterval = time.Second
 	deadTimeout  = 3 * time.Second
-	// chunkSize is how many bytes the peer must accept per deadTimeout.
+	// chunkSize is the minimum number of bytes that a peer must accept per deadTimeout to count as alive.
 	chunkSize = 128 << 10
 	// redialInterval is the minimum time between two dials to a peer.
 	redialInterval = 100 * time.Millisecond
@@ -83,7 +83,7 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 	l.next++
 	id = l.next
 	if len(l.pending) == 0 && l.conn != nil {
-		l.conn.seen = time.Now() // the peer was idle, so its silence starts only now
+		l.conn.seen = time.Now() // no reply was expected until now, so the liveness timeout starts here
 	}
 	l.expectReply()
 	start := l.queued
@@ -162,7 +162,7 @@ func (l *Peer) startDial() bool {
 		return false
 	}
 	l.dialing = true
-	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // this announcement must be the first frame
+	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // the first frame must announce support for chunked replies
 	l.peers.running.Go(l.connect)
 	return true
 }
@@ -217,7 +217,7 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 	if c != nil {
 		close(c.gone)
 		l.conn = nil
-		l.expectReply() // for liveness, the dropped frames count as unanswered
+		l.expectReply() // the peer still counts as silent, although its pending frames are dropped
 	}
 	pending, written := l.pending, l.written
 	l.pending, l.out, l.queued, l.written, l.consumed = map[uint64]pendingFrame{}, nil, 0, 0, 0

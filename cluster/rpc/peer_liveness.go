@@ -5,7 +5,7 @@ import "time"
 // liveness tracks whether a peer is reachable. Peer.mu guards it.
 type liveness struct {
 	heard   time.Time // when data last arrived
-	silent  time.Time // when the first frame was sent since data last arrived; zero if none
+	silent  time.Time // since when a frame has gone without any data arriving from the peer; zero if none
 	failed  time.Time // when the last dial failed
 	probing bool      // a Probe ping is in flight
 }

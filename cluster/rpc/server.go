@@ -242,7 +242,7 @@ func (s *serverConn) write() {
 // send writes the queued replies. The caller holds s.mu, which is released during the write.
 func (s *serverConn) send() {
 	s.sending = true
-	s.cond.Broadcast() // the reader may be waiting for the queue, which flush empties
+	s.cond.Broadcast() // the reader goroutine may be waiting for room in the reply queue
 	err := s.flush(&s.mu, s.Conn, s.noteProgress)
 	s.err, s.sending = cmp.Or(s.err, err), false
 	s.cond.Broadcast()

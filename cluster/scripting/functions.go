@@ -110,7 +110,8 @@ func joinLibraries(list, more []system.Library) (joined []system.Library, errRep
 	return joined, errReply
 }
 
-// withoutLibraries returns list without the libraries named in others, and the first name removed, or "".
+// withoutLibraries returns list without the libraries named in the second argument, and the first name removed,
+// or "".
 func withoutLibraries(list, others []system.Library) (left []system.Library, both string) {
 	names := map[string]bool{}
 	for _, l := range others {

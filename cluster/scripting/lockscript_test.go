@@ -32,7 +32,7 @@ var lockScriptVariants = []string{
 		return redis.call("SET", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) and 1 or 0`,
 }
 
-// On random states, each built-in lock script must give the same reply and effects as the interpreted original.
+// On random states, each built-in lock script must give the same reply and writes as its Lua source.
 func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	s := New(config.Scripts{}, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})

@@ -11,7 +11,7 @@ import (
 
 var drainLimit = strconv.Itoa(fsm.DrainLimit)
 
-// drainPoll is how often a node checks whether a group has released all grants of a closed session.
+// drainPoll is how often a node checks whether a group has released all locks of a closed session.
 const drainPoll = 20 * time.Millisecond
 
 func (s *Sessions) canDrain() bool { return s.cfg.CanDrain != nil && s.cfg.CanDrain() }
@@ -32,8 +32,8 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 }
 
 // closeEverywhere closes a session in all groups; if bound is given, only if it is bound to that connection.
-// The home group goes first, so that no new sub-session can be opened. reply is the reply to SESSION.CLOSE.
-// draining lists the groups whose leaders still have grants to release.
+// The group in which it was opened goes first, so that it cannot spread to further groups. reply is the reply
+// to SESSION.CLOSE. draining lists the groups whose leaders still have locks to release.
 func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound ...string) (reply resp.Value, draining []string) {
 	home, ok := s.groupOf(id)
 	if !ok {
@@ -45,7 +45,7 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	}
 	for _, sub := range subsessions {
 		switch v, _, left := s.closeIn(ctx, sub.Str, id, reason); {
-		case v.IsError(): // the home group has closed the session, so "not applied" would be wrong
+		case v.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
 			reply = resp.Err("TIMEOUT the session is closed, but keeps its grants in group " + sub.Str + " until its TTL expires")
 		case left:
 			draining = append(draining, sub.Str)
@@ -54,15 +54,15 @@ func (s *Sessions) closeEverywhere(ctx context.Context, id, reason string, bound
 	return reply, draining
 }
 
-// CloseSubsession closes a session's sub-session in one group, as an unclean close. It returns an error reply
-// on failure.
+// CloseSubsession closes a session in one other group where it holds locks, as if its client had crashed. It
+// returns an error reply on failure.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
 	reply, _, _ := s.closeIn(ctx, group, id, reason)
 	return reply
 }
 
 // closeIn closes a session in one group. reply is 1 if it was closed, 0 if not, or an error. subsessions lists
-// the groups with sub-sessions, and left reports whether grants remain to be released.
+// the other groups in which it is open, and left reports whether locks remain to be released.
 func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) (reply resp.Value, subsessions []resp.Value, left bool) {
 	if !s.canDrain() {
 		if reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...); reply.Kind != resp.Array {
@@ -76,8 +76,8 @@ func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound 
 	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1
 }
 
-// awaitDrained waits until a group has released all grants of a closed session. It returns false if ctx is done
-// first.
+// awaitDrained waits until a group has released all locks and other grants of a closed session. It returns
+// false if ctx is done first.
 func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	for {
 		select {
@@ -91,8 +91,8 @@ func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	}
 }
 
-// put executes SESSION.PUT; args[0] is the session id. If a closed session with that id is still draining, put
-// waits for it.
+// put executes SESSION.PUT; args[0] is the session id. If a closed session with that id still has locks to
+// release, put waits for that.
 func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
 	for {
 		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)

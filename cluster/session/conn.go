@@ -31,7 +31,7 @@ const maxBound = 1000
 
 var errBound = resp.Err("ERR at most " + strconv.Itoa(maxBound) + " sessions can be bound to one connection")
 
-// full reports whether binding session id would exceed maxBound for the connection named bound.
+// full reports whether the named connection has reached maxBound sessions, so that session id cannot be added.
 func (s *Sessions) full(bound, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,8 +90,8 @@ func (s *Sessions) unbind(id string) {
 	}
 }
 
-// keepAliveUntil sends periodic keep-alives until the context until is done, and then returns true. It returns
-// false if the session is lost or ctx is done first.
+// keepAliveUntil sends periodic keep-alives, and returns true when the second context is done. It returns false
+// if the session is lost or ctx is done first.
 func (s *Sessions) keepAliveUntil(ctx, until context.Context, id string, every time.Duration) bool {
 	t := time.NewTicker(every)
 	defer t.Stop()

@@ -22,7 +22,7 @@ import (
 
 // Config configures [Sessions].
 type Config struct {
-	Home   string          // the home group of sessions opened on this node
+	Home   string          // the group that stores the sessions opened on this node
 	Groups func() []string // returns the region groups
 	// Run executes calls in one group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
@@ -36,7 +36,8 @@ type Config struct {
 	// Detached is the context for work that outlives its client.
 	Detached context.Context
 	Log      *slog.Logger
-	// CanDrain reports whether all nodes support [fsm.SessionStop]. Nil means that they do not.
+	// CanDrain reports whether all nodes can release a session's locks over several entries
+	// ([fsm.SessionStop]). Nil means that they cannot.
 	CanDrain func() bool
 }
 
@@ -46,8 +47,8 @@ type Sessions struct {
 	run string // a random id of this process, used in connection names
 
 	mu          sync.Mutex
-	subsessions map[subsessionKey]struct{} // cache of open sub-sessions
-	bindings    map[string]*binding        // by session id
+	subsessions map[subsessionKey]struct{} // cache of the other groups in which sessions are known to be open
+	bindings    map[string]*binding        // the connection that keeps each session alive, by session id
 	bound       map[string]int             // number of bound sessions by connection name
 	tasks       sync.WaitGroup
 }
@@ -79,7 +80,7 @@ func (s *Sessions) withTimeout(c Conn) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.Context(), s.cfg.Timeout)
 }
 
-// groupOf returns the home group of a session.
+// groupOf returns the home group of a session: the one in which it was opened.
 func (s *Sessions) groupOf(id string) (group string, ok bool) {
 	group = fsm.SessionGroup(id)
 	return group, slices.Contains(s.cfg.Groups(), group)
@@ -187,7 +188,7 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	return resp.Str(id)
 }
 
-// KeepAlive executes SESSION.KEEPALIVE for the session and all its sub-sessions.
+// KeepAlive executes SESSION.KEEPALIVE in the session's own group and in every other group where it is open.
 func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	id := string(args[1])
 	if len(args) > 3 || len(args) == 3 && !strings.EqualFold(string(args[2]), "CONN") {
@@ -230,9 +231,9 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	wg.Wait()
 	for i, v := range replies {
 		if Lost(v) && subsessions[i].Elems[1].Int == 0 {
-			continue // the sub-session is still being opened
+			continue // the session is still being opened in this group
 		}
-		if Lost(v) { // losing one sub-session loses the whole session
+		if Lost(v) { // a session that has expired in one group is lost in all
 			s.closeEverywhere(ctx, id, "a sub-session has expired")
 			return fsm.ErrNoSession
 		}
@@ -272,7 +273,7 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// addLosses adds a sub-session's count of lost grants to the session's description.
+// addLosses adds the number of locks that a session has lost in another group to its SESSION.INFO reply.
 func addLosses(shown, sub resp.Value) {
 	for i := 0; i+1 < len(shown.Elems); i += 2 {
 		if shown.Elems[i].Str == "losses" {

@@ -37,8 +37,8 @@ func newSessions(t *testing.T, run func(ctx context.Context, group string, c com
 	return s
 }
 
-// A keep-alive must reach a sub-session that is being opened, because the client may soon hold a grant under
-// it.
+// A keep-alive must reach a group in which the session is still being opened: the client may soon lock a key
+// there.
 func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
@@ -58,8 +58,8 @@ func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 	}
 }
 
-// Another group may still have a sub-session of an earlier session with the same id. The new session must
-// replace it.
+// An earlier session with the same id may still be open in another group. The new session must replace it
+// there.
 func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	s := newSessions(t, func(context.Context, string, command.Call) (resp.Value, error) {
 		return resp.Int(1), nil
@@ -74,7 +74,7 @@ func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 	}
 }
 
-// Once the home group has closed the session, a "not applied" error would be wrong.
+// Once the session is closed in its own group, a "not applied" error would be wrong.
 func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
 	s := newSessions(t, func(_ context.Context, group string, _ command.Call) (resp.Value, error) {
 		if group == "west" {
@@ -135,8 +135,8 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	})
 }
 
-// If the sub-session expired before the home group records it as open, the session would be lost. The home
-// group may be leaderless for longer than the TTL, and the client may have disconnected.
+// A session is lost if it expires in another group before its own group records it as open there. Its own group
+// may be leaderless for longer than the TTL, and the client may have disconnected.
 func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 2 * time.Second
@@ -146,7 +146,7 @@ func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
 			switch {
 			case group == "west":
 				heard.Store(new(time.Now()))
-			case len(c.Args) == 3: // first SESSION.PART: the sub-session is about to be opened
+			case len(c.Args) == 3: // the first SESSION.PART announces that the session is about to be opened in west
 				return resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7)), nil
 			default:
 				time.Sleep(5 * ttl)

@@ -13,14 +13,15 @@ import (
 
 type subsessionKey struct{ session, group string }
 
-// maxSubsessions bounds the cache of open sub-sessions.
+// maxSubsessions bounds the cache of sub-sessions: the copies of a session in other groups where it holds
+// locks.
 const maxSubsessions = 100_000
 
-// subsessionPoll is how often a node checks whether another node has finished opening a sub-session.
+// subsessionPoll is how often a node checks whether another node has finished opening a session in a group.
 const subsessionPoll = 20 * time.Millisecond
 
-// Ready reports whether all sub-sessions that calls need are cached as open. If not, the caller must call
-// [Sessions.Prepare] before executing them.
+// Ready reports whether the sessions that calls name are known to be open in the groups of their keys. If not,
+// the caller must call [Sessions.Prepare] before executing them.
 func (s *Sessions) Ready(calls []command.Call) bool {
 	for _, c := range calls {
 		if !c.Spec.Has(command.SessionAware) { // only session-aware commands name a session
@@ -35,8 +36,9 @@ func (s *Sessions) Ready(calls []command.Call) bool {
 	return true
 }
 
-// subsessionOf returns the session's home group and the group that executes c. open is true if no sub-session
-// has to be opened: one is cached, the two groups are the same, or c has no single group.
+// subsessionOf returns the group in which a session was opened, and the group that executes c. open is true if
+// the session need not be opened there: it is cached as open, the groups are the same, or c has no single
+// group.
 func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, open bool) {
 	home, ok := s.groupOf(id)
 	if !ok {
@@ -109,7 +111,7 @@ func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply
 	}
 }
 
-// open opens a sub-session that the home group has recorded as being opened.
+// open opens a session in another group, once its own (home) group has recorded that this is about to happen.
 func (s *Sessions) open(ctx context.Context, id, home, group string, info []resp.Value) (errReply resp.Value) {
 	opened := make(chan resp.Value, 1)
 	s.tasks.Go(func() { opened <- s.openSubsession(id, home, group, info) })
@@ -121,13 +123,13 @@ func (s *Sessions) open(ctx context.Context, id, home, group string, info []resp
 	}
 }
 
-// openTimeout limits how long a node tries to open a sub-session. It is shorter than the time after which
-// another node may take over.
+// openTimeout limits how long a node tries to open a session in another group. It is shorter than the time
+// after which another node may try instead.
 const openTimeout = 25 * time.Second
 
-// openSubsession opens a sub-session, even if the client stops waiting. It keeps the sub-session alive until
-// the home group has recorded it as open, however long that takes, because an expired sub-session that is
-// recorded as open closes the whole session.
+// openSubsession opens a session in another group, even if the client stops waiting. It keeps the session alive
+// there until its own (home) group has recorded that, however long it takes: once that is recorded, an expiry
+// in the other group closes the whole session.
 func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
@@ -136,7 +138,7 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
-	for slow := true; slow; { // if opening was slow, the sub-session may already have expired
+	for slow := true; slow; { // if opening was slow, the session may already have expired in that group
 		began := time.Now()
 		reply := s.put(ctx, group, put...)
 		if reply.IsError() {
@@ -172,8 +174,8 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	}
 }
 
-// unprepared returns the reply to a call whose sub-session could not be opened. It turns TIMEOUT into TRYAGAIN:
-// the sub-session may exist, but the call itself was certainly not applied.
+// unprepared returns the reply to a call whose session could not be opened in the key's group. It turns TIMEOUT
+// into TRYAGAIN: the session may be open there, but the call itself was certainly not applied.
 func unprepared(errReply resp.Value, group string) resp.Value {
 	if strings.HasPrefix(errReply.Str, "TIMEOUT ") {
 		return errUnprepared(group)
@@ -206,8 +208,8 @@ func (s *Sessions) Forget(c command.Call) bool {
 	return true
 }
 
-// forgetSubsessions drops the cached sub-sessions of a session that was just opened. They may belong to an
-// earlier session with the same id, and expire without affecting the new one.
+// forgetSubsessions forgets in which other groups a session id is open, after the id was opened anew. Those
+// entries may belong to an earlier session with the same id, and expire without affecting the new one.
 func (s *Sessions) forgetSubsessions(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

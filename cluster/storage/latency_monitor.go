@@ -26,7 +26,7 @@ type SlowDiskDetector struct {
 	took   time.Duration
 	writes int
 	slow   bool
-	streak int // number of consecutive windows whose verdict differed from d.slow
+	streak int // number of consecutive 5 s windows whose average latency contradicts d.slow
 }
 
 // Observe records the duration of a write.

@@ -71,9 +71,9 @@ func (d *SpaceMonitor) watermarks(total uint64) watermarks {
 	return watermarks{full: low / fullFraction, low: low, recovered: low + low/hysteresisFraction, reserve: min(d.reserve, low/2)}
 }
 
-// logFraction bounds the disk space used by logs: 1/logFraction of the disk is divided into one share per
-// group. A group's log may hold four shares: one retained behind the last snapshot, one accumulating until the
-// next, and two for lagging followers. The files take twice that, because bbolt fills its pages only halfway.
+// logFraction bounds the disk space used by Raft logs. 1/logFraction of the disk is divided equally among the
+// groups, and a group's log may grow to four times its share: one share kept behind the last snapshot, one
+// written until the next, and two for lagging followers. The files take twice that: bbolt half fills its pages.
 const logFraction = 32
 
 // level returns the level for an amount of free space. The previous level provides hysteresis.

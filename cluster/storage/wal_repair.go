@@ -39,8 +39,8 @@ type walRepair struct {
 	segmentBytes uint32
 }
 
-// keySegment is the stable store key for the name of the last segment created. If the segment list has a newer
-// one, a crash preceded its creation and it has no entries.
+// keySegment is the stable store key for the name of the last segment file that was created. If the segment
+// list names a newer one, the node crashed before it created that file, so no entries are missing.
 var keySegment = []byte("PhononSegment")
 
 // crcTable is for the checksums of batches.
@@ -285,8 +285,8 @@ func hasBatch(b []byte, end int) bool {
 	return false
 }
 
-// isBatch reports whether the frames starting at offset at lead to one that holds the checksum of the bytes
-// since offset from. It ignores that frame's type, which may be corrupt.
+// isBatch reports whether a valid batch starts at offset from: scanning frames from offset at must reach one
+// that holds the checksum of the batch. That frame's type is ignored, because it may be corrupt.
 func isBatch(b []byte, from, at int) bool {
 	sum, summed := uint32(0), from
 	for at+frameHeader <= len(b) {

@@ -55,7 +55,7 @@ func (s Service) String() string {
 type Preamble struct {
 	Service Service
 	Cluster ClusterID
-	Epoch   uint64 // the dialler's epoch of the group
+	Epoch   uint64 // the group's epoch (raised by a recovery) as known to the dialler
 	Group   string // the Raft group; empty if the service is not per group
 	From    string // the dialler's node id
 	Region  string // the dialler's region

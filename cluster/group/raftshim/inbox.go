@@ -29,8 +29,8 @@ type inbox struct {
 	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
 	response      chan raft.RPCResponse
 	campaigns     chan struct{}     // signalled when this replica should start an election
-	notices       chan commitNotice // holds the leader's newest commit notice
-	pendingNotice *commitNotice     // the commit notice that raft has yet to receive, or nil
+	notices       chan commitNotice // holds the leader's newest notice that an entry is committed
+	pendingNotice *commitNotice     // the leader's latest commit index, if raft has yet to receive it; else nil
 	stop          chan struct{}
 	stopped       chan struct{}
 }
@@ -126,7 +126,7 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.skipSnapshot(snapshot, rpc)
 		return
 	}
-	var rejection any // the response to a candidate if a lease grant forbids voting
+	var rejection any // the response to a candidate while this replica has promised not to vote
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		trimApplied(req, b.raft.AppliedIndex())

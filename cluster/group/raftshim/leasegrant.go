@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaseGrants tracks the lease grants that a voter has issued. While one is in force, the voter neither grants
-// nor requests votes, so the leader can serve reads without contacting a quorum.
+// leaseGrants tracks a voter's lease grants: promises to the leader to neither grant nor request votes for a
+// while. They let the leader serve reads without contacting a quorum.
 type leaseGrants struct {
 	uptime func() time.Duration
 	mu     sync.Mutex
@@ -21,7 +21,7 @@ type leaseGrants struct {
 	voting bool
 }
 
-// grant commits the replica not to vote for d. It returns d, or 0 if a vote is being decided.
+// grant promises the leader not to vote for the duration d. It returns d, or 0 if a vote is being decided.
 func (p *leaseGrants) grant(d time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

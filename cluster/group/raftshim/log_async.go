@@ -23,7 +23,7 @@ import (
 type asyncLog struct {
 	*guardedStore
 	raft  atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
-	waits storage.WaitTracker       // time that entries already replicated to a quorum waited for this disk
+	waits storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
 
 	mu             sync.Mutex
 	unwritten      []*raft.Log   // entries not yet handed to the disk
@@ -97,7 +97,7 @@ func (e *asyncLog) await(index uint64) {
 	e.mu.Unlock()
 }
 
-// awaitCommitted is await for a committed entry. It also records the time spent waiting.
+// awaitCommitted blocks until a committed entry is on the local disk, and records the time spent waiting.
 func (e *asyncLog) awaitCommitted(index uint64) {
 	e.mu.Lock()
 	written := e.firstUnwritten == 0 || e.firstUnwritten > index || e.failed

@@ -41,8 +41,8 @@ func newRetentionLog(logs raft.LogStore, space func() storage.Space) *retentionL
 type followerState struct {
 	last  uint64    // index of the follower's last entry, which the next AppendEntries refers to
 	until time.Time // when retention ends; zero (never) while a snapshot is being sent
-	// installing is true while the follower needs a snapshot that ends at last. Until it has installed that
-	// snapshot, it has only the entries up to match.
+	// installing is true while the follower needs a snapshot that ends at index last. Until it has installed
+	// that snapshot, its log ends at index match.
 	installing bool
 	match      uint64
 }
@@ -119,9 +119,9 @@ func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	return more
 }
 
-// compactionLimit returns the last index that may be deleted when raft asks to compact up to the index to.
-// Entry to itself is always kept: it may be the snapshot's last entry, which the first AppendEntries after an
-// installation refers to.
+// compactionLimit returns the last index that may be deleted when raft asks to compact up to the given index.
+// The entry at that index is always kept: it may be the snapshot's last entry, which the first AppendEntries
+// after an installation refers to.
 func (r *retentionLog) compactionLimit(to uint64) uint64 {
 	free := to - 1
 	if r.space().Level != storage.SpaceOK {

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StubThreshold is the size in bytes from which raft reads a command as a stub. A full batch of
-// maxAppendEntries smaller commands fits into one message.
+// StubThreshold is the size in bytes from which raft sees a log entry as a stub, without its data. A full batch
+// of maxAppendEntries smaller entries fits into one message.
 const StubThreshold = MaxMessageBytes / maxAppendEntries
 
 // stubMarker marks an entry as a stub: the index and term of a command, without its data.

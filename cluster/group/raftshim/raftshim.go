@@ -44,8 +44,8 @@ type Config struct {
 	// CheckPosition, if not nil, can veto [Raft.Start] before anything is written.
 	CheckPosition func(Position) error
 
-	// Uptime is the clock of lease grants. PriorGrant is the longest grant that the replica may have
-	// issued before it was restarted.
+	// Uptime is the clock that times the replica's promises not to vote (lease grants). PriorGrant is the
+	// longest such promise that it may have made before it was restarted.
 	Uptime     func() time.Duration
 	PriorGrant time.Duration
 
@@ -240,7 +240,7 @@ func (r *Raft) Preallocate() error {
 // being decided. The caller must read the term afterwards and send it with the grant.
 func (r *Raft) GrantLease(d time.Duration) time.Duration { return r.grants.grant(d) }
 
-// GrantRemaining returns how long this replica's lease grants still bind it.
+// GrantRemaining returns how long this replica is still bound by its promises not to vote.
 func (r *Raft) GrantRemaining() time.Duration { return r.grants.remaining() }
 
 // Hangups returns a channel that is signalled when an incoming connection closes.
@@ -267,7 +267,8 @@ func (r *Raft) Probe(to raft.Server, term uint64, resp *raft.AppendEntriesRespon
 	return r.trans.AppendEntries(to.ID, to.Address, req, resp)
 }
 
-// Seed initializes empty storage with a snapshot of state at end, in which replica is the only voter.
+// Seed initializes empty storage with a snapshot of the given state and log position. The named replica is the
+// only voter.
 func (r *Raft) Seed(to *storage.Storage, replica string, end Position, state io.WriterTo) error {
 	if err := to.Stable.SetUint64([]byte(keyTerm), max(end.Vote, end.Term)); err != nil {
 		return err

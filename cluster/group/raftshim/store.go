@@ -42,8 +42,8 @@ type guardedStore struct {
 	writes     storage.WriteLatency
 
 	raftRunning atomic.Bool // raft has been started
-	// truncatedAt is the first index removed by the latest truncation of the log's suffix. The next call of
-	// accept resets it to 0.
+	// truncatedAt is the first index removed by the latest truncation of the log's suffix. It is reset to 0
+	// when the next entries are stored: see [guardedStore.accept].
 	truncatedAt atomic.Uint64
 
 	mu         sync.Mutex

@@ -101,8 +101,8 @@ func randomSteps(rnd *rand.Rand, n int) (all []step) {
 	return all
 }
 
-// runSteps executes the steps. It calls before when a step's contents may be on disk, and after when they must
-// be.
+// runSteps executes the steps. For each, it calls the callback before when the step's result may be on disk,
+// and the callback after when it must be.
 func runSteps(t *testing.T, w *guardedStore, all []step, before func(step, ...contents), after func(contents)) {
 	t.Helper()
 	now := contents{Entries: map[uint64]string{}}
@@ -119,8 +119,8 @@ func runSteps(t *testing.T, w *guardedStore, all []step, before func(step, ...co
 	}
 }
 
-// checkRecovery opens a crash image, and checks that its contents are among may and that it accepts further
-// writes.
+// checkRecovery opens a directory as a crash left it, and checks that it has one of the allowed contents and
+// accepts further writes.
 func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 	t.Helper()
 	s, err := reopen(kind, dir, nil)
@@ -295,7 +295,7 @@ func TestWALRecoversFromAppendTornAtAnyByte(t *testing.T) {
 	t.Logf("%d crashes", len(c.all)-begun)
 }
 
-// fakeFrames returns data that looks like a batch boundary at any alignment.
+// fakeFrames returns entry data that looks like the WAL's end-of-batch marker at any alignment.
 func fakeFrames() (b []byte) {
 	for range frameHeader {
 		b = append(b, frameCommit, 0, 0, 0, 0, 0, 0, 0, frameEntry, 0, 0, 0, 0, 0, 0, 0, 0)
@@ -370,9 +370,8 @@ func flipBits(t *testing.T, batches int) {
 	t.Logf("damage to the last batch: %d refused, %d taken for a crash", refused, taken)
 }
 
-// A first crash leaves a torn batch, whose start the next batch overwrites. None of the torn batch may survive:
-// here its second half would line up exactly, and the library would take it as proof that the next batch is
-// complete.
+// A first crash leaves a torn batch, whose start the next batch overwrites. The rest of the torn batch must be
+// erased: here it starts exactly where the new batch ends, so raft-wal would take the new batch for complete.
 func TestWALRecoversFromTwoConsecutiveTornWrites(t *testing.T) {
 	t.Parallel()
 	torn := func(lost int) func(n int) [][]int {

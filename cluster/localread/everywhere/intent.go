@@ -6,8 +6,8 @@ import (
 	"phonond/fsm"
 )
 
-// Intent is a write intent: it stops local reads of some buckets. From when it is ready until it is closed,
-// every log entry declares those buckets.
+// Intent is a write intent: it stops replicas from reading some hash buckets of keys locally. From when all
+// replicas know of it until it is closed, every log entry lists those buckets as ones that it may change.
 type Intent struct {
 	ledger  *Ledger
 	buckets fsm.Buckets // the key buckets that the intent covers; nil once closed
@@ -40,8 +40,8 @@ func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 	}
 }
 
-// Close closes the intent. It is idempotent and safe at any time, because an in-flight entry keeps its own
-// buckets open. i may be nil.
+// Close closes the write intent. It is idempotent and safe at any time, because the key buckets that an
+// in-flight entry may change stay blocked for local reads until it is applied. i may be nil.
 func (i *Intent) Close() {
 	if i == nil {
 		return
@@ -56,8 +56,8 @@ func (i *Intent) Close() {
 	l.signal()
 }
 
-// Declare returns the buckets that the next entry may change. They stay open until they are passed to
-// [Ledger.Applied], which never happens if the entry's outcome is unknown.
+// Declare returns the key buckets that the next entry may change. Local reads of them stay blocked until they
+// are passed to [Ledger.Applied], which never happens if the entry's outcome is unknown.
 func (l *Ledger) Declare() (buckets fsm.Buckets) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,7 +75,7 @@ func (l *Ledger) Declare() (buckets fsm.Buckets) {
 	return buckets
 }
 
-// Applied records that the leader has applied the entry at index, which declared buckets.
+// Applied records that the leader has applied the entry at index, for which Declare had returned buckets.
 func (l *Ledger) Applied(buckets fsm.Buckets, index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

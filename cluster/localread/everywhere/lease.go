@@ -19,7 +19,7 @@ type Lease struct {
 	released    bool
 }
 
-// Learn applies an announcement. The caller may acknowledge it afterwards.
+// Learn records the leader's announcement of upcoming writes. The caller may acknowledge it afterwards.
 func (l *Lease) Learn(a Announcement) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,7 +32,7 @@ func (l *Lease) learn(a Announcement) {
 		return
 	case !same:
 		l.until, l.minIndex[fsm.AllKeys] = 0, a.Index
-	case a.Seq > l.last.Seq+1: // missed an announcement: any bucket may have been opened and closed
+	case a.Seq > l.last.Seq+1: // missed an announcement, so any key may have been written in between
 		l.minIndex[fsm.AllKeys] = a.Index
 	default:
 		for _, b := range l.last.Open {
@@ -68,8 +68,8 @@ func (l *Lease) Released() bool {
 	return l.released
 }
 
-// Allows reports whether a local read with footprint f is linearizable. The caller must take the time now after
-// the read.
+// Allows reports whether a local read of the keys and state described by f is linearizable. The caller must
+// read the clock for the argument now after it has read the state.
 func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

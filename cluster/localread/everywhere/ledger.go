@@ -17,20 +17,21 @@ type Ledger struct {
 
 	mu             sync.Mutex
 	last           Announcement // the latest announcement created
-	index          uint64       // index of the last applied entry that declared write intents
+	index          uint64       // index of the last applied entry that was allowed to change locally readable keys
 	buckets        map[fsm.Bucket]*bucket
 	waiting        []*Intent
 	holders        map[uint64]*holder
 	priorLeasesEnd time.Duration         // when all leases of earlier leaders have expired
-	pending        []pendingAnnouncement // announcements of new intents not yet known to every leaseholder, oldest first
+	pending        []pendingAnnouncement // announcements of upcoming writes that not every leaseholder knows yet, oldest first
 	sent           time.Duration         // when the latest announcement was last sent
 	closed         bool
 }
 
-// bucket is the ledger's state for one key bucket, which is open while an intent or in-flight entry uses it.
+// bucket is the state of one hash bucket of keys. It is open (not readable locally) while a write may change
+// it.
 type bucket struct {
 	intents, entries int
-	seq              uint64 // sequence number of the announcement that opens the bucket
+	seq              uint64 // sequence number of the announcement that stops local reads of the bucket
 }
 
 type pendingAnnouncement struct {
@@ -43,12 +44,12 @@ type holder struct {
 	until       time.Duration // when the replica's latest lease expires
 	lastRequest time.Duration // when the replica last requested a lease
 	acked       uint64        // the last announcement that the replica has acknowledged
-	granted     uint64        // an announcement that the replica got with or before all its unexpired leases
-	required    uint64        // announcement to acknowledge before the next lease: the first, or one that stalled writes
+	granted     uint64        // an announcement that the replica surely knows, since all its unexpired leases included it
+	required    uint64        // announcement that the replica must acknowledge before it gets another lease: the first one, or one that it left unanswered
 	released    bool
 }
 
-// unaware reports whether the leaseholder may still read without knowing announcement seq.
+// unaware reports whether the replica may still read locally without having received announcement seq.
 func (h *holder) unaware(seq uint64, now time.Duration) bool {
 	return now < h.until && max(h.acked, h.granted) < seq
 }
@@ -221,7 +222,7 @@ func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 	return wait
 }
 
-// ready reports whether every replica that may read knows announcement seq.
+// ready reports whether every replica that may read locally has received announcement seq.
 func (l *Ledger) ready(seq uint64, now time.Duration) bool {
 	return now >= l.priorLeasesEnd && seq <= l.last.Seq && (len(l.pending) == 0 || seq < l.pending[0].seq)
 }

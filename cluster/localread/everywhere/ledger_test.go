@@ -28,7 +28,8 @@ func newHarness() *harness {
 	return r
 }
 
-// renew requests a lease. If reachable is false, the replica gets the grant but no separate announcement.
+// renew requests a lease. If reachable is false, the replica gets the reply but none of the leader's other
+// messages.
 func (r *harness) renew(reachable bool) {
 	if a, required := r.ledger.Probe(request); required && reachable {
 		r.deliver(a)

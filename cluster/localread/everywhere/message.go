@@ -15,16 +15,16 @@ type Request struct {
 	Release bool   // the replica has stopped serving local reads
 }
 
-// Announcement lists a leader's open write intents.
+// Announcement is a leader's list of write intents: the key buckets that replicas must not read locally.
 type Announcement struct {
 	Leadership uint64 // index of the leader's first entry; higher for later leaders
 	Term       uint64 // the term of the leader, and of the entry at Index
 	Seq        uint64 // sequence number within the leadership
-	Index      uint64 // a committed entry; later changes to everywhere keys have an intent in Open or in a later announcement
+	Index      uint64 // index of a committed entry; any later write to a locally readable key is in Open or a later announcement
 	Open       fsm.Buckets
 }
 
-// Grant is the response to a [Request].
+// Grant is the leader's response to a [Request] for a read lease.
 type Grant struct {
 	LeaseDuration time.Duration // 0 if the replica must first acknowledge an announcement
 	Clock         int64         // the cluster clock at the grant, in ms
