@@ -97,7 +97,7 @@ func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 
 // If no majority of clocks agrees, a group's wall time keeps running, and only a clock within MaxSkew adjusts
 // it.
-func TestEntryWallTimeWithAndWithoutClockMajority(t *testing.T) {
+func TestLoggedWallTimeJumpsOnlyIfMostClocksAgree(t *testing.T) {
 	const hour = 3_600_000
 	for _, tt := range []struct {
 		what       string
@@ -210,7 +210,7 @@ func TestClockSkewWarningHasHysteresis(t *testing.T) {
 }
 
 // A leader reports its groups' times along with its own clock, which may be wrong.
-func TestGroupWallTimeIsComparedWithClockMajority(t *testing.T) {
+func TestGroupWallTimeIsCheckedAgainstMajorityOfNodeClocks(t *testing.T) {
 	w := newHarness(0, 0, time.Hour)
 	w.Record("a-3", Report{Wall: w.right() + 3_600_000, Groups: map[string]int64{"east": w.right(), "west": w.right() + 3_600_000}}, w.up)
 	for i, want := range []Group{{"east", "a-3", 0, false}, {"west", "a-3", time.Hour, true}} {

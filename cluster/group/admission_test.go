@@ -76,7 +76,7 @@ const (
 )
 
 // Locks can be renewed and released, and keys deleted and expired. Commands that need space are rejected.
-func TestLowDiskRejectsOnlyWritesThatGrowState(t *testing.T) {
+func TestLowDiskSpaceRejectsOnlyWritesThatAddData(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		r.openAll()
@@ -268,7 +268,7 @@ func TestWritesNeedDiskSpaceOnQuorum(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-func TestAdmissionDetectsWhichCallsGrowState(t *testing.T) {
+func TestCommandsAreClassifiedByWhetherTheyAddData(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		withSpace(r)
 		r.open("v")
@@ -361,7 +361,7 @@ func TestLogIsCompactedWhenDiskSpaceIsLow(t *testing.T) {
 }
 
 // The error must list node IDs, because operators do not know replica names.
-func TestNoSpaceErrorListsNodesNotReplicas(t *testing.T) {
+func TestNoSpaceErrorListsNodeIDsNotReplicaNames(t *testing.T) {
 	var e NoSpaceError
 	e.add("a#7", storage.Space{Level: storage.SpaceLow, Free: 73 << 20})
 	e.add("b", storage.Space{Level: storage.SpaceFull})
@@ -370,7 +370,7 @@ func TestNoSpaceErrorListsNodesNotReplicas(t *testing.T) {
 	}
 }
 
-func TestOnlyFirstEntryOfTermIsEssential(t *testing.T) {
+func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
 	encode := func(e fsm.Entry) []byte { return appendChecksum(e.Append(nil)) }
 	for name, data := range map[string][]byte{
 		"first entry": encode(fsm.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
@@ -384,7 +384,7 @@ func TestOnlyFirstEntryOfTermIsEssential(t *testing.T) {
 	}
 }
 
-func TestWriteRejectedByFullDiskIsNotUncertain(t *testing.T) {
+func TestWriteRejectedByFullDiskIsReportedAsNotApplied(t *testing.T) {
 	if err := raftError(fmt.Errorf("store: %w", raftshim.ErrDiskFull)); err != ErrNotLeader {
 		t.Errorf("raftError = %v, want %v", err, ErrNotLeader)
 	}

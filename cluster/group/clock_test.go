@@ -255,7 +255,7 @@ func TestKeysExpireOnTimeWhenEarlierDeadlineIsAdded(t *testing.T) {
 }
 
 // With a key that expires in 300 years, the only entries are the periodic ones that record the clock.
-func TestDistantDeadlineCausesOnlyPeriodicTicks(t *testing.T) {
+func TestKeyWithDistantExpiryCausesOnlyPeriodicLogEntries(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		n := r.open("v")
 		r.leader()

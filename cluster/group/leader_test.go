@@ -189,7 +189,7 @@ func TestLeadershipTransfersOnlyToVoters(t *testing.T) {
 }
 
 // Requests that arrive during a leadership transfer are not rejected; they run after the transfer fails.
-func TestRequestsWaitOutFailingLeadershipTransfer(t *testing.T) {
+func TestRequestsDuringFailedLeadershipTransferSucceedAfterwards(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -222,7 +222,7 @@ func TestRequestsWaitOutFailingLeadershipTransfer(t *testing.T) {
 }
 
 // The group accepts requests again after a transfer to a dead node.
-func TestLeaderAcceptsWritesAfterFailedTransfer(t *testing.T) {
+func TestLeaderAcceptsWritesAfterFailedLeadershipTransfer(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()
@@ -260,7 +260,7 @@ func TestTransferTargetCatchesUpBeforeCampaigning(t *testing.T) {
 
 // Transfers fail because the target is unresponsive, and the leadership is then lost and regained. With the
 // library's own transfer, the leader would reject all entries afterwards (hashicorp/raft#696).
-func TestReelectedLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
+func TestReelectedLeaderAcceptsWritesAfterFailedLeadershipTransfers(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		n, target := r.leader(), r.follower()

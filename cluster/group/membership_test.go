@@ -8,7 +8,7 @@ import (
 
 // A leader shows a new configuration immediately, but must not report it as settled before it is committed. If
 // the leader fails first, its successor may need the replica that was being removed.
-func TestUncommittedMembershipIsNotReportedAsSettled(t *testing.T) {
+func TestStatusShowsMembershipChangeAsPendingUntilCommitted(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		r.openAll()
 		leader := r.leader()

@@ -136,7 +136,7 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 }
 
 // The writes of a script are split into chunks like any large request, even if the script is slow.
-func TestLargeScriptEffectsAreChunked(t *testing.T) {
+func TestLargeScriptWritesAreSplitOverSeveralLogEntries(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v")

@@ -7,7 +7,7 @@ import (
 
 // No new leader is elected before the lease grants to the old one expire, even if the voters restart. The
 // grants are longer than in production, so that they outlast the election timeout.
-func TestNoLeaderIsElectedBeforeLeaseGrantsExpire(t *testing.T) {
+func TestNoLeaderIsElectedBeforeOldLeadersLeaseExpires(t *testing.T) {
 	const lease = 10 * time.Second
 	for name, restart := range map[string]bool{"running voters": false, "restarted voters": true} {
 		t.Run(name, func(t *testing.T) {

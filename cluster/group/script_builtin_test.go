@@ -7,7 +7,7 @@ import (
 
 // A script equivalent to a well-known lock script is logged as that script, or served without an entry. The
 // client's own text runs only if the script fails, so that the error names its lines.
-func TestWellKnownLockScriptRunsAsBuiltin(t *testing.T) {
+func TestWellKnownLockScriptRunsWithoutInterpreter(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("RPUSH", "list", "x")

@@ -154,7 +154,7 @@ FLUSHALL
 
 // The command that is logged for a script's call must cause the same keyspace events as the call itself. The
 // test fails if the constant writes omits a write command.
-func TestScriptEffectsEmitSameKeyspaceEventsAsDirectCalls(t *testing.T) {
+func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var mu sync.Mutex
 		var outcomes []string

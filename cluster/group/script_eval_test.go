@@ -148,7 +148,7 @@ func TestConcurrentScriptsShareLogEntries(t *testing.T) {
 	})
 }
 
-func TestScriptWithoutEffectsWritesNoLogEntry(t *testing.T) {
+func TestScriptThatChangesNothingWritesNoLogEntry(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "held")
@@ -219,7 +219,7 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 }
 
 // On a disk that is low on space, a script can be rejected only at its first write, never half way through.
-func TestLowDiskRejectsOnlyFirstWriteOfScript(t *testing.T) {
+func TestLowDiskSpaceRejectsScriptOnlyAtItsFirstWrite(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		s := withSpace(r)
 		space := r.config
@@ -267,7 +267,7 @@ func TestProposerDoesNotSpinWhileScriptsWait(t *testing.T) {
 	})
 }
 
-func TestSlowScriptCompletesDespiteConstantConflicts(t *testing.T) {
+func TestSlowScriptCompletesWhileItsKeysKeepChanging(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -505,7 +505,7 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 }
 
 // A node of an older release would stop on an unknown command in the log.
-func TestScriptRejectsVersionGatedCommandUntilAllNodesSupportIt(t *testing.T) {
+func TestScriptCannotCallNewCommandUntilAllNodesSupportIt(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var all atomic.Bool
 		r.config = func(cfg *Config) {
@@ -588,7 +588,7 @@ func TestScriptExceedingSizeLimitIsRolledBack(t *testing.T) {
 }
 
 // The manual guarantees that one script can delete 400,000 keys.
-func TestScriptEffectLimitAllows400000Deletions(t *testing.T) {
+func TestOneScriptCanDelete400000Keys(t *testing.T) {
 	if size := 400_000 * sizeOf(call("DEL", "session:1234567").Args); size > maxEffects {
 		t.Errorf("effects take %d bytes, want at most %d", size, maxEffects)
 	}
@@ -628,7 +628,7 @@ func TestConsecutiveDelsOfScriptAreMerged(t *testing.T) {
 }
 
 // Pipelined scripts beyond the limit on total reply size get empty replies, so that the router resends them.
-func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
+func TestPipelinedScriptsShareOneReplySizeLimit(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", strings.Repeat("x", 1<<20))
@@ -649,7 +649,7 @@ func TestPipelinedScriptsShareReplyBudget(t *testing.T) {
 }
 
 // A script reads another script's writes before they are in the log, although they may never be committed.
-func TestScriptReadingUncommittedEffectsGoesThroughLog(t *testing.T) {
+func TestScriptSucceedsAfterReadingUncommittedWriteOfAnotherScript(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")
@@ -666,7 +666,7 @@ func TestScriptReadingUncommittedEffectsGoesThroughLog(t *testing.T) {
 	})
 }
 
-func TestSlowScriptAppliesConditionalExpireAsEvaluated(t *testing.T) {
+func TestPExpireLTInSlowScriptStillSetsTTL(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "v", "PX", "60000")
@@ -680,7 +680,7 @@ func TestSlowScriptAppliesConditionalExpireAsEvaluated(t *testing.T) {
 	})
 }
 
-func TestScriptAfterSwapDBInSameRequestDoesNotConflict(t *testing.T) {
+func TestScriptSucceedsAfterSwapDBInSameRequest(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		n.must("SET", "k", "0")

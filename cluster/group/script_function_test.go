@@ -65,7 +65,7 @@ func TestFCallValidatesArgumentsAndRefreshesUnknownFunctions(t *testing.T) {
 }
 
 // A function whose name is the SHA1 of a well-known lock script must not be mistaken for that script.
-func TestFunctionNamedAfterLockScriptSHAIsNotBuiltin(t *testing.T) {
+func TestFunctionNamedAfterScriptSHAIsNotMistakenForThatScript(t *testing.T) {
 	runScripted(t, func(r *harness) {
 		n := r.leader()
 		text := fsm.LockScripts()[1]

@@ -46,7 +46,7 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 
 // A restored snapshot does not list the keys that changed. The reader of fsm.Changes (the mirror) learns that
 // it may have missed changes, and sees the state that includes them.
-func TestChangeLogRestartsAtRestoredSnapshot(t *testing.T) {
+func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var changes *fsm.Changes
 		r.config = func(c *Config) {

@@ -104,7 +104,7 @@ func TestLockWaitResentViaAnotherNodeKeepsQueuePosition(t *testing.T) {
 
 // A client's second call gets the lock, however short its timeout, while the entry that grants the lock to its
 // first call is still in flight.
-func TestLockWaitDoesNotQueueBehindSameOwner(t *testing.T) {
+func TestLockAcquireDoesNotWaitBehindCallOfSameOwner(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, again := n.lockWait(1, "owner", "60000"), n.lockWait(2, "owner", "60000")
 		other := n.lockWait(3, "other", "60000")
@@ -118,7 +118,7 @@ func TestLockWaitDoesNotQueueBehindSameOwner(t *testing.T) {
 
 // A client times out while an entry grants the lock to another. It must not learn that the lock is taken before
 // the grant is visible to reads.
-func TestLockWaitTimesOutOnlyAfterCompetingGrantIsVisible(t *testing.T) {
+func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
 		answer, holder := late.Reply, ""

@@ -17,7 +17,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestSwapDBMarksAwaitedKeysOfBothDatabases(t *testing.T) {
+func TestSwapDBRechecksBlockedPopsInBothDatabases(t *testing.T) {
 	w := &waiterTable{}
 	for db, key := range []string{"a", "b", "c"} {
 		c := call("BLPOP", key, "0")
@@ -219,7 +219,7 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 	}
 }
 
-func TestRestoreServesBlockedPop(t *testing.T) {
+func TestRestoreCommandServesBlockedPop(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		n.must("RPUSH", "from", "a")
 		dump := n.Read(oneCall("DUMP", "from"))[0].Str
@@ -390,7 +390,7 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 
 // Two entries in flight contain the same blocked pop. It gets nothing in the first, and an element in the
 // second. If the call is resent in between, its reply must be that element.
-func TestResentWaitGetsOutcomeOfEntryStillInFlight(t *testing.T) {
+func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
 	for _, over := range []bool{false, true} {
 		g := &Group{}
@@ -490,7 +490,7 @@ func TestBlockingPopDeliversExactlyOnceAcrossLeaderCrash(t *testing.T) {
 	}
 }
 
-func TestFullDiskRejectsNewWaitsButKeepsQueuedOnes(t *testing.T) {
+func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		var level atomic.Uint32
 		r.config = func(c *Config) {
@@ -522,7 +522,7 @@ func TestFullDiskRejectsNewWaitsButKeepsQueuedOnes(t *testing.T) {
 	}, "v")
 }
 
-func TestWaitersPerEntryAreBounded(t *testing.T) {
+func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 	g := &Group{queue: newQueue(1 << 20)}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), false, false)
@@ -557,7 +557,7 @@ func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
 }
 
 // A list moved in from another database serves its waiter before the next command can see it.
-func TestListFromOtherDatabaseServesWaiterBeforeNextCommand(t *testing.T) {
+func TestListMovedFromOtherDatabaseServesBlockedPopBeforeNextCommand(t *testing.T) {
 	for _, bring := range [][]string{{"SWAPDB", "0", "1"}, {"MOVE", "k", "1"}, {"COPY", "k", "k", "DB", "1"}} {
 		t.Run(bring[0], func(t *testing.T) {
 			runWaitTest(t, func(r *harness, n *replica) {

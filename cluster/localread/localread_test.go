@@ -181,7 +181,7 @@ func TestReplicaFromBeforeRecoveryIsNotRead(t *testing.T) {
 }
 
 // Replies have the staleness that the neighbor reports, and an unresponsive neighbor is skipped for a while.
-func TestNodeWithoutReplicaReadsFromNeighbor(t *testing.T) {
+func TestNodeWithoutReplicaReadsFromAnotherNodeInItsRegion(t *testing.T) {
 	w, other := newHarness(), newHarness()
 	w.reads.Replica = func(string) Replica { return nil }
 	asked := 0
@@ -218,7 +218,7 @@ func TestNodeWithoutReplicaReadsFromNeighbor(t *testing.T) {
 	}
 }
 
-func TestOnlyPlainReadsAreServedStale(t *testing.T) {
+func TestWritesAndTimeDependentReadsAreNotServedLocally(t *testing.T) {
 	w := newHarness()
 	c := w.reads.Begin()
 	for _, flags := range []command.Flags{command.Write, command.ReadOnly | command.Clock, command.ReadOnly | command.Internal, command.ReadOnly | command.Blocking} {

@@ -19,7 +19,7 @@ func verified(t *testing.T, m *Mirror) Comparison {
 	return c
 }
 
-func TestVerifyReportsUncoveredPayloads(t *testing.T) {
+func TestVerifyReportsDataKeysThatSettingsDoNotCopy(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	add := func(db int, resource string) {
@@ -57,7 +57,7 @@ func TestVerifyReportsUncoveredPayloads(t *testing.T) {
 }
 
 // A wildcard include pattern copies the data but not phonon's own keys, both initially and for later changes.
-func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
+func TestWildcardIncludeCopiesDataButNotPhononInternalKeys(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -85,7 +85,7 @@ func TestWildcardIncludeCopiesOnlyPayloads(t *testing.T) {
 }
 
 // The mirror recopies all keys if the target stores a different checksum of the settings.
-func TestUpgradeResyncsOnlyIfMoreKeysAreCopied(t *testing.T) {
+func TestMirrorResyncsAfterUpgradeOnlyIfNewReleaseCopiesMoreKeys(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		include, released string // an include pattern, and the settings checksum that release b77a793 computes for it

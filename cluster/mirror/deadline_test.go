@@ -11,7 +11,7 @@ import (
 
 // A transaction that executes after its deadline deletes the mirror's progress hash, which forces a full
 // resync.
-func TestTransactionPastDeadlineDeletesCursor(t *testing.T) {
+func TestMirrorTransactionExecutedTooLateForcesFullResync(t *testing.T) {
 	t.Parallel()
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

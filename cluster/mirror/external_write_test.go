@@ -18,7 +18,7 @@ func (c *cluster) makeLarge() {
 
 // Another client replaces or deletes a value in the target, so a delta cannot be applied. The target reports
 // the error only after executing the rest of the transaction.
-func TestValueModifiedInTargetIsResent(t *testing.T) {
+func TestMirrorResendsValueThatAnotherClientChangedInRedis(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -37,7 +37,7 @@ func TestValueModifiedInTargetIsResent(t *testing.T) {
 }
 
 // The writer crashes before it sees the failed delta, so the next writer must resend the value.
-func TestValueModifiedInTargetIsResentByNextWriter(t *testing.T) {
+func TestNextMirrorWriterResendsValueThatAnotherClientChanged(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	gate := newGate(t, addr)

@@ -10,7 +10,7 @@ import (
 
 // After a failover, the old master comes back as a master and is first in the address list. dial picks the new
 // one, and does not wait for an unresponsive address.
-func TestDialPrefersMasterWithNewestCursor(t *testing.T) {
+func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -39,7 +39,7 @@ func connect(t *testing.T, addr string) *redis.Client {
 }
 
 // A writer's transaction is delayed until after another node has taken over.
-func TestDeposedWriterIsFencedByCursor(t *testing.T) {
+func TestDelayedTransactionOfReplacedMirrorWriterHasNoEffect(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -163,7 +163,7 @@ func TestMirrorRecoversFromTargetFailures(t *testing.T) {
 }
 
 // The target is full of keys that the cluster has deleted, and that the mirror can find only by scanning it.
-func TestSweepDeletesKeysFromOutOfMemoryTarget(t *testing.T) {
+func TestMirrorDeletesStaleKeysFromOutOfMemoryRedis(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -204,7 +204,7 @@ func TestFlushDBReachesOutOfMemoryTarget(t *testing.T) {
 }
 
 // Unless the writer updates its heartbeat in a full target, the nodes keep replacing each other as the writer.
-func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
+func TestMirrorWriterKeepsItsRoleWhileRedisIsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -222,7 +222,7 @@ func TestWriterHeartbeatsWhileTargetIsOutOfMemory(t *testing.T) {
 }
 
 // A new writer's list of changed keys starts later than the target's last update, so it must scan all keys.
-func TestNewWriterSweepsGapInChangeList(t *testing.T) {
+func TestNewMirrorWriterFindsMissedChangesByScanning(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)
@@ -248,7 +248,7 @@ func TestNewWriterSweepsGapInChangeList(t *testing.T) {
 }
 
 // Keys that another client wrote to the target are neither replaced nor deleted until a resync is requested.
-func TestForeignKeysInTargetBlockMirrorUntilResync(t *testing.T) {
+func TestMirrorDoesNotOverwriteExistingRedisKeysUntilResyncIsRequested(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -271,7 +271,7 @@ func TestForeignKeysInTargetBlockMirrorUntilResync(t *testing.T) {
 
 // Keys written by another client block every group, not only the one that would own them. Once one group had
 // copied, its progress hash in the target would mark those keys as the mirror's.
-func TestForeignKeysInTargetBlockAllGroups(t *testing.T) {
+func TestExistingRedisKeysBlockMirroringOfAllGroups(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -287,7 +287,7 @@ func TestForeignKeysInTargetBlockAllGroups(t *testing.T) {
 }
 
 // Readers never see a partial large value, and a small change does not resend the whole value.
-func TestLargeValueIsCopiedAtomicallyThenByDelta(t *testing.T) {
+func TestLargeValueIsCopiedAtomicallyThenUpdatedIncrementally(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

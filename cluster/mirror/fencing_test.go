@@ -13,7 +13,7 @@ import (
 
 // Another node becomes the writer between a transaction and the WATCH pipelined after it. The old writer must
 // notice, or its next transaction would succeed.
-func TestWriterDetectsTakeoverBetweenExecAndWatch(t *testing.T) {
+func TestMirrorWriterNoticesBeingReplacedBetweenExecAndWatch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)
@@ -53,7 +53,7 @@ func (b *advancingReplica) View(f func(*fsm.Machine)) {
 
 // The cluster clock shifts while a list grows. The mirror resends the whole list to correct its expiry time, so
 // it must not also send the appended elements.
-func TestExpirySweepDoesNotDuplicateConcurrentAppends(t *testing.T) {
+func TestResendingListAfterClockShiftDoesNotDuplicateAppends(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -10,7 +10,7 @@ import (
 )
 
 // The writer notices that the target was flushed even when it has nothing to send.
-func TestIdleWriterRefillsFlushedTarget(t *testing.T) {
+func TestIdleMirrorRefillsRedisAfterItWasFlushed(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

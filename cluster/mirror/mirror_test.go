@@ -18,7 +18,7 @@ import (
 )
 
 // Runs random commands in several databases and checks that the target converges.
-func TestTargetConvergesAfterRandomCommands(t *testing.T) {
+func TestMirrorMatchesClusterAfterRandomCommands(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

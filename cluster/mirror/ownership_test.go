@@ -11,7 +11,7 @@ import (
 
 // After a disaster recovery, the old leader in a partitioned region keeps writing keys that have since migrated
 // to another group. That group has no change that would correct them in the target.
-func TestMirrorRepairsDiscardedWritesToMigratedKeys(t *testing.T) {
+func TestMirrorRepairsMigratedKeysOverwrittenByPartitionedLeader(t *testing.T) {
 	t.Parallel()
 	for name, discarded := range map[string]struct {
 		command    []string
@@ -57,7 +57,7 @@ func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 }
 
 // The mirror must not delete another group's keys, even if a stale routing table assigns them to this group.
-func TestSweepIgnoresStaleRoutingTable(t *testing.T) {
+func TestMirrorKeepsOtherGroupsKeysDespiteStaleRoutingTable(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	migrate("1", r.east, r.west, fsm.AllSlots)
@@ -140,7 +140,7 @@ func verifyGroups(t *testing.T, m *Mirror) []Comparison {
 }
 
 // A disaster recovery ran on both sides of a partition, so epochs and versions cannot tell which one won.
-func TestMirrorFollowsWinnerOfConcurrentRecoveries(t *testing.T) {
+func TestMirrorCopiesSurvivingSideAfterTwoConcurrentDisasterRecoveries(t *testing.T) {
 	t.Parallel()
 	for name, writes := range map[string]int{"winner has fewer writes": 1, "winner has more writes": 9} {
 		t.Run(name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestMirrorFollowsWinnerOfConcurrentRecoveries(t *testing.T) {
 }
 
 // A replica that is waiting for its first snapshot deletes nothing, and reports that no node is copying.
-func TestEmptyReplicaAfterRecoveryDeletesNothing(t *testing.T) {
+func TestMirrorDeletesNothingWhileReplicaIsEmptyAfterRecovery(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	recovered := r.fork(r.east, 7)
@@ -184,7 +184,7 @@ func TestEmptyReplicaAfterRecoveryDeletesNothing(t *testing.T) {
 }
 
 // A partitioned replica sees no changes, so its empty change list does not imply zero lag.
-func TestLagIncludesTimeWithoutLeader(t *testing.T) {
+func TestMirrorLagIncludesTimeWithoutLeader(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	for _, step := range []struct {

@@ -10,7 +10,7 @@ import (
 )
 
 // A standby node must not take over during a slow copy, or no writer would ever finish the value.
-func TestSlowLargeValueDoesNotTriggerTakeover(t *testing.T) {
+func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -42,7 +42,7 @@ func TestSlowLargeValueDoesNotTriggerTakeover(t *testing.T) {
 }
 
 // The rate-limit pause after a transaction may exceed the takeover timeout.
-func TestRateLimitPauseDoesNotTriggerTakeover(t *testing.T) {
+func TestStandbyDoesNotReplaceMirrorWriterPausedByRateLimit(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -66,7 +66,7 @@ func TestRateLimitPauseDoesNotTriggerTakeover(t *testing.T) {
 
 // The connection drops during a rate-limit pause. The preceding transaction was executed, so the mirror need
 // not scan the database for missed changes.
-func TestDisconnectDuringRateLimitPauseNeedsNoSweep(t *testing.T) {
+func TestMirrorDoesNotRescanAfterDisconnectDuringRateLimitPause(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -56,7 +56,7 @@ func TestRestartedWriterDoesNotWriteStaleValues(t *testing.T) {
 }
 
 // While this node is the writer, the group is restored to an older state with a new epoch.
-func TestMirrorResyncsAfterEpochChange(t *testing.T) {
+func TestMirrorResyncsAfterGroupIsRestoredToOlderState(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

@@ -107,7 +107,7 @@ func TestChangingIncludePatternsCopiesExistingKeys(t *testing.T) {
 }
 
 // After the mirror's progress hash is deleted, a node whose replica is older than the target must not write.
-func TestLaggingNodeDoesNotWriteAfterCursorIsDeleted(t *testing.T) {
+func TestLaggingNodeDoesNotWriteAfterMirrorProgressKeyIsDeleted(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)

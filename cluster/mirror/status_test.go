@@ -114,7 +114,7 @@ func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 }
 
 // The status shows lag until the initial copy to a new target has finished.
-func TestPendingSweepCountsAsLag(t *testing.T) {
+func TestMirrorReportsLagUntilInitialCopyFinishes(t *testing.T) {
 	t.Parallel()
 	const keys = 2000
 	c := newCluster(t)

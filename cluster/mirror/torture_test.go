@@ -25,7 +25,7 @@ var (
 
 // Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
 // in the target may ever revert to an older value, and the target must converge in the end.
-func TestTortureNeverRevertsTargetValues(t *testing.T) {
+func TestMirroredValuesNeverGoBackInTimeUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	for seed := *stressSeed; seed == *stressSeed || time.Since(began) < *stressDuration; seed++ {

@@ -360,7 +360,7 @@ func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 }
 
 // Adding a mirror later does not add replicas, so a region with only one replica of a group causes a warning.
-func TestMirrorAddedLaterWarnsOfSingleReplica(t *testing.T) {
+func TestAddingMirrorToRegionWithOneReplicaWarns(t *testing.T) {
 	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)
 	if err != nil {

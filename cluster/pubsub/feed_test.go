@@ -21,7 +21,7 @@ func change(names ...string) (keys []command.KeyChange) {
 }
 
 // A subscriber that polls with its last position gets all later changes, or learns that the feed was reset.
-func TestFeedDeliversEachChangeOnceUntilReset(t *testing.T) {
+func TestChangeFeedDeliversEachChangedKeyOnceUntilReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFeed()
 		if f.HasSubscribers() {

@@ -55,7 +55,7 @@ func TestRegionFollowsPlacementRules(t *testing.T) {
 }
 
 // A pattern belongs to a region only if no matching key can be in another region.
-func TestPatternMapsToRegionOnlyIfAllMatchesDo(t *testing.T) {
+func TestKeyPatternIsRoutedToRegionOnlyIfItOwnsAllMatches(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, pattern, want string }{
 		{"primary", "*", "east"},
@@ -104,7 +104,7 @@ func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 	}
 }
 
-func TestWrongGroupExplainsScriptAccessToOtherRegions(t *testing.T) {
+func TestScriptAccessingKeysOfOtherRegionGetsExplanatoryError(t *testing.T) {
 	tables := tables(t)
 	for _, tt := range []struct{ table, call, want string }{
 		{"primary", "KEYS *", ""}, {"primary", "FLUSHALL", ""}, {"primary", "GET eu:1", ""},

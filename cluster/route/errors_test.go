@@ -140,7 +140,7 @@ func TestPartiallyAppliedMultiGroupWriteReturnsTimeout(t *testing.T) {
 }
 
 // A request that times out waiting for a free slot among the in-flight requests was never sent.
-func TestFullRequestWindowReturnsTryAgain(t *testing.T) {
+func TestTooManyRequestsInFlightReturnTryAgain(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x := r.nodes["x"]

@@ -11,7 +11,7 @@ import (
 
 // At the memory limit, the calls of a pipeline that need no memory still execute in order, locally and
 // forwarded.
-func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
+func TestPipelineAtMemoryLimitStillRunsCommandsThatNeedNoMemory(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
 			bubble(t, func(r *harness) {
@@ -43,7 +43,7 @@ func TestPipelineAtMemoryLimitRunsNonGrowingCalls(t *testing.T) {
 
 // A leader applies a pipeline and fails before replying; the next leader rejects the retry because it is out of
 // memory. Resending the calls that need no memory under a new id would apply them twice.
-func TestPossiblyAppliedPipelineIsNotSplitAfterOOM(t *testing.T) {
+func TestPossiblyAppliedPipelineIsNotPartlyResentAfterOOMError(t *testing.T) {
 	for _, cause := range []error{group.ErrNoMemory, &group.NoSpaceError{Level: storage.SpaceLow}} {
 		for _, maybe := range []bool{false, true} {
 			if e := (&Error{Maybe: maybe, Cause: cause}); e.rejectedForSpace() == maybe {

@@ -174,7 +174,7 @@ func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
 }
 
 // A RENAME whose keys a migration has put into different groups gets its full timeout after a slow script.
-func TestSplitKeysTimeoutExcludesEarlierSlowCalls(t *testing.T) {
+func TestRenameOfMigratingKeysGetsFullTimeoutAfterSlowScript(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		var places Places

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestRequestIDsAcknowledgeFinishedPrefix(t *testing.T) {
+func TestRequestsAreAcknowledgedUpToFirstUnfinishedOne(t *testing.T) {
 	ctx := context.Background()
 	o := newRequestIDs(1)
 	for want := uint64(1); want <= 4; want++ {
@@ -53,7 +53,7 @@ func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 	}
 }
 
-func TestRequestIDsBlockWhileWindowIsFull(t *testing.T) {
+func TestNewRequestWaitsWhileTooManyAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newRequestIDs(1)
 		for range maxInFlight {

@@ -9,7 +9,7 @@ import (
 	"phonond/cluster/placement"
 )
 
-func TestTagExtractsHashTagOrResourceName(t *testing.T) {
+func TestKeyTagIsHashTagOrNameWithoutPhononPrefixAndSuffix(t *testing.T) {
 	for key, want := range map[string]string{
 		// hash tags, as in Redis Cluster
 		"{user1000}.following":    "user1000",

@@ -13,7 +13,7 @@ import (
 )
 
 // Each call of the pipeline must get the reply that it would get alone, locally and forwarded.
-func TestPipelineOnLowDiskRejectsOnlyGrowingCalls(t *testing.T) {
+func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 	for _, at := range []string{"e", "x"} {
 		t.Run(at, func(t *testing.T) {
 			bubble(t, func(r *harness) {

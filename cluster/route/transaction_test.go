@@ -178,7 +178,7 @@ func isCrossSlot(v resp.Value, one, other string) bool {
 	return v.IsError() && strings.HasPrefix(v.Str, resp.ErrCrossSlot.Str+": ") && strings.Contains(v.Str, one) && strings.Contains(v.Str, other)
 }
 
-func TestScriptCommandsSpanAllGroups(t *testing.T) {
+func TestEvalShaAndScriptFlushWorkAcrossAllGroups(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
 		x := r.nodes["x"]
@@ -249,7 +249,7 @@ func TestPipelineContinuesAfterKilledScript(t *testing.T) {
 }
 
 // An undo applied after a recovery that lost the original pop would duplicate the element.
-func TestUndoIsDroppedAfterGroupRecovery(t *testing.T) {
+func TestPoppedElementIsNotPushedBackAfterDisasterRecovery(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		e, ctx, key := r.nodes["e"], context.Background(), r.keyIn("east", 0)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUsageCountsGroupsAndPrefixes(t *testing.T) {
+func TestUsageCountsCommandsByGroupAndKeyPrefix(t *testing.T) {
 	var r Router
 	for i := range 10 * sampleEvery {
 		r.usage.record("east", calls([]string{"GET", fmt.Sprint("phonon_eu:", i, ".nodelist")}))

@@ -113,7 +113,7 @@ func TestTimedOutWaitersAreRemovedFromLeader(t *testing.T) {
 }
 
 // The group keeps a blocking call's reply until a later call acknowledges it. None may be kept forever.
-func TestServedBlockingCallsAreAcknowledged(t *testing.T) {
+func TestRepliesOfServedBlockingCallsAreNotKeptForever(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		x, key := r.nodes["x"], r.keyIn("east", 0)

@@ -56,7 +56,7 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 }
 
 // A reply made of many small values must also be split into chunks of bounded size.
-func TestManySmallValuesAreChunked(t *testing.T) {
+func TestReplyWithManySmallValuesIsSentInChunks(t *testing.T) {
 	a, chunks := Reply{}, 0
 	for range 1500 {
 		a.Replies = append(a.Replies, resp.Str(strings.Repeat("x", 60_000)))

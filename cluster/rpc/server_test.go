@@ -159,7 +159,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 }
 
 // A frame's reported waiting time excludes its varying transit time, so sequence numbers order the calls.
-func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
+func TestForwardedBlockingCallsQueueInOrderOfSending(t *testing.T) {
 	var wc waitSources
 	conn, now := &remoteWaits{}, time.Now()
 	frames := uint64(0)
@@ -194,7 +194,7 @@ func TestForwardedWaitsKeepProposerOrder(t *testing.T) {
 	}
 }
 
-func TestCanceledWaitLeavesNoState(t *testing.T) {
+func TestCanceledBlockingCallLeavesNoStateOnServer(t *testing.T) {
 	bubble(t, func(r *harness) {
 		req := fsm.Request{Kind: fsm.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
 		peer, got := r.x.Peer("e"), make(chan Reply, 1)

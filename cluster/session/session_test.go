@@ -39,7 +39,7 @@ func newSessions(t *testing.T, run func(ctx context.Context, group string, c com
 
 // A keep-alive must reach a group in which the session is still being opened: the client may soon lock a key
 // there.
-func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
+func TestKeepAliveReachesGroupInWhichSessionIsBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
 		s := newSessions(t, func(_ context.Context, group string, c command.Call) (resp.Value, error) {
@@ -60,7 +60,7 @@ func TestKeepAliveCoversSubsessionBeingOpened(t *testing.T) {
 
 // An earlier session with the same id may still be open in another group. The new session must replace it
 // there.
-func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
+func TestSessionWithReusedIDIsOpenedAgainInOtherGroups(t *testing.T) {
 	s := newSessions(t, func(context.Context, string, command.Call) (resp.Value, error) {
 		return resp.Int(1), nil
 	})
@@ -75,7 +75,7 @@ func TestReopenedSessionForgetsCachedSubsessions(t *testing.T) {
 }
 
 // Once the session is closed in its own group, a "not applied" error would be wrong.
-func TestPartialSessionCloseReturnsTimeout(t *testing.T) {
+func TestSessionClosedInOnlySomeGroupsReturnsTimeout(t *testing.T) {
 	s := newSessions(t, func(_ context.Context, group string, _ command.Call) (resp.Value, error) {
 		if group == "west" {
 			return resp.Value{}, errors.New("no leader")
@@ -137,7 +137,7 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 
 // A session is lost if it expires in another group before its own group records it as open there. Its own group
 // may be leaderless for longer than the TTL, and the client may have disconnected.
-func TestSubsessionIsKeptAliveUntilHomeGroupRecordsIt(t *testing.T) {
+func TestSessionStaysAliveInOtherGroupWhileItsOwnGroupIsLeaderless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 2 * time.Second
 		var heard atomic.Pointer[time.Time]

@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-func TestFasterVotersRequiresFastQuorum(t *testing.T) {
+func TestVotersCountAsFasterLeadersOnlyIfAQuorumHasFastDisks(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		mine   time.Duration
@@ -34,7 +34,7 @@ func TestFasterVotersRequiresFastQuorum(t *testing.T) {
 }
 
 // Many short waits count like one long wait, unless they are far apart.
-func TestDiskWaitsAccumulateAndDecay(t *testing.T) {
+func TestTimeSpentWaitingForDiskAccumulatesAndDecays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w WaitTracker
 		wait := func(n int, each, pause time.Duration) {

@@ -144,7 +144,7 @@ func TestFullDiskIsDetectedBetweenPolls(t *testing.T) {
 }
 
 // Log files never shrink, so the limits for large disks would leave a small disk low forever.
-func TestLogShareScalesWithDiskSize(t *testing.T) {
+func TestLogSizeLimitScalesWithDiskSize(t *testing.T) {
 	for _, c := range []struct {
 		total uint64
 		share int64

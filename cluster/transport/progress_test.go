@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/simnet"
 )
 
-func TestWithProgressTimesOutOnlyMidMessage(t *testing.T) {
+func TestStallTimeoutAppliesOnlyInTheMiddleOfAMessage(t *testing.T) {
 	// In each case the peer sends one byte and then stalls, while do runs on the side with the 30 s limit.
 	for name, test := range map[string]struct {
 		do   func(c net.Conn) error
@@ -67,7 +67,7 @@ func TestWithProgressTimesOutOnlyMidMessage(t *testing.T) {
 	}
 }
 
-func TestWithProgressToleratesSlowPeer(t *testing.T) {
+func TestStallTimeoutToleratesSlowPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")

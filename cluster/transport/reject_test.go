@@ -157,7 +157,7 @@ func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 	})
 }
 
-func TestPeerLimitCountsOpenConnections(t *testing.T) {
+func TestPerNodeConnectionLimitCountsOnlyOpenConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := start(t, n, "a", nil)

@@ -57,7 +57,7 @@ func TestVoteRequestIsRetriedAfterConnectionReset(t *testing.T) {
 }
 
 // Raft still reports the old term while it handles a vote request, so it must not promise then not to vote.
-func TestLeaseGrantAndVoteAreMutuallyExclusive(t *testing.T) {
+func TestVoterNeverGrantsLeaderLeaseWhileVoting(t *testing.T) {
 	now := time.Duration(0)
 	p := leaseGrants{uptime: func() time.Duration { return now }}
 	if !p.tryVote(func() {

@@ -10,7 +10,7 @@ import (
 )
 
 // The test uses a log as raft does, and compares reads with and without the cache and stub layers.
-func TestLogCacheAndStubsMatchUnderlyingLog(t *testing.T) {
+func TestReadsThroughLogCacheMatchUnderlyingLog(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	store := raft.NewInmemStore()
 	cache := newStubLog(&logCache{LogStore: store})

@@ -102,7 +102,7 @@ func TestFullDiskNeverTruncatesLogWithoutWritingReplacements(t *testing.T) {
 	}
 }
 
-func TestFullDiskAcceptsOnlyEssentialEntries(t *testing.T) {
+func TestFullDiskRejectsOrdinaryEntriesButAcceptsStartOfTerm(t *testing.T) {
 	now := storage.Space{Level: storage.SpaceFull}
 	w := guard(t, storage.Memory(), &now)
 	entry := func(data string) *raft.Log { return &raft.Log{Index: 1, Type: raft.LogCommand, Data: []byte(data)} }

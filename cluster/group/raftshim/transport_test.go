@@ -129,7 +129,7 @@ func newLoopback(t *testing.T) transport {
 }
 
 // A follower that could not store entries must be sent the same entries again, not older ones.
-func TestFailedStoreIsNotTreatedAsLogMismatch(t *testing.T) {
+func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		request := func() *raft.AppendEntriesRequest {
@@ -166,7 +166,7 @@ func TestFailedStoreIsNotTreatedAsLogMismatch(t *testing.T) {
 	})
 }
 
-func TestHeartbeatFastPathIsDisabled(t *testing.T) {
+func TestRaftHeartbeatFastPathIsDisabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		trans.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(nil, errors.New("heartbeat bypassed raft's main loop")) })

@@ -68,7 +68,7 @@ func (r *harness) allows(index uint64, b fsm.Bucket) bool {
 	return r.lease.Allows(r.now, fsm.Footprint{Index: index, Buckets: fsm.Buckets{b}})
 }
 
-func TestWriteBlocksOnlyItsBucket(t *testing.T) {
+func TestWriteBlocksLocalReadsOnlyForKeysInSameHashBucket(t *testing.T) {
 	r := newHarness()
 	if waited := r.write(1, 20, true); waited != 0 {
 		t.Errorf("write waited %v, want 0", waited)
@@ -105,7 +105,7 @@ func TestReleasedLeaseDelaysNoWrite(t *testing.T) {
 	}
 }
 
-func TestInFlightEntryKeepsWriteIntentOpen(t *testing.T) {
+func TestLocalReadsStayBlockedWhileWriteIsInFlight(t *testing.T) {
 	r := newHarness()
 	var intent *Intent
 	r.ledger.Open(fsm.Buckets{1}, func(i *Intent, _ bool) { intent = i })
@@ -120,7 +120,7 @@ func TestInFlightEntryKeepsWriteIntentOpen(t *testing.T) {
 	}
 }
 
-func TestCloseFailsPendingIntents(t *testing.T) {
+func TestLeadershipLossFailsWritesWaitingForLeaseholders(t *testing.T) {
 	r := newHarness()
 	var outcomes []bool
 	note := func(_ *Intent, ready bool) { outcomes = append(outcomes, ready) }
@@ -229,7 +229,7 @@ func TestNoReadMissesACommittedWrite(t *testing.T) {
 	}
 }
 
-func TestMessagesRoundTrip(t *testing.T) {
+func TestLeaseMessagesRoundTrip(t *testing.T) {
 	a := Announcement{Leadership: 300, Term: 2, Seq: 9, Index: 400, Open: fsm.Buckets{0, 17, fsm.AllKeys}}
 	for _, m := range []interface{ Append([]byte) []byte }{request, Request{1, "east#2", true}, a, Grant{LeaseDuration, 12345, a}} {
 		b := m.Append(nil)
