@@ -94,8 +94,7 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 			if c.requestVote(t, 8, 1, 1) {
 				t.Errorf("crash after %d of %d writes: voted for a candidate whose log is behind", n-before, full.writes()-before)
 			}
-			// If all writes reached the disk, the vote belongs to the first candidate, even if that got no
-			// response.
+			// If all writes reached the disk, the first candidate has the vote, even without a response.
 			if granted := c.requestVote(t, 8, 10, 6); granted && n == full.writes() {
 				t.Error("voted twice in one term")
 			}

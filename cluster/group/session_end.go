@@ -21,8 +21,7 @@ func (g *Group) endSessions(lead *leadership, ids []string) {
 	g.stopSessions(lead, ids, nil)
 }
 
-// splitEverywhere separates the sessions whose next release of locks changes locally readable keys from the
-// rest.
+// splitEverywhere separates the sessions that are about to release locally readable keys from the rest.
 func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, buckets fsm.Buckets) {
 	if g.holder.coverage.Load() == nil {
 		return ids, nil, nil
@@ -71,9 +70,8 @@ func (g *Group) sessionsPerEntry(ids []string) (n int) {
 	return max(n, 1)
 }
 
-// drainSessions proposes one entry that releases some of the locks that closed sessions still hold, and reports
-// whether it was applied. The cursor rotates through the sessions, so that a large one does not starve small
-// ones.
+// drainSessions proposes one entry that releases some locks of closed sessions, and reports whether it was
+// applied. The cursor rotates through the sessions, so that a large one does not starve small ones.
 func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	lead := g.lead.Load()
 	if lead == nil {

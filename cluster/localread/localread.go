@@ -28,8 +28,7 @@ type Reads struct {
 	Owner func(c command.Call) (group string, ok bool)
 	// Run executes read-only calls atomically on the leader of a group.
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
-	// Everywhere reports whether all keys of a call are under a read-everywhere prefix, to this node's
-	// knowledge.
+	// Everywhere reports whether this node sees all keys of a call as under a read-everywhere prefix.
 	Everywhere func(c *command.Call) bool
 	// Move returns the number of the latest migration (0 if none) and whether it is still running.
 	Move func() (number uint64, underWay bool)
@@ -264,9 +263,8 @@ func readLatestLocal(g Replica, seen position, calls []command.Call) (replies []
 	return replies, p, ok && p.epoch >= seen.epoch
 }
 
-// accepts reports whether a client that has observed log position seen may read a state at position p. It must
-// see its own writes and never go back in time. Equal timestamps do not order two events, so comparisons are
-// strict.
+// accepts reports whether a client that has observed log position seen may read at position p. It must see its
+// own writes and never go back in time. Equal timestamps do not order events, so comparisons are strict.
 func (c *Client) accepts(seen, p position) bool {
 	barrier := time.Duration(c.reads.invalidatedAt.Load())
 	recent := p.asked > max(c.since, barrier)

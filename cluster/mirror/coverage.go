@@ -45,8 +45,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 	return nil
 }
 
-// howToCover returns advice on changing the mirror's settings so that a key is copied. The key is neither
-// included nor explicitly excluded.
+// howToCover advises how to change the settings to copy a key that they neither include nor exclude.
 func (m *Mirror) howToCover(db int, key string) string {
 	if bookkeeping(key) {
 		return "keys with such a name are never copied: rename the resource"

@@ -9,8 +9,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// A transaction that executes after its deadline deletes the mirror's progress hash, which forces a full
-// resync.
+// A transaction that executes too late deletes the mirror's progress hash, which forces a full resync.
 func TestMirrorTransactionExecutedTooLateForcesFullResync(t *testing.T) {
 	t.Parallel()
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}

@@ -148,8 +148,7 @@ const (
 	// heartbeatSlack is how long the leader may be silent before that counts as lag, so that a caught-up copy
 	// reports 0.
 	heartbeatSlack = time.Second
-	// staleAfter is the age at which a replica counts as stale. A normal election or change of writer is
-	// faster.
+	// staleAfter is the age at which a replica is stale. A normal election or writer change is faster.
 	staleAfter = takeoverTimeout + heartbeatInterval
 )
 

@@ -39,8 +39,7 @@ type Config struct {
 	Compile func(sha, text string) resp.Value
 	// LockScript returns the built-in lock script that is equivalent to a script, or "".
 	LockScript func(sha, text string) string
-	// MayWait, if non-nil, reports whether a write may have to wait until replicas stop reading its keys
-	// locally.
+	// MayWait, if non-nil, reports whether a write may wait for replicas to stop reading its keys locally.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.
 	Timeout time.Duration

@@ -74,8 +74,7 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 }
 
 // finish records that a blocking call has finished. If replied is set, its reply came from the log, so the
-// group has dropped the earlier replies that the call acknowledged. An error may bypass the log and proves
-// nothing.
+// group has dropped the earlier replies that the call acknowledged. An error reply may bypass the log.
 func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -59,8 +59,7 @@ func TestBlockingCallWorksLocallyAndForwarded(t *testing.T) {
 	})
 }
 
-// A node without a replica assumes that the sender of an "unknown proposer" error is the leader, and registers
-// there.
+// A node without a replica registers at the node that replied "unknown proposer", which must be the leader.
 func TestBlockingCallRegistersProposerAtLeader(t *testing.T) {
 	bubble(t, func(r *harness) {
 		var elsewhere, opened atomic.Int32

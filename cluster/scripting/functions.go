@@ -110,8 +110,7 @@ func joinLibraries(list, more []system.Library) (joined []system.Library, errRep
 	return joined, errReply
 }
 
-// withoutLibraries returns list without the libraries named in the second argument, and the first name removed,
-// or "".
+// withoutLibraries removes the given libraries from list by name. It also returns the first one removed, or "".
 func withoutLibraries(list, others []system.Library) (left []system.Library, both string) {
 	names := map[string]bool{}
 	for _, l := range others {

@@ -36,9 +36,8 @@ func (s *Sessions) Ready(calls []command.Call) bool {
 	return true
 }
 
-// subsessionOf returns the group in which a session was opened, and the group that executes c. open is true if
-// the session need not be opened there: it is cached as open, the groups are the same, or c has no single
-// group.
+// subsessionOf returns the session's own group and the group that executes c. open is true if the session need
+// not be opened there: it is cached as open, the groups are the same, or c has no single group.
 func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, open bool) {
 	home, ok := s.groupOf(id)
 	if !ok {

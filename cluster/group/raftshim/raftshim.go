@@ -267,8 +267,7 @@ func (r *Raft) Probe(to raft.Server, term uint64, resp *raft.AppendEntriesRespon
 	return r.trans.AppendEntries(to.ID, to.Address, req, resp)
 }
 
-// Seed initializes empty storage with a snapshot of the given state and log position. The named replica is the
-// only voter.
+// Seed initializes empty storage with a snapshot at position end, whose only voter is the named replica.
 func (r *Raft) Seed(to *storage.Storage, replica string, end Position, state io.WriterTo) error {
 	if err := to.Stable.SetUint64([]byte(keyTerm), max(end.Vote, end.Term)); err != nil {
 		return err

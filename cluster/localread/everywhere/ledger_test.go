@@ -28,8 +28,7 @@ func newHarness() *harness {
 	return r
 }
 
-// renew requests a lease. If reachable is false, the replica gets the reply but none of the leader's other
-// messages.
+// renew requests a lease. If reachable is false, the replica gets the reply but no other message.
 func (r *harness) renew(reachable bool) {
 	if a, required := r.ledger.Probe(request); required && reachable {
 		r.deliver(a)
