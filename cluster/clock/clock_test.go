@@ -95,8 +95,7 @@ func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 	}
 }
 
-// If no majority of clocks agrees, a group's wall time keeps running, and only a clock within MaxSkew adjusts
-// it.
+// If no majority of clocks agrees, a group's wall time runs on, and only a clock within MaxSkew adjusts it.
 func TestLoggedWallTimeJumpsOnlyIfMostClocksAgree(t *testing.T) {
 	const hour = 3_600_000
 	for _, tt := range []struct {

@@ -25,9 +25,8 @@ func missingIntents(err error) fsm.Buckets {
 	return nil
 }
 
-// intent is a request's write intent: a notice to the replicas that some everywhere keys (which any replica may
-// read locally) are about to change, so that they forward those reads to the leader. It names hash buckets of
-// keys.
+// intent is a request's write intent: it tells the replicas that some hash buckets of everywhere keys (which
+// they may read locally) are about to change, so that they forward those reads to the leader.
 type intent struct {
 	buckets fsm.Buckets
 	widened int

@@ -68,8 +68,7 @@ var (
 	ErrUnknownProposer = errors.New("proposer is not registered with the group")
 	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
 	ErrConflict = errors.New("a key in the read set has changed")
-	// errNotServed means that a blocking call was proposed, but found no element or free lock when it was
-	// applied.
+	// errNotServed means that a blocking call was in an entry, but found no element or free lock.
 	errNotServed = errors.New("blocking call not served")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
 	ErrStopped = errors.New("group is stopped")

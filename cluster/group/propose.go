@@ -77,8 +77,7 @@ func (p *proposer) step() bool {
 		return true
 	case <-p.queue.wake:
 	case <-p.timer.C:
-		// Check again whether an entry is due: another one may already have expired the keys or logged the
-		// clock.
+		// Check again: another entry may already have expired the keys or logged the clock.
 		due = p.lead.Load() == nil || p.sleep() == 0
 	}
 	if p.lead.Load() == nil {

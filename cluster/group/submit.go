@@ -28,8 +28,7 @@ type Result struct {
 	read     confirmedRead
 }
 
-// Deferred reports whether the result is a read that has passed ReadIndex, but that [Result.Resolve] must still
-// run.
+// Deferred reports whether the result is a read that passed ReadIndex and awaits [Result.Resolve].
 func (r *Result) Deferred() bool { return r.read.Ready() }
 
 // Resolve executes a deferred read on the calling goroutine, so that reads run concurrently. It does nothing

@@ -168,7 +168,7 @@ func (t *waiterTable) anyUrgent(k dbKey) bool {
 	return t.urgent > 0 && slices.ContainsFunc(t.queued[k], func(w *waiter) bool { return w.urgent })
 }
 
-// awaited reports whether blocked calls are waiting on any key that the given calls may change.
+// awaited reports whether an entry may have to serve calls that are blocked on a key of the given calls.
 func (t *waiterTable) awaited(calls []command.Call) bool {
 	if t.count.Load() == 0 {
 		return false

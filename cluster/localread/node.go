@@ -82,7 +82,8 @@ func (n *Node) readEverywhere(c *command.Call) bool {
 	return covered > 0 && covered == all && n.State.Supports(system.FeatureMerge)
 }
 
-// WaitsForIntent reports whether c may change a key that replicas read locally, and so must notify them first.
+// WaitsForIntent reports whether c is a write that may have to notify the replicas that read locally: it names
+// a key under a read-everywhere prefix, or no key at all.
 func (n *Node) WaitsForIntent(c command.Call) bool {
 	if s := n.State.Load(); s == nil || len(s.Everywhere) == 0 || !c.Spec.Has(command.Write) {
 		return false

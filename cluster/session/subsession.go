@@ -13,8 +13,7 @@ import (
 
 type subsessionKey struct{ session, group string }
 
-// maxSubsessions bounds the cache of sub-sessions: the copies of a session in other groups where it holds
-// locks.
+// maxSubsessions bounds the cache of sub-sessions, which represent a session in other groups.
 const maxSubsessions = 100_000
 
 // subsessionPoll is how often a node checks whether another node has finished opening a session in a group.

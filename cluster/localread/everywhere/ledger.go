@@ -27,8 +27,7 @@ type Ledger struct {
 	closed         bool
 }
 
-// bucket is the state of one hash bucket of keys. It is open (not readable locally) while a write may change
-// it.
+// bucket is the state of a hash bucket of keys. It is open (not readable locally) during a write to it.
 type bucket struct {
 	intents, entries int
 	seq              uint64 // sequence number of the announcement that stops local reads of the bucket
