@@ -302,6 +302,9 @@ func (c *checker) checkPartition(p *partition) partitionResult {
 	if _, ok := m.(*valueModel); ok && v == undecided && maybeLost && linearizableWithLostSuffix(m, ops, steps/10) {
 		v = linearizable
 	}
+	if v == undecided && linearizableWithFewUnknown(m, ops, steps/10) {
+		v = linearizable
+	}
 	done := partitionResult{steps: j.steps, searches: Searches{Total: 1}}
 	if maybeLost {
 		done.searches.Recovered = 1

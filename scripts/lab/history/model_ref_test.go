@@ -1,6 +1,7 @@
 package history
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -156,5 +157,20 @@ func TestCheckerValidatesReferenceCountingHistories(t *testing.T) {
 				t.Errorf("valid = %t, want %t: %v", good, tt.good, report.Err())
 			}
 		})
+	}
+}
+
+// In a long outage, many requests have an unknown outcome and hardly any has executed.
+func TestCheckerDecidesWhenFewUnknownOperationsExecuted(t *testing.T) {
+	text := "9 0-1 SESSION.OPEN 9000 ID u = u@g\n"
+	for i := range 20 {
+		text += fmt.Sprintf("%d 10-11 REF.ACQUIRE R p%[1]d SESSION u@g = ?\n", 10+i)
+	}
+	for count, valid := range map[int]bool{1: true, 2: true, 22: false} {
+		last := fmt.Sprintf("1 20-21 REF.ACQUIRE R a SESSION u@g = [%d 5]", count)
+		report := Check(parse(t, text+last), CheckOptions{MaxSteps: 20_000})
+		if err := report.Err(); (err == nil) != valid {
+			t.Errorf("reference count %d: got %v, want valid = %t", count, err, valid)
+		}
 	}
 }

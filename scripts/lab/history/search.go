@@ -36,6 +36,7 @@ type searcher struct {
 	pipeline, position []int
 	pipelines          int
 	steps, limit       int
+	maxUnknown         int // how many operations with an unknown outcome may take effect; -1 for any number
 	compared           int // state comparisons not yet counted as a step
 }
 
@@ -47,6 +48,7 @@ const comparisonsPerStep = 50
 type searchState struct {
 	state     any
 	pipelines string // one byte per pipeline: the number of its operations linearized so far
+	unknown   int    // operations counted against maxUnknown so far
 	ended     bool
 }
 
@@ -63,7 +65,7 @@ const (
 )
 
 func newSearcher(m model, ops []*Op, limit int) *searcher {
-	j := &searcher{model: m, ops: ops, limit: limit, pipeline: make([]int, len(ops)), position: make([]int, len(ops))}
+	j := &searcher{model: m, ops: ops, limit: limit, maxUnknown: -1, pipeline: make([]int, len(ops)), position: make([]int, len(ops))}
 	batches := map[int][]int{}
 	for i, op := range ops {
 		if op.Batch != 0 && op.Outcome == Answered {
@@ -105,7 +107,7 @@ func (j *searcher) search(verbose bool) (v verdict, longest []int) {
 				return true
 			}
 			x, y := a.(searchState), b.(searchState)
-			return x.ended == y.ended && x.pipelines == y.pipelines && (x.ended || j.model.equal(x.state, y.state))
+			return x.ended == y.ended && x.unknown == y.unknown && x.pipelines == y.pipelines && (x.ended || j.model.equal(x.state, y.state))
 		},
 	}
 	j.steps, j.compared = 0, 0
@@ -130,6 +132,19 @@ func (j *searcher) search(verbose bool) (v verdict, longest []int) {
 	return notLinearizable, longest
 }
 
+// linearizableWithFewUnknown reports whether there is a linearization in which at most a few operations with an
+// unknown outcome take effect. The full search applies such operations eagerly, so it needs exponential time if
+// many of them never executed, as in a long outage. Any linearization found here is also one of the full search.
+func linearizableWithFewUnknown(m model, ops []*Op, limit int) bool {
+	j := newSearcher(m, ops, limit)
+	for j.maxUnknown = range 4 {
+		if v, _ := j.search(false); v == linearizable {
+			return true
+		}
+	}
+	return false
+}
+
 // trimUnconfirmed drops the operations after the last answered one, since no reply confirms them.
 func (j *searcher) trimUnconfirmed(order []int) []int {
 	for n := len(order); n > 0; n-- {
@@ -149,6 +164,11 @@ func (j *searcher) step(at searchState, input int) (bool, searchState) {
 	}
 	if at.ended {
 		return true, at
+	}
+	if j.maxUnknown >= 0 && j.ops[input].Outcome == Unknown {
+		if at.unknown++; at.unknown > j.maxUnknown {
+			return false, at
+		}
 	}
 	if n := j.position[input]; n > 0 {
 		line := j.pipeline[input]
