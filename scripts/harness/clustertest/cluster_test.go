@@ -32,11 +32,21 @@ func withConfig(t *testing.T, configure func(*config.Config), test func(t *testi
 func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := New(t, regions...)
-		prepare(c)
-		c.StartAll()
-		test(t, c)
-		c.Close()
+		for range 20 {
+			c, began := New(t, regions...), time.Now()
+			prepare(c)
+			c.StartAll()
+			// The system leader first tries to raise the feature level two seconds after bootstrap. If the random
+			// elections took that long, a test that needs a lower level would be too late to hold the upgrade.
+			tooLate := c.Level != 0 && time.Since(began) >= 2*time.Second
+			if !tooLate {
+				test(t, c)
+			}
+			if c.Close(); !tooLate {
+				return
+			}
+		}
+		t.Fatal("no cluster became ready before its feature level could be raised")
 	})
 }
 
