@@ -176,11 +176,11 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 		admin.Do("PHONON.PLACE", "PAUSE")
 		admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
 		for args, says := range map[string]string{
-			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB has to wait",
+			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB is unavailable",
 			"PHONON.PLACE PREFIX us: west":    "keys are being moved already",
 			"PHONON.PLACE PREFIX eu:* west":   "a prefix is not a pattern",
 			"PHONON.PLACE PREFIX eu: nowhere": "there is no region \"nowhere\"",
-			"PHONON.PLACE DEFAULT nowhere":    "write primary or spread",
+			"PHONON.PLACE DEFAULT nowhere":    "must be primary or spread",
 		} {
 			if v := admin.Do(strings.Fields(args)...); !strings.Contains(v.Str, says) {
 				t.Errorf("%s: %+v, want %s", args, v, says)
