@@ -41,8 +41,8 @@ type Region struct {
 	Witness bool `json:"witness,omitempty"`
 	// RoundTrips lists the round-trip times to the other regions, such as "us-west-1=70ms,eu-west-1=81ms".
 	RoundTrips string `json:"round_trips,omitempty"`
-	// FromAfar is the share of the group's commands that came from outside its home region since the nodes
-	// started, such as "12%".
+	// FromAfar is the share of the group's commands, such as "12%", that came from regions other than the one
+	// that should lead it, since the nodes started.
 	FromAfar string `json:"from_afar,omitempty"`
 	// NearReads counts the READONLY reads that local replicas served to this region's clients. NearAge is their
 	// average staleness, such as "350ms".
@@ -331,7 +331,7 @@ func (a Admin) Remains(ctx context.Context, group string) (Remains, error) {
 	return readAs[Remains](ctx, a.c, "PHONON.RECOVER", group)
 }
 
-// Recover restarts a group that has lost quorum from the replica from, normally [Remains.From]. Writes that
+// Recover restarts a group that has lost quorum from the named replica, normally [Remains.From]. Writes that
 // only the lost voters had are lost. It fails if another replica is more up to date.
 func (a Admin) Recover(ctx context.Context, group, from string) error {
 	_, err := a.c.Do(ctx, "PHONON.RECOVER", group, "FROM", from)

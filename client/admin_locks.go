@@ -57,7 +57,7 @@ type SessionInfo struct {
 	Client string   `json:"client"`
 	Conn   bool     `json:"conn"`   // the session is bound to a connection, and a node renews it while that is open
 	Losses int64    `json:"losses"` // number of grants that the session has lost
-	Groups []string `json:"groups"` // groups that have a sub-session
+	Groups []string `json:"groups"` // other Raft groups in which the session is also open
 }
 
 // ReferenceInfo describes a resource and its references.
@@ -77,11 +77,11 @@ type ReferenceHolder struct {
 	HeldMs  int64  `json:"held_ms"`
 }
 
-// CompletionInfo is a completion that has not been executed.
+// CompletionInfo describes a completion: a resource's final payload that has not been stored yet.
 type CompletionInfo struct {
 	Generation uint64 `json:"generation"`
 	Last       string `json:"last"`     // the process that released the last reference
-	Executor   string `json:"executor"` // the process that is executing the completion; empty if none
+	Executor   string `json:"executor"` // the process that is storing the payload; empty if none
 	Token      uint64 `json:"token"`
 }
 
@@ -214,8 +214,8 @@ const (
 	MostWanted    = "WANTED" // most waiters first
 )
 
-// Foremost lists the top count locks and semaphores in the order by. A nonempty holder restricts them to those
-// held or awaited by a client whose owner, address, name or session contains it.
+// Foremost lists the top count locks and semaphores in the given sort order. If holder is not empty, it lists
+// only those held or awaited by a client whose owner, address, name or session contains that text.
 func (a Admin) Foremost(ctx context.Context, by string, count int, holder string) ([]LockInfo, error) {
 	return readAs[[]LockInfo](ctx, a.c, "LOCK.TOP", "COUNT", count, "BY", by, "CLIENT", holder)
 }
@@ -267,7 +267,7 @@ func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, 
 	return readOne[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
 }
 
-// Pending lists the resources with completions that have no executor.
+// Pending lists the resources whose final payload waits to be stored, and is not claimed by any process.
 func (a Admin) Pending(ctx context.Context) (list []string, err error) {
 	return readAs[[]string](ctx, a.c, "REF.PENDING")
 }

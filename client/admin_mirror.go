@@ -40,10 +40,10 @@ type MirrorComparison struct {
 	Examples  []string `json:"examples"`
 	Error     string   `json:"error"` // why the comparison ended early
 	TookMs    int64    `json:"took_ms"`
-	// Uncovered counts the payloads of referenced resources that the mirror's settings fail to copy, not
-	// counting those excluded on purpose. Release b77a793 and earlier report 0.
+	// Uncovered counts the resources in use (REF.ACQUIRE) whose payload key the mirror's settings miss, other
+	// than those excluded on purpose. Release b77a793 and earlier report 0.
 	Uncovered         uint64   `json:"uncovered"`
-	UncoveredExamples []string `json:"uncovered_examples"` // examples of uncovered keys, with advice
+	UncoveredExamples []string `json:"uncovered_examples"` // examples of the keys counted in Uncovered, with advice
 }
 
 // Mirror returns the status of the mirrors by region, node and group. An empty region stands for all regions.

@@ -15,18 +15,17 @@ import (
 )
 
 var (
-	// ErrRecord is returned when an update cannot be merged because the record is too large, has another type,
-	// or cannot be encoded or decoded without loss.
+	// ErrRecord is returned when a [Cache] cannot merge an update, because the merged value (the record) is too
+	// large, has another type, or cannot be encoded or decoded without loss.
 	ErrRecord = errors.New("client: invalid record")
-	// ErrPending is returned when a completion was not executed in time. It is durable in the cluster, and this
-	// or another process will execute it later.
+	// ErrPending is returned when a merged record was not stored by [Update.Execute] in time. The record is
+	// durable in the cluster, and this or another process will store it later.
 	ErrPending = errors.New("client: completion pending")
 )
 
 // Update holds the callbacks of a [Cache] for records of type T. They may be called concurrently.
 type Update[T any] struct {
-	// Merge returns the result of applying the update from to the record before. It must not modify either
-	// argument.
+	// Merge combines an update (from) with the value accumulated so far (before). It must not modify either.
 	Merge func(before, from T) T
 	// Execute stores a finished record; name is the one passed to [Cache.Set]. It is called when the last
 	// reference to the resource is released, or when an update expires after [CacheOptions.Hard]. If it fails,
@@ -52,12 +51,11 @@ type CacheOptions struct {
 	Size int
 	// Soft is the idle time after which an update expires. Default [DefaultSoftSession].
 	Soft time.Duration
-	// Hard is the age at which an update expires even if in use. The record is then executed even if other
-	// processes hold references, so that a constantly used record is still stored. Default
-	// [DefaultHardSession].
+	// Hard is the age at which an update expires even if in use. [Update.Execute] then stores the record even
+	// if other processes hold references, so that hot records are stored too. Default [DefaultHardSession].
 	Hard time.Duration
-	// OnError is called when a background expiry or execution fails; both are retried. It is called with an
-	// empty name if the process ends while updates are cached. Default: log a warning with [slog].
+	// OnError is called when merging or storing a record fails in the background; both are retried. The name is
+	// empty if the process ends while updates are cached. Default: log a warning with [slog].
 	OnError func(name string, err error)
 }
 
@@ -93,9 +91,8 @@ type Cache[T any] struct {
 
 	mu      sync.Mutex
 	entries map[string]*cached[T]
-	unknown []*cached[T] // updates of unknown outcome, removed from entries because their receipts may have expired
-	// pending maps a resource to the latest generation that this cache completed and that is not known to be
-	// stored.
+	unknown []*cached[T] // updates that may or may not be merged; the cluster no longer remembers
+	// pending maps a resource to the generation of its latest final record that may not be stored yet.
 	pending map[string]uint64
 	closed  bool
 	adding  int                // number of entries that are being added
@@ -116,7 +113,7 @@ type cached[T any] struct {
 	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
 	flushing chan struct{}
 	doubt    doubt
-	// withheld is set if the process has ended and the last call of [Cache.All] omitted the update.
+	// withheld is set if the last [Cache.All] after the process ended omitted the update as possibly merged.
 	withheld bool
 }
 
@@ -197,8 +194,8 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 	}
 }
 
-// tryMerge merges update into the entry for name. Failing that, it returns an entry that must expire first, or
-// reserves a slot for [Cache.add].
+// tryMerge merges update into the cache entry with this name. If it cannot, it returns an entry that must
+// expire first, or reserves a slot for [Cache.add].
 func (c *Cache[T]) tryMerge(name string, update T) (merged bool, obstacle *cached[T], err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -285,7 +282,7 @@ func (c *Cache[T]) All() iter.Seq2[string, T] {
 		ended := c.p.Err() != nil
 		if ended {
 			ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
-			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // the outcomes are recorded in the entries
+			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // ignore the errors: each entry records its own outcome
 			cancel()
 		}
 		c.yieldEntries(yield, func(e *cached[T]) bool {
@@ -296,8 +293,8 @@ func (c *Cache[T]) All() iter.Seq2[string, T] {
 }
 
 // Unknown yields the updates that may or may not have been merged. A later flush resolves those that are still
-// cached. An update whose receipt has expired, at most ten minutes after the merge, can never be resolved: it
-// is removed from the cache, reported with [ErrUnknownOutcome], and still yielded here.
+// cached. The cluster remembers a merge for at most ten minutes. After that the update can never be resolved:
+// it is removed from the cache, reported with [ErrUnknownOutcome], and still yielded here.
 func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		c.yieldEntries(yield, func(e *cached[T]) bool { return e.frozen() || e.withheld }, &c.unknown)
@@ -327,8 +324,8 @@ func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) b
 }
 
 // Pop removes and returns the update for name without merging it. ok is false if there is none or it may have
-// been merged. If its reference was the last, Pop executes the record without the update and returns any error
-// from that.
+// been merged. If no other reference remains, Pop passes the shared record, without the update, to
+// [Update.Execute] and returns its error.
 func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err error) {
 	c.mu.Lock()
 	e := c.entries[name]
@@ -355,8 +352,8 @@ func (c *Cache[T]) Len() int {
 }
 
 // Expire merges the cached update for name, if any, into the shared record and releases its reference. If that
-// was the last reference, it executes the record. An update that fails to merge stays cached, and is retried by
-// the next Expire or in the background.
+// was the last reference, [Update.Execute] stores the record. An update that fails to merge stays cached, and
+// is retried by the next Expire or in the background.
 func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	c.mu.Lock()
 	e := c.entries[name]
@@ -390,9 +387,9 @@ func (c *Cache[T]) ExpireAll(ctx context.Context) error {
 // name returns the name of a resource without the cache's prefix.
 func (c *Cache[T]) name(resource string) string { return strings.TrimPrefix(resource, c.o.Prefix) }
 
-// Close stops background expiry and expires all updates, waiting for executions as [Cache.ExpireAll] does. If
-// it fails, [Cache.All] and [Cache.Unknown] yield the remaining updates, and Close may be called again. The
-// process stays open and keeps executing records abandoned by other processes.
+// Close stops background expiry, expires all updates, and waits for records to be stored as [Cache.ExpireAll]
+// does. If it fails, [Cache.All] and [Cache.Unknown] yield the remaining updates, and Close may be called
+// again. The process stays open and keeps storing the records that other processes have abandoned.
 func (c *Cache[T]) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -12,12 +12,12 @@ import (
 // flushBatch is the number of updates per pipeline. Set blocks on a name only while its batch is being merged.
 const flushBatch = 1000
 
-// flushDepth is the number of concurrent batches, so that the cluster works on one while the client encodes or
-// executes another.
+// flushDepth is the number of concurrent batches, so that the cluster merges one while the client encodes
+// another or stores its records.
 const flushDepth = 2
 
-// takeoverBatch is how many abandoned records a cache claims at a time. It is small so that the surviving
-// processes share the work.
+// takeoverBatch is how many unstored records of dead processes a cache claims at a time. It is small so that
+// the surviving processes share the work.
 const takeoverBatch = 100
 
 // failure is the error for one update.
@@ -68,8 +68,8 @@ func (c *Cache[T]) selectEntries(f func(*cached[T]) bool) (entries []*cached[T])
 	return entries
 }
 
-// flush merges entries into their records, and executes each record whose last reference it releases. A record
-// that is queued behind an older one or fails to execute stays in c.pending.
+// flush merges cached updates into the cluster, and calls Update.Execute for each record whose last reference
+// it releases. A record that fails to be stored, or must wait for an older one, stays in c.pending.
 func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) (failed failures) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -103,7 +103,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 			}
 		}
 		if panicked {
-			c.p.scheduleOrphanScan() // the scan hands the unexecuted completions back to the cluster
+			c.p.scheduleOrphanScan() // the scan gives up the claimed records, so that another process can store them
 		}
 	}()
 	func() {
@@ -124,7 +124,7 @@ func (c *Cache[T]) flushBatch(ctx context.Context, batch []*cached[T]) (failed f
 	return failed, stalled
 }
 
-// noteDone removes a completion from c.pending, unless the resource has a later one there.
+// noteDone removes a stored record from c.pending, unless a later record of the same resource is pending.
 func (c *Cache[T]) noteDone(done Completion) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *Cache[T]) noteDone(done Completion) {
 	}
 }
 
-// noteExecutions records the outcomes of executions in c.pending, and returns the failures.
+// noteExecutions updates c.pending with the results of Update.Execute calls, and returns the failures.
 func (c *Cache[T]) noteExecutions(executed []Completion, errs []error) (failed failures) {
 	for i, err := range errs {
 		if err != nil {
@@ -145,7 +145,7 @@ func (c *Cache[T]) noteExecutions(executed []Completion, errs []error) (failed f
 	return failed
 }
 
-// selectPending returns the pending completions of the names for which f is true.
+// selectPending returns the final records that still wait to be stored, for the names for which f is true.
 func (c *Cache[T]) selectPending(f func(name string) bool) (all []Completion) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,8 +157,8 @@ func (c *Cache[T]) selectPending(f func(name string) bool) (all []Completion) {
 	return all
 }
 
-// finishPending executes the pending completions whose names satisfy f, or waits for other goroutines or
-// processes to. It gives up if no execution finishes for [Process.stallTimeout].
+// finishPending stores the pending records whose names satisfy f, or waits for other goroutines or processes to
+// store them. It gives up if none is stored for [Process.stallTimeout].
 func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) (failed failures) {
 	pending := c.selectPending(f)
 	if len(pending) == 0 {
@@ -177,7 +177,7 @@ func (c *Cache[T]) finishPending(ctx context.Context, f func(name string) bool) 
 	return c.noteExecutions(pending, c.p.awaitTurn(ctx, waiting, pending, c.handler()))
 }
 
-// prunePending removes the finished completions from c.pending.
+// prunePending removes from c.pending the records that have been stored meanwhile.
 func (c *Cache[T]) prunePending(ctx context.Context) {
 	for batch := range slices.Chunk(c.selectPending(func(string) bool { return true }), flushBatch) {
 		for i, t := range c.p.inspect(ctx, resourcesOf(batch)) {
@@ -191,7 +191,7 @@ func (c *Cache[T]) prunePending(ctx context.Context) {
 // claim reserves the entries of batch that are still cached, and returns them. It first waits until no other
 // flush holds any of them, so that flushes cannot deadlock.
 //
-// Once the process has ended, it reserves only entries in doubt; the others belong to [Cache.All].
+// After the process has ended, it reserves only possibly merged entries; [Cache.All] hands out the others.
 func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*cached[T], failed failures) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,7 +225,7 @@ func (c *Cache[T]) claim(ctx context.Context, batch []*cached[T]) (claimed []*ca
 	return claimed, failed
 }
 
-// unclaim records the outcomes of a flush in the cache.
+// unclaim releases the entries that a flush reserved, and records the outcome of each merge.
 func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -234,7 +234,7 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		close(e.flushing)
 		e.flushing, e.doubt = nil, m.doubt
 		if !m.merged && !m.expired {
-			c.order.MoveToFront(e.place) // an unmergeable update must not block every eviction
+			c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
 			continue
 		}
 		delete(c.entries, e.name)
@@ -242,20 +242,20 @@ func (c *Cache[T]) unclaim(batch []*cached[T], merges []*merge) {
 		switch {
 		case m.expired:
 			c.unknown = append(c.unknown, e)
-		case m.last != nil: // move it under one lock, so that a concurrent flush finds it in entries or in pending
+		case m.last != nil: // still under c.mu, so that a concurrent flush finds the name in c.entries or c.pending
 			c.pending[m.last.Resource] = max(c.pending[m.last.Resource], m.last.Generation)
 		}
 	}
 }
 
-// handler returns the handler for the completions of this cache.
+// handler returns the handler with which this cache stores records that other processes have left.
 func (c *Cache[T]) handler() completionHandler {
 	wants := func(resource string) bool { return strings.HasPrefix(resource, c.o.Prefix) }
 	return completionHandler{wants: wants, accepts: c.accepts, f: c.execute, batch: takeoverBatch}
 }
 
-// execute calls Update.Execute for a completion. A nil payload means that no record exists: the last reference
-// belonged to a session that ended without merging.
+// execute decodes a resource's final payload and passes it to Update.Execute. A nil payload means that there is
+// no record: the last reference belonged to a session that ended without merging.
 func (c *Cache[T]) execute(ctx context.Context, done Completion) error {
 	if done.Payload == nil {
 		return nil

@@ -262,7 +262,7 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 	stalled := staticServer(t, "+PONG\r\n") // the server answers only the initial PING
 	c := open(t, Config{Addrs: []string{stalled}})
 	err := ErrNotApplied
-	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // double the limit until the client has time to connect
+	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // double the timeout until it is long enough to connect
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		_, err = c.Do(ctx, "INCR", "k")
 		cancel()

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// Completion is the work to be done once the last reference of a generation is released.
+// Completion is a resource's final payload, which must be processed once its last reference is released.
 //
 // One process at a time executes a completion, and a resource's completions run in generation order. Execution
 // is at least once: if a process dies after storing the result but before reporting it, another executes the
 // completion again. For exactly-once results, store Generation with the result and skip any completion whose
 // Generation is not larger.
 type Completion struct {
-	// Resource is the name of the resource.
+	// Resource is the name that was passed to [Process.Reference].
 	Resource string
-	// Generation increases with each generation of the resource.
+	// Generation identifies the period of use that produced the payload. Later periods have larger numbers.
 	Generation uint64
-	// Token is the fencing token of this execution. Later executions have larger tokens.
+	// Token is the fencing token of this attempt to process the payload. Later attempts have larger tokens.
 	Token uint64
 	// TimesModified is the number of calls of [Reference.Modified].
 	TimesModified int64
@@ -26,12 +26,12 @@ type Completion struct {
 	Payload []byte
 }
 
-// Complete executes a completion. If it fails, this or another process retries later. ctx is cancelled if the
-// session is lost, since another process may then execute the completion.
+// Complete processes a resource's final payload, for example by storing it. If it fails, this or another
+// process retries later. ctx is cancelled if the session is lost, since another process may then take over.
 type Complete func(ctx context.Context, c Completion) error
 
-// executeAll executes completions whose tokens this process holds, and returns an error for each. It reports
-// them in one pipeline: REF.DONE on success, REF.YIELD on failure.
+// executeAll calls f for completions (final payloads) that this process has claimed, and returns an error for
+// each. It reports the results in one pipeline: REF.DONE on success, REF.YIELD on failure.
 func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) []error {
 	inner, cancel := p.withProcess(ctx)
 	defer cancel()
@@ -47,7 +47,7 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 	defer cancel()
 	for i, r := range p.c.pipelineRetrying(later, reports) {
 		if isUnavailable(r.err) {
-			p.scheduleOrphanScan() // the scan hands the completion back, so that it is executed again
+			p.scheduleOrphanScan() // the scan gives up the claim, so that a process handles the payload again
 		}
 		if errs[i] == nil && r.err != nil {
 			errs[i] = fmt.Errorf("executed, but it may be executed again: %w", r.err)
@@ -56,9 +56,9 @@ func (p *Process) executeAll(ctx context.Context, all []Completion, f Complete) 
 	return errs
 }
 
-// awaitTurn waits for completions that are queued behind older ones, executing any that have no executor, and
-// returns an error for each. It returns once all are done, by any process, or when waitCtx is
-// cancelled. Executions run under ctx.
+// awaitTurn waits for completions (final payloads) that are queued behind older ones, and runs h under ctx for
+// any that no process has claimed. It returns an error for each, once all are done, by any process, or when
+// waitCtx is cancelled.
 func (p *Process) awaitTurn(ctx, waitCtx context.Context, all []Completion, h completionHandler) []error {
 	waitCtx, cancel := p.withProcess(waitCtx)
 	defer cancel()

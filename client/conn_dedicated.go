@@ -21,8 +21,8 @@ type dedicatedConn struct {
 	over  bool // the command was cancelled, so a dial in progress must close its connection
 }
 
-// newDedicatedConn returns a connection that allows perNode for each node when dialing. Its first dial moves the
-// first skip nodes to the end of the order.
+// newDedicatedConn returns a connection whose dial timeout per node is perNode. Its first dial tries the most
+// preferred nodes last; skip is their number.
 func (c *Client) newDedicatedConn(perNode time.Duration, skip int) *dedicatedConn {
 	l := &dedicatedConn{}
 	o := *c.redis.Options()

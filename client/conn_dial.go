@@ -175,8 +175,8 @@ func (e *DialError) nothingListens() bool {
 	})
 }
 
-// dialWithin connects to the first node that responds, allowing perNode for each node. It moves the first skip
-// nodes to the end of the order.
+// dialWithin connects to the first node that responds, with a timeout of perNode for each. It tries the most
+// preferred nodes last; skip is their number.
 func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Duration, skip int) (net.Conn, error) {
 	var failed DialError
 	order := d.order(time.Now())

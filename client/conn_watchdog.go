@@ -152,8 +152,7 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 	}
 }
 
-// answered reports whether a dial error leaves it plausible that the node still serves its existing
-// connections.
+// answered reports whether a node may still be alive despite a dial error, so that its connections are kept.
 func answered(err error) bool {
 	return errors.As(err, new(pingError)) || errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.AlertError)) ||
 		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) // out of file descriptors here, not the node's fault

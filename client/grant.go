@@ -118,8 +118,8 @@ func (p *Process) claim(ctx context.Context, q claim, owner string, wait bool) (
 	return reply, sent, err
 }
 
-// limit expires the grant ttl after it was requested. If the request had to queue, the start of the TTL is
-// unknown, so limit renews the grant.
+// limit schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had
+// to queue, the start of the TTL is unknown, so limit renews the grant.
 func (g *grant) limit(ctx context.Context, ttl time.Duration, sent time.Time) error {
 	if sent.IsZero() {
 		return g.renew(ctx, ttl)
@@ -154,7 +154,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 			g.lose(fmt.Errorf("%w: %s was revoked or expired", ErrLost, key))
 		}
 		if isUnavailable(err) {
-			g.p.scheduleOrphanScan() // the cluster may have renewed a grant that this process will let expire
+			g.p.scheduleOrphanScan() // the renewal may have been applied; a background scan will release the grant
 		}
 		if ended := g.ended(); ended != nil {
 			return ended
@@ -167,7 +167,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 	return nil
 }
 
-// lose marks the grant as lost, with the cause why.
+// lose marks the grant as lost, and cancels its context with the given cause.
 func (g *grant) lose(why error) {
 	g.end(why)
 	if g.forget() {
@@ -205,7 +205,7 @@ func (g *grant) release(ctx context.Context) error {
 		g.stopTimer()
 	}
 	g.renewing.Unlock()
-	if why := context.Cause(g.ctx); why != context.Canceled { // the grant is lost, or ends with the session
+	if why := context.Cause(g.ctx); why != context.Canceled { // the grant was already lost, or is released with its session
 		return why
 	}
 	args := []any{g.kind + ".RELEASE", g.keys[0], decimal(g.token)}
@@ -223,7 +223,7 @@ func (g *grant) release(ctx context.Context) error {
 	case errors.Is(err, redis.Nil): // an earlier attempt has already released the grant
 		return nil
 	case isUnavailable(err):
-		g.p.scheduleOrphanScan() // the scan releases the grant once the cluster responds
+		g.p.scheduleOrphanScan() // a background scan will release the grant once the cluster responds
 	}
 	return err
 }

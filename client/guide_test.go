@@ -120,7 +120,7 @@ func countViews(p *client.Process, store func(ctx context.Context, user string, 
 	}, client.CacheOptions{Prefix: "views.", Soft: time.Minute})
 }
 
-// accounts is a database with one account, as far as setBalance needs it.
+// accounts is a fake database with one account, which supports only the query of setBalance.
 type accounts struct{ balance, fence int64 }
 
 func (a *accounts) ExecContext(_ context.Context, _ string, args ...any) (sql.Result, error) {
@@ -178,7 +178,7 @@ func TestGoClientGuideExamplesRun(t *testing.T) {
 	db := new(accounts)
 	check(setBalance(ctx, p, db, 7, 100))
 	fmt.Fprintln(out, "balance:", db.balance)
-	db.fence = 1 << 62 // another process has had the lock, and written
+	db.fence = 1 << 62 // simulate a write by a later lock holder, with a higher fencing token
 	fmt.Fprintln(out, errors.Is(setBalance(ctx, p, db, 7, 200), client.ErrLost), db.balance)
 
 	cache, err := countViews(p, func(_ context.Context, user string, _ uint64, v views) error {

@@ -58,7 +58,7 @@ func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 				t.Fatal(err)
 			}
 			slept.Store(int64(time.Hour))
-			defer timeLimit(t, 3*time.Second)() // the limit stays below the heartbeat interval, even on a busy machine
+			defer timeLimit(t, 3*time.Second)() // shorter than the heartbeat interval, so no heartbeat can be what detects the loss
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testTimeout):

@@ -20,14 +20,13 @@ import (
 type doubt struct {
 	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
 	since time.Time
-	// emulated is set if the attempt in doubt used [Client.emulateMerge], whose receipts REF.MERGE does not
-	// see.
+	// emulated is set if that attempt used [Client.emulateMerge], so that REF.MERGE cannot tell its outcome.
 	emulated bool
 }
 
 func (d doubt) exists() bool { return !d.since.IsZero() }
 
-// merge is an update being merged into a resource's record.
+// merge is a cached update that is being merged into a resource's shared value with REF.MERGE.
 type merge struct {
 	ref     *Reference
 	options []any // optional arguments of REF.MERGE
@@ -37,17 +36,17 @@ type merge struct {
 
 	stored     []byte // the record as last reported by the cluster
 	storedType string
-	noRef      bool // the reference has to be acquired again
+	noRef      bool // REF.MERGE found no reference, so REF.ACQUIRE must be sent again
 	noSession  bool // the cluster has reported that the session has ended
 
 	// The merge's outcome. If neither merged nor expired is set, the update still belongs to the cache.
 	finished bool
 	merged   bool
-	expired  bool // the receipt may have expired, so the outcome will never be known
+	expired  bool // the cluster may have forgotten the merge, so its outcome will never be known
 	err      error
-	last     *Completion // the completion, if the merge released the last reference
+	last     *Completion // the final payload to store, if the merge released the last reference
 
-	hasReceiptKey bool // [Client.emulateMerge] has created a receipt key for this merge
+	hasReceiptKey bool // [Client.emulateMerge] has created a key that marks this merge as applied
 }
 
 // fail records an attempt's error, and finishes the merge unless the error is retryable.
@@ -58,7 +57,7 @@ func (m *merge) fail(err error) {
 // mergeAll merges updates in pipelines until all have finished. It returns an error if ctx is done or no merge
 // finishes for [Process.stallTimeout].
 //
-// Once the process has ended, it continues only with merges in doubt, since receipts outlive the session.
+// After the process has ended, it only resolves merges of unknown outcome, which needs no session.
 func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -108,8 +107,8 @@ func (m *merge) failure(stopped, processErr error) error {
 	return withOutcome(ErrNotApplied, err)
 }
 
-// reacquire reacquires the references that the cluster has removed. The owner name is reused, so that a delayed
-// attempt and the next one cannot both be applied.
+// reacquire repeats REF.ACQUIRE for the references that the cluster has removed. It reuses the owner name, so
+// that a delayed REF.MERGE and its retry cannot both be applied.
 func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	var lost []*merge
 	var commands [][]any
@@ -180,10 +179,10 @@ type attempt struct {
 	*merge
 	payload  []byte
 	emulated bool
-	risky    bool // the payload may exceed the node's limit and close the connection, so it gets its own pipeline
+	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
 }
 
-// sendAttempts sends a batch of attempts, either all emulated or all real, and records their outcomes.
+// sendAttempts sends a batch of merges, either all as REF.MERGE or all emulated, and records their outcomes.
 func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 	sent := p.c.now()
 	results := make([]result, len(batch))
@@ -236,15 +235,15 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			m.expired = true
 			return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
 		}
-		// While the session exists, a delayed REF.ACQUIRE could restore the reference and let a delayed attempt
-		// succeed.
+		// The merge is known to have failed only once the session has ended. Until then, a delayed REF.ACQUIRE
+		// could restore the reference and let a delayed REF.MERGE succeed.
 		if m.noRef = true; m.noSession {
 			m.doubt = doubt{}
 		}
 	default:
 		return errBadReply
 	}
-	// No attempt had been applied when this one was sent, but a delayed one still may be: the doubt remains.
+	// Nothing was merged when this attempt was sent, but a delayed attempt may still be applied later.
 	if m.doubt.exists() {
 		m.doubt.since = sent
 	}

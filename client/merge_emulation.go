@@ -17,8 +17,8 @@ func needsUpgrade(err error) bool {
 	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
 }
 
-// supportsMerge reports whether REF.MERGE is available. It probes until the answer is yes, which is final, so
-// no update has both an emulated and a real attempt of unknown outcome.
+// supportsMerge reports whether the cluster supports REF.MERGE. It probes on each call until it does, and never
+// reverts, so no update has both an emulated and a real attempt of unknown outcome.
 func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, error) {
 	if c.hasMerge.Load() {
 		return true, nil
@@ -36,11 +36,11 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 	return true, nil
 }
 
-// emulatedReceiptTTL is the lifetime of the key that stands in for a receipt.
+// emulatedReceiptTTL is the TTL of the key that marks an emulated REF.MERGE as applied.
 const emulatedReceiptTTL = 10 * time.Minute
 
-// receiptKey returns the key of the emulated receipt, with a hash tag that places it in the resource's group,
-// or "" if no tag can.
+// receiptKey returns the key that marks an emulated REF.MERGE as applied. Its hash tag places it in the
+// resource's group; if no tag can do that, the result is "".
 func (r *Reference) receiptKey() string {
 	_, rest, _ := strings.Cut(r.resource, "{")
 	switch {
@@ -52,11 +52,10 @@ func (r *Reference) receiptKey() string {
 	return "phonon_{" + r.resource + "}.receipt." + r.owner
 }
 
-// emulateMerge emulates REF.MERGE with a transaction and returns the same replies. It watches the node list, so
-// even a delayed transaction applies only while the reference exists.
+// emulateMerge emulates REF.MERGE with a transaction and returns the same replies. It WATCHes the hash of
+// reference holders, so even a delayed transaction applies only while the reference exists.
 //
-// Without a usable receipt key, the noref reply has a receipt window of 0, so a lost reply ends as an unknown
-// outcome.
+// If no key can mark the merge as applied (see receiptKey), a lost reply ends as an unknown outcome.
 func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	// The call may outlive ctx, so it must not read a.merge.
 	resource, owner, receipt, expected := a.ref.resource, a.ref.owner, a.ref.receiptKey(), digest(a.stored)
@@ -67,7 +66,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	}
 	merged := func(release any) any {
 		list, ok := release.([]any)
-		if !ok { // REF.RELEASE repeats its reply only for the owner of the last reference
+		if !ok { // a repeated REF.RELEASE gets its original reply only if it released the last reference
 			list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
 		}
 		return append([]any{"merged"}, list...)
@@ -77,7 +76,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 		committing := false
 		err := c.redis.Watch(ctx, func(tx *redis.Tx) error {
 			pipe := tx.Pipeline()
-			// Read the receipt last, so that it reflects a delayed transaction that removed the reference.
+			// Read the "applied" marker last, in case a delayed transaction has just removed the reference.
 			held, stored, applied := pipe.HExists(ctx, nodelist, owner), pipe.Do(ctx, "GET", resource), pipe.Get(ctx, receipt)
 			pipe.Exec(ctx)
 			errs, window := []error{held.Err(), stored.Err()}, time.Duration(0)
@@ -107,7 +106,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 			pipe = tx.TxPipeline()
 			pipe.Set(ctx, resource, a.payload, 0)
 			if window > 0 {
-				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // the mirror skips keys set with NX and PX
+				pipe.Do(ctx, "SET", receipt, 1, "NX", "PX", window.Milliseconds()) // NX and PX keep the mirror from copying this marker to Redis
 			}
 			pipe.Do(ctx, "REF.TOUCH", resource, owner, "MODIFIED")
 			answer := pipe.Do(ctx, release...)
@@ -129,8 +128,7 @@ func (c *Client) emulateMerge(ctx context.Context, a attempt) result {
 	return result{value, err}
 }
 
-// deleteReceipts deletes the receipt keys of emulated merges whose outcome is known. A key that is
-// missed expires.
+// deleteReceipts deletes the "applied" marker keys of finished emulated merges. Any that remain expire.
 func (c *Client) deleteReceipts(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	for _, m := range merges {

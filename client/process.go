@@ -75,12 +75,12 @@ type Process struct {
 	valid      bool      // the session is known to last until validUntil
 	validUntil time.Time // when the session may expire, on the clock of [Client.now]
 	stopTimer  func()    // cancels the timer for validUntil
-	losses     int64     // the cluster's loss counter at the last reconcile
+	losses     int64     // the session's count of lost grants, as of the last comparison with the cluster
 	held       map[*grant]struct{}
-	// busy has the registered owners: true if the owner holds a grant, false while its request is in flight.
+	// busy holds the owner names in use: true if the owner holds a grant, false while its request is in flight.
 	busy          map[string]bool
-	orphansUntil  time.Time // end of the scans for grants that the process does not know; see session_reconcile.go
-	scanScheduled bool      // an orphan scan is scheduled
+	orphansUntil  time.Time // until when heartbeats look for grants that the process holds unknowingly
+	scanScheduled bool      // a scan for grants that the process holds unknowingly is scheduled
 	handlers      []completionHandler
 }
 
@@ -289,7 +289,7 @@ func (p *Process) withProcess(ctx context.Context) (context.Context, context.Can
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// stallTimeout is how long a call waits without progress. An outage shorter than the session TTL is survivable.
+// stallTimeout is how long a call waits without progress: at least the session TTL, to outlast short outages.
 func (p *Process) stallTimeout() time.Duration { return max(p.c.timeout, p.o.TTL) }
 
 // failure returns the error for a request that failed with err: the process's error if it has ended, or ctx's

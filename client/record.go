@@ -29,8 +29,8 @@ func recordTypeOf[T any](o CacheOptions) string {
 	return name
 }
 
-// owns reports whether a record has this cache's type. Records of earlier releases are untyped and matched by
-// prefix alone, except that the default prefix does not claim Python's records.
+// owns reports whether a stored value (record) has this cache's type. Those of earlier releases have no type
+// and are matched by key prefix, except that the default prefix excludes the Python client's keys.
 func (c *Cache[T]) owns(resource, recordType string) bool {
 	if recordType != "" {
 		return recordType == c.recordType
@@ -38,20 +38,20 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 	return !strings.HasPrefix(resource, pythonPrefix) || strings.HasPrefix(c.o.Prefix, pythonPrefix)
 }
 
-// shares reports whether the cache may merge into an existing record of this type: see [CacheOptions.Type].
+// shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
 	return recordType == "" || recordType == c.recordType || c.o.Prefix != DefaultPrefix && c.o.Type == ""
 }
 
-// accepts reports whether the cache may execute a resource's oldest completion: the cache must own that
-// completion, or a later one that is queued behind it.
+// accepts reports whether this cache may store the oldest of a resource's pending payloads. That payload, or
+// one queued behind it, must have the cache's type.
 func (c *Cache[T]) accepts(resource string, pending []pendingCompletion) bool {
 	own := func(p pendingCompletion) bool { return c.owns(resource, p.Type) }
 	typed := func(p pendingCompletion) bool { return p.Type == c.recordType }
 	return own(pending[0]) || c.shares(pending[0].Type) && slices.ContainsFunc(pending, typed)
 }
 
-// encode returns the stored record, which may be nil, with an entry's update merged into it.
+// encode merges an entry's update into the stored value, which may be nil, and returns the encoded result.
 func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encoded []byte, err error) {
 	record := e.record
 	if stored != nil {
@@ -67,7 +67,7 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (encod
 	if err = c.check(record); err == nil {
 		encoded, err = c.u.Encode(record)
 	}
-	if err == nil { // check that it decodes: an undecodable record would block its resource
+	if err == nil { // verify that the result decodes; otherwise no process could ever merge into it or store it
 		_, err = c.u.Decode(slices.Clone(encoded))
 	}
 	if err != nil {

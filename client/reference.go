@@ -56,8 +56,8 @@ func (r *Reference) take(ctx context.Context) error {
 // Resource returns the name of the resource.
 func (r *Reference) Resource() string { return r.resource }
 
-// Generation returns the reference's generation. A new, higher generation starts whenever an unreferenced
-// resource gets a reference.
+// Generation identifies the resource's current period of use. A new, higher generation starts whenever an
+// unreferenced resource gets a reference.
 func (r *Reference) Generation() uint64 { return r.generation }
 
 // Count returns the number of references to the resource.
@@ -123,7 +123,7 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	return true, r.p.executeAll(ctx, []Completion{c}, complete)[0]
 }
 
-// abandon releases a reference and leaves any completion to other processes.
+// abandon releases a reference. If it was the last, another process must store the resource's payload.
 func (p *Process) abandon(ctx context.Context, resource, owner string) (last bool, err error) {
 	c, last, err := p.dereference(ctx, resource, owner, "DEFER")
 	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
@@ -137,12 +137,12 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (last boo
 	return last, err
 }
 
-// dereference releases a reference. If it was the last one, it returns the completion.
+// dereference sends REF.RELEASE. If the reference was the last, it returns the resource's final payload.
 func (p *Process) dereference(ctx context.Context, resource, owner string, options ...any) (c Completion, last bool, err error) {
 	if err := p.Err(); err != nil {
 		return c, false, err
 	}
-	// The command is idempotent: the last owner gets the same reply again.
+	// REF.RELEASE is idempotent: a retry after releasing the last reference gets the same reply.
 	reply, err := p.c.doRetrying(ctx, append([]any{"REF.RELEASE", resource, owner}, options...)...)
 	switch {
 	case errors.Is(err, redis.Nil):

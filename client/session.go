@@ -15,10 +15,10 @@ type session struct {
 	id  string
 	ctx context.Context // cancelled when the session is replaced or the process ends
 	end context.CancelFunc
-	// lease is cancelled as soon as the session is unconfirmed. A later confirmation replaces it.
+	// lease is cancelled once the session may have expired. A later successful heartbeat replaces it.
 	lease    context.Context
 	endLease context.CancelFunc
-	// over is set once the cluster reports that the session has ended. Delayed confirmations are then ignored.
+	// over is set once the cluster reports that the session has ended. Late heartbeat replies are then ignored.
 	over bool
 }
 
@@ -54,7 +54,7 @@ func (p *Process) begin(id string, sent time.Time) {
 	p.confirm(sent)
 }
 
-// needsNewSession reports whether the session is lost or unconfirmed while the process holds nothing.
+// needsNewSession reports whether the session has or may have expired while the process holds nothing.
 func (p *Process) needsNewSession() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,7 +76,7 @@ func (p *Process) reopenSession(l *dedicatedConn, limit time.Duration) error {
 	return nil
 }
 
-// confirm extends the session's validity to one TTL after sent, the send time of a successful request.
+// confirm extends the session's validity to one TTL after the given send time of a successful request.
 func (p *Process) confirm(sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,8 +101,8 @@ func (p *Process) left() time.Duration {
 	return p.c.until(p.validUntil)
 }
 
-// expire runs when the session's validity ends at time until. Unless the validity has been extended since,
-// expire ends a process that holds any lock, permit or reference.
+// expire runs at the given time, when the session's validity ends. Unless a heartbeat has extended it since,
+// expire ends the process if it holds any lock, permit or reference.
 func (p *Process) expire(until time.Time) {
 	p.mu.Lock()
 	over := p.validUntil.Equal(until)
@@ -152,8 +152,8 @@ func (p *Process) wrapSessionLost(id string, err error) error {
 	return err
 }
 
-// keep records that owner holds a grant in session id. It returns false if that session is not current and
-// confirmed.
+// keep records that owner holds a grant in the given session. It returns false if that session was replaced or
+// may have expired.
 func (p *Process) keep(owner, id string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -184,7 +184,7 @@ func inSession[T any](p *Process, ctx context.Context, owner string, ask func(ct
 		}
 		signal(p.renewNow)
 		if !pause(asking, jitter(retryEvery)) {
-			p.scheduleOrphanScan() // the cluster may have granted the request
+			p.scheduleOrphanScan() // the request may have been granted; a background scan then releases the grant
 			return none, p.failure(ctx, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(asking)))
 		}
 	}

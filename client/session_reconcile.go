@@ -107,15 +107,15 @@ func (p *Process) reconcile(l *dedicatedConn, limit time.Duration) error {
 }
 
 const (
-	// orphanWindow is how long after a request with unknown outcome an orphan may appear. Nodes cancel requests
-	// within a minute, but a suspended node may apply one later.
+	// orphanWindow is how long after a request with unknown outcome a grant may still appear for it. Nodes
+	// cancel requests within a minute, but a suspended node may apply one later.
 	orphanWindow = 10 * time.Minute
 	// orphanScanDelay delays the first scan, giving the cluster time to clean up by itself. It also rate-limits
 	// scans caused by cancelled requests.
 	orphanScanDelay = 100 * time.Millisecond
 )
 
-// noteUnknownOutcome schedules an orphan scan if err is ErrUnknownOutcome. It returns its arguments.
+// noteUnknownOutcome calls scheduleOrphanScan if err is ErrUnknownOutcome. It returns its arguments.
 func (p *Process) noteUnknownOutcome(v any, err error) (any, error) {
 	if errors.Is(err, ErrUnknownOutcome) {
 		p.scheduleOrphanScan()
@@ -123,8 +123,8 @@ func (p *Process) noteUnknownOutcome(v any, err error) (any, error) {
 	return v, err
 }
 
-// scheduleOrphanScan makes heartbeats look for orphans during the next orphanWindow. Call it when the outcome
-// of an acquire or release is unknown.
+// scheduleOrphanScan makes heartbeats, for the next orphanWindow, find and release the grants that the process
+// holds unknowingly (orphans). Call it when the outcome of an acquire or release is unknown.
 func (p *Process) scheduleOrphanScan() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,7 +141,7 @@ func (p *Process) scheduleOrphanScan() {
 	})
 }
 
-// releaseOrphan releases a grant unless its owner is registered in this process.
+// releaseOrphan releases a grant of the session, unless this process is still using its owner name.
 func (p *Process) releaseOrphan(o owned) {
 	p.mu.Lock()
 	_, known := p.busy[o.Owner]
@@ -164,13 +164,13 @@ func (p *Process) releaseOrphan(o owned) {
 	})
 }
 
-// resourceOf returns the resource to which a key with phonon's prefix belongs.
+// resourceOf returns the resource name R of a key of the form phonon_R plus suffix.
 func resourceOf(key, suffix string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(key, "phonon_"), suffix)
 }
 
-// registerOwner registers a single-use owner name, so that its grants are not treated as orphans. Call the
-// returned function after the release, or if nothing was acquired.
+// registerOwner marks a single-use owner name as in use, so that the background scan does not release its
+// grants. Call the returned function after the release, or if nothing was acquired.
 func (p *Process) registerOwner(owner string) (over func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,25 +10,25 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// completionHandler executes completions that have no executor.
+// completionHandler processes the final payloads of resources (completions) that no process has claimed.
 type completionHandler struct {
 	wants func(resource string) bool
-	// accepts reports whether the handler may execute a resource's oldest completion. Nil accepts all.
+	// accepts reports whether the handler may process a resource's oldest pending payload. Nil accepts all.
 	accepts func(resource string, pending []pendingCompletion) bool
 	f       Complete
-	batch   int // maximum number of completions to take over at a time
+	batch   int // maximum number of pending payloads to claim at a time
 }
 
-// pendingCompletion is a completion as REF.INFO describes it.
+// pendingCompletion is a resource's final payload that waits to be stored, as REF.INFO describes it.
 type pendingCompletion struct {
 	Generation uint64 `json:"generation"`
 	Executor   string `json:"executor"`
 	Type       string `json:"type"`
 }
 
-// OnCompletion calls f for completions that have no executor, for example because their process died, if wants
-// accepts the resource. It polls about twice per session TTL until the process ends, and executes one at a
-// time. If the process holds nothing else, it continues in a new session after losing one.
+// OnCompletion calls f for each [Completion] that no process is handling, for example after a crash, if wants
+// returns true for its resource. It polls about twice per session TTL until the process ends, and handles one
+// at a time. If the process holds nothing else, it continues in a new session after losing one.
 func (p *Process) OnCompletion(wants func(resource string) bool, f Complete) {
 	p.addHandler(completionHandler{wants: wants, f: f, batch: 1})
 }
@@ -41,15 +41,15 @@ func (p *Process) addHandler(h completionHandler) {
 	if first {
 		p.start(func() {
 			for pause(p.ctx, jitter(p.o.TTL/2)) {
-				for p.takeOverPending() { // a resource may have several completions
+				for p.takeOverPending() { // repeat, because a resource may have several pending payloads
 				}
 			}
 		})
 	}
 }
 
-// takeOverPending offers each pending completion to the handlers, in their order, and reports whether
-// any has succeeded.
+// takeOverPending offers the unclaimed payloads that REF.PENDING lists to each handler in turn, and reports
+// whether any was processed successfully.
 func (p *Process) takeOverPending() (progress bool) {
 	reply, err := p.c.doCancelable(p.ctx, "REF.PENDING")
 	p.warnRefused(err)
@@ -84,26 +84,26 @@ func (p *Process) warnRefused(err error) {
 	}
 }
 
-// takeover is the result of an attempt to execute the oldest completion of a resource.
+// takeover is the result of an attempt to claim and process a resource's oldest pending payload.
 type takeover struct {
-	pending  []pendingCompletion // the resource's completions before the attempt
-	accepted bool                // the handler has accepted the oldest completion
-	executed uint64              // the generation for which the handler was called, 0 for none
+	pending  []pendingCompletion // the resource's pending payloads before the attempt
+	accepted bool                // the handler is willing to process the oldest pending payload
+	executed uint64              // generation of the payload that the handler was called for; 0 for none
 	err      error
 }
 
-// done reports whether a generation and all before it are known to be done.
+// done reports whether the payloads of this generation and all earlier ones are known to be processed.
 func (t *takeover) done(generation uint64) bool {
 	return t.err == nil && (t.executed >= generation || len(t.pending) == 0 || t.pending[0].Generation > generation)
 }
 
-// errGenerationChanged makes a process hand back a completion that is not the one it inspected.
+// errGenerationChanged gives up a claim if REF.WAITLAST returned another payload than REF.INFO had shown.
 var errGenerationChanged = errors.New("client: the oldest completion has changed")
 
-// takeOver executes the oldest completion of each resource, if it has no executor and the handler accepts it.
+// takeOver claims each resource's oldest pending payload, if it is unclaimed and h accepts it, and calls h.
 //
-// The executor role does not count as something that the process holds: losing the session cancels only the
-// execution, and the process continues in a new session.
+// Unlike a lock, such a claim does not tie the process to its session: losing the session cancels only the
+// handler, and the process continues in a new session.
 func (p *Process) takeOver(ctx context.Context, resources []string, h completionHandler) []takeover {
 	s, executor := p.current(), p.o.Name+"/"+randomID()
 	defer p.registerOwner(executor)()
@@ -134,7 +134,7 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 				won, byResource[c.Resource] = append(won, c), asked[i]
 			}
 		}
-		if !errors.Is(err, redis.Nil) { // Nil means that another process took the completion first
+		if !errors.Is(err, redis.Nil) { // redis.Nil means that another process claimed the payload first
 			asked[i].err = p.wrapSessionLost(s.id, err)
 		}
 	}
@@ -154,7 +154,7 @@ func (p *Process) takeOver(ctx context.Context, resources []string, h completion
 	return all
 }
 
-// inspect reads the completions of resources.
+// inspect sends REF.INFO for each resource, to list its payloads that wait to be stored.
 func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 	commands := make([][]any, len(resources))
 	for i, resource := range resources {
@@ -166,7 +166,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 			Completions []pendingCompletion `json:"completions"`
 		}
 		switch {
-		case redis.HasErrorPrefix(r.err, "NOPERM"): // an ACL user from an earlier release lacks REF.INFO: assume an untyped completion
+		case redis.HasErrorPrefix(r.err, "NOPERM"): // users created for earlier releases may not run REF.INFO: assume one payload without a type
 			all[i].pending = make([]pendingCompletion, 1)
 		case r.err != nil:
 			all[i].err = r.err
@@ -178,7 +178,7 @@ func (p *Process) inspect(ctx context.Context, resources []string) []takeover {
 	return all
 }
 
-// parseWaitLast parses the reply to REF.WAITLAST into the completion that this process must execute.
+// parseWaitLast parses the reply to REF.WAITLAST: the final payload that this process must now handle.
 func parseWaitLast(resource string, reply any) (c Completion, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 4 {

@@ -12,7 +12,7 @@ import (
 type Outcome struct {
 	Status  Status
 	Replies []resp.Value // one per call, if Status is Applied or Duplicate
-	Missing Buckets      // write intents that the entry lacked, if Status is NoIntent
+	Missing Buckets      // if Status is NoIntent: the key buckets for which the entry declared no write intent
 }
 
 const (
@@ -32,7 +32,7 @@ type applying struct {
 	*Machine
 	outcomes []Outcome
 	waiters  []waiter // blocked calls of this entry, in serving order
-	served   uint64   // version of the state when all waiters were last tried
+	served   uint64   // state version at the last attempt to serve all blocked calls
 }
 
 // request executes request i of the entry.
@@ -94,7 +94,7 @@ func (a *applying) request(i int, r *Request) (err error) {
 		return err
 	}
 	if redirect := a.Misrouted(r.Calls); redirect != nil {
-		if r.Kind == Effects { // report a conflict: the leader reruns the scripts, and gets the redirect then
+		if r.Kind == Effects { // reply Conflict instead: the leader reruns the scripts, which then get the redirect
 			out.Status = Conflict
 			return nil
 		}
@@ -134,8 +134,8 @@ func (m *Machine) checkCommands(calls []command.Call) error {
 	return nil
 }
 
-// execute executes the calls of a request. It serves the waiters after each call of a Run request,
-// and for other kinds once at the end.
+// execute executes the calls of a request. Blocked calls are retried after each call if the request's kind is
+// Run, and otherwise once at the end.
 func (a *applying) execute(r *Request) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
@@ -153,7 +153,7 @@ func (a *applying) execute(r *Request) Outcome {
 			return Outcome{Status: NoIntent, Missing: a.missing}
 		}
 		if a.missing != nil && r.Kind == Run {
-			break // serving a waiter outdated the write intent check; the proposer resends the remaining calls
+			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
 		if wrote = wrote || writes; !writes {
 			if budget -= reply.Size(); budget < 0 {

@@ -7,8 +7,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// slewPPM is the rate, in parts per million of elapsed time, at which the machine's wall time converges on the
-// wall time in the entries.
+// slewPPM limits how fast the machine's wall time is corrected toward the leader's (Entry.Wall), in parts per
+// million of elapsed time.
 const slewPPM = 500
 
 // mayJump is a sentinel for Machine.slew, set at the start of a term. It lets the first entry that advances the
@@ -36,7 +36,7 @@ func (m *Machine) advance(e *Entry, term uint64) {
 	ahead := e.Wall - (m.wall + passed)
 	if m.slew == mayJump {
 		if passed == 0 {
-			return // keep mayJump for the later entry that adds the time spent without a leader
+			return // leave m.slew at mayJump: a later entry will add the time spent without a leader
 		}
 		m.slew = 0
 		if ahead > 0 {
@@ -129,8 +129,8 @@ func (m *Machine) expireHolders(db int, key string) {
 	t.commit()
 }
 
-// reportExpired emits lock events for the expired holders of e, and counts a lost grant in each of their
-// sessions.
+// reportExpired emits a lock event for each expired holder of record e, and increments the lost-grant counter
+// of the holder's session.
 func (t *Tx) reportExpired(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db
@@ -141,7 +141,7 @@ func (t *Tx) reportExpired(db int, key []byte, e *record) {
 	}
 }
 
-// reportAllExpired is reportExpired for an expired key that is about to be deleted.
+// reportAllExpired is like reportExpired, for all holders of an expired key that is about to be deleted.
 func (m *Machine) reportAllExpired(db int, n *item[record]) {
 	if n.val.lock() == nil {
 		return

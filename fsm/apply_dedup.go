@@ -19,7 +19,7 @@ const (
 	ProposerIdleTimeout = 10 * 60 * 1000
 )
 
-// proposer is the deduplication state for one run of a node: the cached replies to its unacknowledged requests.
+// proposer is the deduplication state for one node process: the cached replies to its unacknowledged requests.
 type proposer struct {
 	id     uint64
 	node   string
@@ -58,7 +58,7 @@ const (
 	Overrun
 	// Waiting means that the request's blocking call is still blocked, and was not applied.
 	Waiting
-	// NoIntent means that the request was not applied: it writes read-everywhere keys without a write intent.
+	// NoIntent means that the request was not applied: its entry did not declare its read-everywhere writes.
 	NoIntent
 )
 

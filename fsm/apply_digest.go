@@ -130,8 +130,8 @@ func (d *digest) flushed(db int) { d.buf = append(d.buf, digestFlushed, byte(db)
 
 func (d *digest) swapped(a, b int) { d.buf = append(d.buf, digestSwapped, byte(a), byte(b)) }
 
-// reply hashes the reply of a write command. This indirectly covers what the command read from collections,
-// whose contents are not hashed on each change.
+// reply adds the reply of a write command to the digest. The contents of collections are not hashed on each
+// change, so replies are how a divergence in them is detected.
 func (d *digest) reply(v resp.Value) {
 	d.buf = v.AppendBinary(append(d.buf, digestReply))
 	d.spill()

@@ -71,8 +71,8 @@ func get[T object](v *View, key []byte) (obj T, ok bool) {
 	return obj, ok
 }
 
-// with adapts f to a read handler. f gets the value of the first key, or T's zero value if the key does not
-// exist. A key of another type yields WRONGTYPE.
+// with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
+// not exist. A key of another type yields WRONGTYPE.
 func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byte) resp.Value {
 	return func(v *View, args [][]byte) resp.Value {
 		if obj, ok := get[T](v, args[1]); ok {
@@ -82,7 +82,7 @@ func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byt
 	}
 }
 
-// withTx is like with for a write handler.
+// withTx is like the function [with], but returns a write command handler.
 func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
 	return func(t *Tx, args [][]byte) resp.Value {
 		if obj, ok := get[T](&t.View, args[1]); ok {
@@ -92,8 +92,8 @@ func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, 
 	}
 }
 
-// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. It
-// emits event if any were removed.
+// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. If
+// any are removed, the handler emits the given keyspace event.
 func removeElementsCmd[T interface {
 	object
 	edit(t *Tx) T
@@ -123,7 +123,7 @@ type Tx struct {
 	keys       []stagedKey
 	index      map[dbKey]int // position of each staged key in keys; nil while there are few
 	flushed    [Databases]bool
-	swapped    [2]int // the databases of SWAPDB; equal numbers mean that nothing is swapped
+	swapped    [2]int // the two databases that SWAPDB exchanges; equal if there is no swap
 	tokens     uint64 // number of fencing tokens that this command has issued
 	events     []Event
 	edits      []collection        // the collections that the command is editing
@@ -137,15 +137,15 @@ type Tx struct {
 	}
 
 	sessions   stagedSessions
-	drained    *drainChange // session that starts or stops draining; nil if none
+	drained    *drainChange // ended session that starts or finishes releasing its grants; nil if none
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
-	evicted    int64          // cluster clock up to which REF.MERGE receipts may have been evicted, or 0
+	evicted    int64          // REF.MERGE retry records up to this cluster clock time may be evicted; 0 if none
 	migration  *migration     // new migration state; nil if unchanged
 	restoring  *stagedRestore // new in-place restore state; nil if unchanged
 	everywhere *everywhere    // new read-everywhere prefixes; nil if unchanged
-	intents    Buckets        // write intents that the command declares for the rest of the entry
+	intents    Buckets        // buckets of read-everywhere keys that the rest of the entry may write
 	quiet      bool           // suppress change notifications for deleted keys
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
@@ -348,8 +348,8 @@ func (t *Tx) deleteIn(db int, key []byte) bool {
 	return true
 }
 
-// reportForced emits lock events for the holders of a key that a command such as DEL or SET overwrites or
-// deletes, and counts a lost grant in each of their sessions.
+// reportForced is called when a command such as DEL or SET removes a held key. It emits a lock event for each
+// holder, and increments the lost-grant counter of the holder's session.
 func (t *Tx) reportForced(db int, key []byte, e *record) {
 	if e.lock() == nil || e.lock().mode == completions {
 		return
@@ -501,7 +501,7 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
-	if !m.atomic && m.fenced(cmd, c) { // transactions and script effects were checked against the restore fence up front
+	if !m.atomic && m.fenced(cmd, c) { // transactions and scripts were already checked for keys under restore
 		return ErrRestoring
 	}
 	t := &m.tx

@@ -106,7 +106,7 @@ type blockWriter struct {
 	stopped   bool // yield has returned false
 
 	block []byte
-	begun bool         // an item is being encoded
+	begun bool         // begin was called, and the item is not finished yet
 	item  bytes.Buffer // the item being encoded
 	items *encoder     // encoder that writes to the item buffer
 }
@@ -184,8 +184,8 @@ func (w *blockWriter) parts(v *record) iter.Seq[record] {
 	}
 }
 
-// ago returns at relative to the cluster clock (a negative number), or 0 if at is 0 (unknown). Groups have
-// independent clocks, so only relative times can be migrated.
+// ago converts the cluster clock time at to a negative offset from now, and leaves 0 (unknown) as it is. Groups
+// have independent clocks, so only relative times can be migrated.
 func (m *Machine) ago(at int64) int64 {
 	if at == 0 {
 		return 0
@@ -214,7 +214,7 @@ func (w *blockWriter) lock(l *lock) {
 		}
 		v := View{m: w.m}
 		s := v.session(h.session)
-		if v.draining(h.session) { // back up a draining session as open, so that it expires after a restore
+		if v.draining(h.session) { // back up an ended session that still has grants as open, so that it expires after a restore
 			s = &sessionState{id: h.session, ttl: MinSessionTTL}
 		}
 		if s != nil {

@@ -47,8 +47,8 @@ type BackupItem struct {
 	DB   int
 	Key  []byte
 	More bool   // the item continues the value of the previous item
-	Lock bool   // the key is a lock or semaphore, or holds a resource's references or completions
-	Held bool   // Lock is true, or the key is a SET NX lock with a TTL
+	Lock bool   // the key is a lock, a semaphore, or a hash that the REF.* commands maintain
+	Held bool   // the key is a lock of any kind: Lock is set, or it is a SET NX string with a TTL
 	Ends int64  // absolute expiry in Unix ms; 0 if there is none, or if it is a remaining TTL
 	Raw  []byte // the encoded item; [LoadBackup] accepts any concatenation of them
 }
@@ -56,7 +56,7 @@ type BackupItem struct {
 // Expired reports whether the key has expired at now (Unix ms). Expired keys are not loaded.
 func (i *BackupItem) Expired(now int64) bool { return i.Ends != 0 && i.Ends <= now }
 
-// Nodelist reports whether the item belongs to the node list of a resource.
+// Nodelist reports whether the item is part of a node list, the hash of a resource's reference holders.
 func (i *BackupItem) Nodelist() bool {
 	return bytes.HasPrefix(i.Key, []byte(phononPrefix)) && bytes.HasSuffix(i.Key, []byte(nodelistSuffix))
 }
@@ -125,7 +125,7 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 	return list, nil
 }
 
-// Only returns a block of the items that satisfy want, and their number.
+// Only returns a block with only the items for which want returns true, and the number of these items.
 func (b Block) Only(want func(BackupItem) bool) (Block, int, error) {
 	items, err := b.Items()
 	if err != nil {
@@ -148,8 +148,8 @@ func appendItems(b []byte, items []BackupItem) []byte {
 	return b
 }
 
-// SplitNodelists separates node lists from other keys. A restore stores node lists last: storing one ends its
-// generation, which needs the payload.
+// SplitNodelists separates node lists (hashes of reference holders) from other keys. A restore stores them
+// last, because that step queues the resource's payload for processing, so the payload must already be there.
 func SplitNodelists(items []BackupItem) (keys, nodelists []BackupItem) {
 	for _, i := range items {
 		if i.Nodelist() {
@@ -337,8 +337,8 @@ func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
 	return true
 }
 
-// heldSince returns the acquisition time of a loaded lock. After a restore that is now. A migrated lock keeps
-// its age, which is given by ago: see [Machine.ago].
+// heldSince returns the acquisition time of a loaded lock. A restored lock counts as acquired now. A migrated
+// lock keeps its age; ago is its acquisition time relative to now (see [Machine.ago]).
 func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 	switch {
 	case !migrating:

@@ -57,7 +57,7 @@ func (p *streamParts) consumer(c *streamConsumer) *streamConsumer {
 	return p.group.newConsumer(c.name, c.seen)
 }
 
-// nextOf is like next, while consumer group g is being added.
+// nextOf is like next, for a fragment that fills up in the middle of consumer group g.
 func (p *streamParts) nextOf(g *streamGroup) bool {
 	if p.part.bytes()+p.group.bytes() < p.size {
 		return true

@@ -36,7 +36,7 @@ var blockingCommands = append(
 	)...,
 )
 
-// blocking declares a blocking command. f runs only if noOp does not reply to the call.
+// blocking declares a blocking command. Its handler f runs unless the no-op fast path has replied.
 func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, noOp func(*View, [][]byte) (resp.Value, bool), syntax, summary string) Command {
 	unlessNoOp := func(t *Tx, args [][]byte) resp.Value {
 		if reply, ok := noOp(&t.View, args); ok {
@@ -222,7 +222,7 @@ func undoCommand(name, key string, elems ...resp.Value) [][]byte {
 	return args
 }
 
-// undoQueued returns the call that releases the lock, permits or completion that a blocking call was granted.
+// undoQueued returns the call that releases what a blocking LOCK, SEM or REF.WAITLAST call acquired.
 func undoQueued(args [][]byte, reply resp.Value) [][]byte {
 	switch q := ParseBlocking(command.Call{Args: args}).claim.(type) {
 	case *claim:

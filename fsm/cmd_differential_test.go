@@ -317,7 +317,7 @@ func randomArgs(rnd chooser, form string) []string {
 		}
 	}
 	switch wrong := rnd.IntN(40); { // occasionally drop or add an argument
-	case strings.HasPrefix(args[0], "EVAL"): // if a script fails half-way, Redis keeps its changes
+	case strings.HasPrefix(args[0], "EVAL"): // unlike phonond, Redis keeps the changes of a script that fails half-way
 	case wrong == 0:
 		args = args[:max(len(args)-1, 1)]
 	case wrong == 1:
@@ -392,7 +392,7 @@ func equivalent(args []string, got, want resp.Value) bool {
 			got, want = sorted(got, 1), sorted(want, 1) // the order of an unsorted set is arbitrary
 		}
 		if want.IsError() && got.Kind == resp.Array {
-			// Redis may report the errno of an earlier command as an error of this one.
+			// Redis sometimes fails here spuriously, because errno is still set from an earlier command.
 			return strings.HasPrefix(want.Str, "ERR One or more scores")
 		}
 	case "object":

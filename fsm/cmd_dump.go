@@ -187,8 +187,8 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) 
 	return o, errReply
 }
 
-// checkBetween returns an error reply unless arg is an integer from 0 to greatest. text is the out-of-range
-// error.
+// checkBetween returns an error reply unless arg is an integer in [0, greatest]. text is the error message for
+// an integer outside that range.
 func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value) {
 	switch n, ok := parseInt(arg); {
 	case !ok:

@@ -149,7 +149,7 @@ func pexpiretimeCmd(v *View, args [][]byte) resp.Value {
 // seconds rounds ms to seconds.
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
-// deadlineReply replies with f applied to a key's deadline, for TTL and similar commands.
+// deadlineReply implements TTL and similar commands: f converts the key's deadline to the reply.
 func (v *View) deadlineReply(key []byte, f func(at int64) int64) resp.Value {
 	switch e := v.find(key); {
 	case e == nil:

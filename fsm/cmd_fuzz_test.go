@@ -49,8 +49,8 @@ func FuzzCommands(f *testing.F) {
 	})
 }
 
-// moreForms returns extra command templates: destructive ones that would spoil the long differential test, and
-// valid calls of the lock scripts, whose texts come from a transcript.
+// moreForms returns command templates that only the fuzzer uses: destructive commands, and valid calls of the
+// lock scripts, whose sources are read from a test transcript.
 func moreForms(t testing.TB) []string {
 	t.Helper()
 	for _, s := range readTranscript(t, "testdata/script.txt") {

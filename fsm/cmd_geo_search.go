@@ -297,7 +297,7 @@ func (q *geoSearch) parseBox(width, height, unit []byte) resp.Value {
 	return q.parseLengths(unit, length{width, "width", &q.area.Width}, length{height, "height", &q.area.Height})
 }
 
-// length is a distance argument, and the field that receives its value in meters.
+// length pairs a distance argument of a geo search with the field that receives its value in meters.
 type length struct {
 	arg    []byte
 	name   string

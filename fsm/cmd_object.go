@@ -22,7 +22,7 @@ func objectEncodingCmd(v *View, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	p, how := v.encodingLimits(), e.revision&revisionForm
-	if v.tx != nil && v.m.applyingIndex != 0 { // logged replies must be the same on all replicas
+	if v.tx != nil && v.m.applyingIndex != 0 { // inside a log entry, the reply must be the same on all replicas
 		p, how = &DefaultEncodingLimits, storedWhole
 	}
 	if !e.isString() {
@@ -117,7 +117,7 @@ const (
 
 func (m revision) version() uint64 { return uint64(m &^ revisionForm) }
 
-// at returns the revision with its version replaced.
+// at returns a copy of the revision with the given version.
 func (m revision) at(version uint64) revision {
 	return m&revisionForm | revision(version)&^revisionForm
 }

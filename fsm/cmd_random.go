@@ -28,10 +28,10 @@ func NeedsSpeculation(calls []command.Call) bool {
 	return slices.ContainsFunc(calls, IsSpeculative) || reusesRandomSeed(calls)
 }
 
-// reusesRandomSeed reports whether a random read is followed by another random command. In the log both would
-// get the same seed, because a read does not change the state. It returns false if any command is barred from
-// scripts: the replies of those, such as fencing tokens, can depend on more than their keys, so they must run
-// in the log.
+// reusesRandomSeed reports whether a random read, such as SRANDMEMBER, is followed by another random command.
+// In one log entry both would get the same seed, because a read does not change the state. It returns false if
+// any command is not allowed in scripts, because such commands must run in the log: their replies, such as
+// fencing tokens, can depend on more than their keys.
 func reusesRandomSeed(calls []command.Call) bool {
 	isRandom := func(c command.Call) bool { return c.Spec.Has(command.Random) }
 	first := slices.IndexFunc(calls, func(c command.Call) bool { return isRandom(c) && !c.Spec.Has(command.Write) })

@@ -96,8 +96,7 @@ func (s set) fork() set {
 	return set{s.dict.edit(false)}
 }
 
-// filter returns the intersection of s and other if both is true, and otherwise their difference. It may modify
-// s.
+// filter returns the intersection of s and other if both == true, else their difference. It may modify s.
 func (s set) filter(other set, both bool) set {
 	switch {
 	case s.len() == 0 || other.len() == 0 && !both:

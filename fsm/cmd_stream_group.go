@@ -10,7 +10,7 @@ type streamGroup struct {
 	pending   *btree.BTreeG[pendingEntry]
 	consumers *btree.BTreeG[*streamConsumer]
 	texts     int64 // memory of the consumers, excluding their pending entries
-	edits     int64 // incremented by each edit: see [streamGroup.editConsumer]
+	edits     int64 // number of edits so far; lets editConsumer copy a consumer only once per edit
 }
 
 // unknownRead marks an entries-read counter as unknown, because entries were deleted or the group's id was set.
@@ -121,7 +121,7 @@ func (g *streamGroup) deleteConsumer(name string) (pending int) {
 	return old.ids.Len()
 }
 
-// deliver adds an entry to the pending lists of the group and of consumer to, which must be writable.
+// deliver adds an entry to the pending lists of the group and of the given consumer, which must be writable.
 func (g *streamGroup) deliver(p pendingEntry, to *streamConsumer) {
 	p.consumer = to.name
 	if old, replaced := g.pending.Set(p); replaced && old.consumer != to.name {
@@ -144,13 +144,13 @@ func (g *streamGroup) removeFromConsumer(p pendingEntry) {
 	g.editConsumer(p.consumer).ids.Delete(p.id)
 }
 
-// hasGaps reports whether entries at or after from may have been deleted. Only the highest deleted id is
-// tracked.
+// hasGaps reports whether entries with ids >= from may have been deleted. It can only guess, because the stream
+// tracks just the highest deleted id.
 func (s stream) hasGaps(from streamID) bool {
 	return s.n > 0 && s.maxDeleted != streamID{} && !s.maxDeleted.before(s.first()) && !s.maxDeleted.before(from)
 }
 
-// entriesAddedUpTo returns the number of entries ever added to the stream up to id, or unknownRead.
+// entriesAddedUpTo returns how many entries with ids up to id were ever added, or unknownRead.
 func (s stream) entriesAddedUpTo(id streamID) int64 {
 	first := s.first()
 	switch {

@@ -113,7 +113,7 @@ func parseStreamRange(start, end []byte) (from, to streamID, errReply resp.Value
 	return from, to, errReply
 }
 
-// parseStreamEnd parses one bound of an id range. beyond is true if the bound is exclusive.
+// parseStreamEnd parses one bound of an id range. The result beyond is true for an exclusive bound, "(id".
 func parseStreamEnd(arg []byte, seq uint64) (id streamID, beyond, ok bool) {
 	switch string(arg) {
 	case "-":

@@ -154,7 +154,7 @@ func (c Command) lastKey(last, step int) Command { c.LastKey, c.KeyStep = last, 
 
 func (c Command) numKeys(at int) Command { c.NumKeys = at; return c }
 
-// keyword declares that the keys follow word, which is searched for from argument index from.
+// keyword declares that the command's keys follow the keyword word. The search for it starts at args[from].
 func (c Command) keyword(word string, from int) Command {
 	c.Keyword, c.KeywordFrom, c.KeywordKeys = word, from, streamKeys
 	return c
@@ -162,8 +162,8 @@ func (c Command) keyword(word string, from int) Command {
 
 func (c Command) moreKeys(f func(args [][]byte) [][]byte) Command { c.MoreKeys = f; return c }
 
-// keyOptions declares options that take a key. If one is repeated, only its last key is used, but all are
-// reported, because key extraction does not validate the other arguments.
+// keyOptions declares the options whose argument is a key, such as STORE. If one is repeated, the command uses
+// its last key, but key extraction reports all of them, because it does not validate the arguments.
 func (c Command) keyOptions(names ...string) Command {
 	c.KeyOptions = names
 	return c.moreKeys(func(args [][]byte) (keys [][]byte) {
@@ -194,7 +194,7 @@ func (c Command) scripting(s command.Scripting) Command { c.Scripting = s; retur
 
 func (c Command) patterns(f func(args [][]byte) [][]byte) Command { c.Patterns = f; return c }
 
-// access overrides the default key flags: first applies to the first key, and others, if given, to the rest.
+// access overrides the key flags (such as RW): one value for the first key, and optionally one for the rest.
 func (c Command) access(first string, others ...string) Command {
 	c.Access, c.OtherAccess = first, strings.Join(others, "")
 	return c

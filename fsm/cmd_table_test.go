@@ -74,8 +74,8 @@ var flagNames = map[command.Flags]string{
 	command.Write: "write", command.ReadOnly: "readonly", command.DenyOOM: "denyoom", command.Fast: "fast", command.NoScript: "noscript",
 }
 
-// hasOwnAccessFlags reports whether a command has a "write" or "readonly" flag that it lacks in Redis. Here the
-// flag describes the effect on the replicated state.
+// hasOwnAccessFlags reports whether phonond deliberately flags a command as "write" or "readonly" although
+// Redis does not. In phonond these flags describe the effect on the replicated state.
 func hasOwnAccessFlags(name string) bool {
 	return strings.HasPrefix(name, "script|") || strings.HasPrefix(name, "eval") || strings.HasPrefix(name, "fcall") || name == "time" || name == "object|help" || name == "pfselftest"
 }

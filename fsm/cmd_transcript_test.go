@@ -41,7 +41,7 @@ func (s *step) proto() int {
 	return 2
 }
 
-// shown formats a reply as a transcript file shows it.
+// shown formats a reply as it appears in a transcript file.
 func (s *step) shown(v resp.Value) string {
 	switch {
 	case s.has("~~"):

@@ -55,8 +55,8 @@ func (t *Tx) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 	return t.addScores(key, o, scores, elems)
 }
 
-// addScores adds members or updates their scores. elems has an equal number of arguments per score, the last of
-// which is the member.
+// addScores adds members or updates their scores. elems holds one equal-sized group of arguments per score, and
+// each group ends with the member.
 func (t *Tx) addScores(key []byte, o zaddOptions, scores []float64, elems [][]byte) resp.Value {
 	each := len(elems) / len(scores)
 	z, ok := get[zset](&t.View, key)

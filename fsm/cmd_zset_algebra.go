@@ -139,7 +139,7 @@ func zunite(c *zcombination, h hasher) zset {
 			if old := sums.get([]byte(m.name)); old != nil {
 				f = c.aggregate(old.val, f)
 			}
-			sums.set(m.name, f+0) // adding 0 turns -0 into 0
+			sums.set(m.name, f+0) // f+0 turns a score of -0 into 0
 		}
 	}
 	return zsetOf(sums)

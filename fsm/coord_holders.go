@@ -10,7 +10,7 @@ import (
 // holders is the set of a key's holders, ordered by token and thus by grant time. It is a persistent data
 // structure: an update costs O(log N) and does not affect copies. The zero value is empty.
 type holders struct {
-	few  []*holder    // all holders, while many is nil
+	few  []*holder    // all holders of a small set; unused once the index is built
 	many *holderIndex // the index, used once the set has grown beyond fewHolders
 }
 
@@ -185,7 +185,7 @@ func (s holders) byOwner(owner, session string) (found *holder) {
 }
 
 // byName returns the oldest holder with the given owner name in any session, or nil. It visits every holder of
-// that name; a node list has only one.
+// that name, which is cheap for references, where names are unique.
 func (s holders) byName(owner string) (found *holder) {
 	if s.many == nil {
 		return s.firstOfFew(func(h *holder) bool { return h.owner == owner })

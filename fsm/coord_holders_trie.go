@@ -180,7 +180,7 @@ func (n *trie) withChild(digit int, child *trie) *trie {
 	b := c.branch
 	was, is := b.children[digit].expiries(), child.expiries()
 	b.children[digit] = child
-	if is.merge(was) == is { // the new child's expiry range contains the old child's, so skip rescanning siblings
+	if is.merge(was) == is { // the new child's expiry range contains the old one's, so the siblings need no rescan
 		b.expiries = b.expiries.merge(is)
 	} else {
 		b.summarize()

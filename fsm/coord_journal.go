@@ -18,8 +18,8 @@ const (
 	sessionEnded = "session-ended"
 )
 
-// LockEvent records that a lock, permits, a reference or a completion was granted or lost, or that a session
-// ended.
+// LockEvent records that a grant (a lock, permits, a reference, or the right to process a resource's payload)
+// was acquired or lost, or that a session ended.
 type LockEvent struct {
 	Index   uint64 // number of the event in the group, from 1
 	Wall    int64  // wall time, in Unix ms
@@ -44,7 +44,7 @@ const (
 // replica restored from a snapshot lacks all earlier events.
 type journal struct {
 	last  uint64      // index of the last event
-	base  uint64      // index of the last event before the journal was created
+	base  uint64      // index of the last event that predates this journal (from a snapshot)
 	first uint64      // index of the oldest event that is kept, last+1 if there is none
 	bytes int         // total length of the strings in the events that are kept
 	kept  []LockEvent // ring buffer of the retained events
@@ -187,8 +187,8 @@ func (e *LockEvent) reply() resp.Value {
 func (m *Machine) HasLockEvents(c command.Call) bool {
 	since, ok := parseInt(c.Args[2])
 	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
-		// The call does not block: for the index 0 or "$" the reply gives the index to continue from, and any
-		// other out-of-range index is an error.
+		// These calls return immediately: index 0 or "$" asks where to continue from, and any other
+		// out-of-range index is an error.
 		return true
 	}
 	for i := uint64(since) + 1; i <= m.journal.last; i++ {

@@ -21,7 +21,7 @@ type lock struct {
 	mode      mode
 	permanent bool  // semaphore: the key is kept even if nobody holds permits
 	limit     int64 // semaphore: the number of permits
-	delay     int64 // lock delay: ms for which the lock stays unavailable after an unclean end
+	delay     int64 // lock delay: ms for which the lock stays unavailable after it expires or is revoked
 	delayEnd  int64 // cluster clock in ms until which the key is kept even without holders
 	holders   holders
 
@@ -37,8 +37,8 @@ const (
 	exclusive   mode = iota // a lock with one holder
 	shared                  // a lock with any number of holders
 	semaphore               // a semaphore, whose holders have permits; the key is a string
-	references              // references that belong to a session; the key is a hash: the node list of a [resource]
-	completions             // the right to execute the oldest [completion] of a resource; the key is the hash of completions
+	references              // references (REF.ACQUIRE) held in sessions; the key is the hash of a [resource]'s holders
+	completions             // the right to process a resource's final payload (REF.WAITLAST): see [completion]
 	modes
 )
 
@@ -47,8 +47,8 @@ func (m mode) String() string {
 	return [...]string{"exclusive", "shared", "semaphore", "references", "completions"}[m]
 }
 
-// holder is an owner and its grant: a lock, permits, a reference, or the right to execute a completion. A
-// stored holder is immutable.
+// holder is an owner and its grant: a lock, permits, a reference, or the right to process a resource's final
+// payload. A stored holder is immutable.
 type holder struct {
 	owner    string
 	token    uint64 // fencing token of the grant
@@ -59,9 +59,8 @@ type holder struct {
 	meta     string
 	session  string // the grant ends when this session ends; "" for none
 	client   string // address and name of the client that asked for the grant
-	// repeats counts the later calls by the same owner that returned this grant again. LOCK.UNDO and REF.UNDO,
-	// which compensate for a client that disconnected before its reply, decrement it, and release the grant
-	// only if it is 0.
+	// repeats counts how often the owner acquired this same grant again. When a client disconnects before its
+	// reply, LOCK.UNDO or REF.UNDO decrements repeats, or releases the grant if it is already 0.
 	repeats int64
 }
 
@@ -115,8 +114,8 @@ func (l lock) seal() *lock {
 	return &l
 }
 
-// startDelay starts the lock delay after a grant has ended uncleanly at the given cluster clock time. A shared
-// lock that still has holders can be joined during the delay.
+// startDelay starts the lock delay after a grant expired or was revoked at the given cluster clock time. A
+// shared lock that still has holders can be joined during the delay.
 func (l *lock) startDelay(at int64) {
 	if l.delay > 0 {
 		l.delayEnd = max(l.delayEnd, at+min(l.delay, math.MaxInt64-at))
@@ -177,7 +176,7 @@ func (t *Tx) putLock(key []byte, l lock) {
 	t.stage(t.db, key, false, e)
 }
 
-// endGrant removes a holder. An unclean end starts the lock delay.
+// endGrant removes a holder. If its grant expired or was revoked (clean is false), the lock delay starts.
 func (t *Tx) endGrant(key []byte, l lock, h *holder, clean bool) {
 	l.holders.remove(h)
 	if !clean {

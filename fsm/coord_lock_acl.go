@@ -36,9 +36,9 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 		text := clientOption(args)
 		return filterList(reply, func(l resp.Value) (resp.Value, bool) {
 			l, ok := listed(l)
-			return l, ok && (text == "" || replyInvolvesClient(l, text)) // refilter, or CLIENT could probe hidden values
+			return l, ok && (text == "" || replyInvolvesClient(l, text)) // filter again after redaction, or the CLIENT option could probe hidden values
 		})
-	case "lock.audit": // audit records of older releases may contain any string's value
+	case "lock.audit": // older releases may have put the value of any string into an audit record
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
 			if !mayRead(a.Field("key").Str) {
 				a = withField(a, "owner", resp.Str(""))
@@ -149,7 +149,7 @@ func (v *View) plainString(key []byte) *record {
 	return nil
 }
 
-// withoutValue returns a holder as EVENTS shows it: the owner is blanked if it is the value of a plain string.
+// withoutValue returns a holder for EVENTS, with the owner blanked if it would reveal a plain string's value.
 func (v *View) withoutValue(key []byte, h *holder) *holder {
 	if v.plainString(key) == nil {
 		return h

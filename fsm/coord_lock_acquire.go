@@ -138,7 +138,7 @@ func (q *claim) holds(v *View) bool {
 	return true
 }
 
-// rejected reports whether the claim cannot be granted in the current state, and if so returns its reply.
+// rejected reports whether the acquire request must be rejected in the current state, and returns the reply.
 func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
 	if q.session != "" && v.session(q.session) == nil {
 		return ErrNoSession, true
@@ -162,7 +162,7 @@ func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
 	return rejection, false
 }
 
-// check evaluates the claim against one key. own is the owner's existing grant on the key, or nil.
+// check tests whether the request can be granted on one key. own is the owner's existing grant there, or nil.
 func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
 	l, found, ok := v.lockAt(key)
 	own = l.holders.byOwner(q.owner, q.session)
@@ -195,8 +195,8 @@ func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.
 	return l, own, rejection, false
 }
 
-// grant gives the owner the locks or permits that it claims. If the owner already holds them, it
-// gets the same token again.
+// grant gives the owner the requested locks or permits. If the owner already holds them, it gets the same
+// fencing token again.
 func (q *claim) grant(t *Tx) resp.Value {
 	if rejection, rejected := q.rejected(&t.View); rejected {
 		return rejection
@@ -230,7 +230,7 @@ func (q *claim) grant(t *Tx) resp.Value {
 	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.View, h.until)), resp.Int64(h.holds))
 }
 
-// regrant refreshes own, the grant that the owner already has on a key. The token is unchanged.
+// regrant refreshes the owner's existing grant on a key (own). Its fencing token is unchanged.
 func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
 	// SHARED downgrades the owner's exclusive lock. SHARED REENTRANT does not, because the earlier exclusive
 	// hold remains in effect.

@@ -72,7 +72,7 @@ func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 }
 
 // findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
-// nil and none is the reply: an error for an invalid token or a key of the wrong type, and otherwise lost.
+// nil and the result none is the reply to send: an error for a bad token or key type, else the argument lost.
 func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
 	n, errReply := parseToken(token)
 	if errReply.IsError() {

@@ -142,7 +142,7 @@ func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 }
 
 // eachLock calls f for a page of about count locks, starting at cursor, and returns the next cursor, or 0 at
-// the end. If any is true it visits all keys, because clients may use any string as a lock.
+// the end. If any == true it visits all keys, because clients may use every string as a lock.
 func (v *View) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
 	d := &v.m.ks[v.db]
 	visit := func(name string, e record) {

@@ -88,13 +88,13 @@ func involvesClient(l *lock, queue []QueuedCall, client string) bool {
 	})
 }
 
-// LockStats counts the held locks and outstanding completions of a group.
+// LockStats counts a group's held locks, and its completions (resource payloads waiting to be stored).
 type LockStats struct {
 	// Locks is the number of held locks, among those that LOCK.LIST shows.
 	Locks int
 	// Longest is the age of the oldest grant in ms, or 0 if no grant's age is known.
 	Longest int64
-	// Completions is the number of completions, including those being executed.
+	// Completions is the number of final payloads of resources that are not stored yet.
 	Completions int
 }
 

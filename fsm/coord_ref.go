@@ -34,12 +34,12 @@ const (
 	completionsSuffix = ".completions"
 )
 
-// resourceOf extracts the resource name from a phonon key that ends in suffix.
+// resourceOf returns the resource name R of a key of the form phonon_R plus suffix.
 func resourceOf(key, suffix string) resource {
 	return resource(strings.TrimSuffix(strings.TrimPrefix(key, phononPrefix), suffix))
 }
 
-// ResourceOf returns the resource that a phonon bookkeeping key belongs to. ok is false for any other key.
+// ResourceOf returns the resource name R of a key such as phonon_R.nodelist. ok is false for any other key.
 func ResourceOf(key string) (name string, ok bool) {
 	if !strings.HasPrefix(key, phononPrefix) {
 		return "", false
@@ -52,8 +52,7 @@ func ResourceOf(key string) (name string, ok bool) {
 	return "", false
 }
 
-// CompletionsOf returns the key of a resource's completions, given the key of its node list. ok is
-// false for any other key.
+// CompletionsOf maps the key phonon_R.nodelist to phonon_R.completions. ok is false for any other key.
 func CompletionsOf(key string) (completions string, ok bool) {
 	r, ok := resourceOfNodelist(key)
 	if !ok {
@@ -62,7 +61,7 @@ func CompletionsOf(key string) (completions string, ok bool) {
 	return string(r.completions()), true
 }
 
-// resourceOfNodelist returns the resource of a node list. ok is false for any other key.
+// resourceOfNodelist returns the resource R of the key phonon_R.nodelist. ok is false for any other key.
 func resourceOfNodelist(key string) (r resource, ok bool) {
 	return resourceOf(key, nodelistSuffix), strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix)
 }
@@ -77,8 +76,8 @@ func (v *View) lockOfMode(key []byte, m mode) lock {
 
 // putLockedHash stores a hash and its lock record.
 func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
-	// setObject deletes the key of an empty hash, which would emit a "forced" event and count a lost grant for
-	// each holder, as DEL does. So remove the lock record first.
+	// Remove the lock record first. Otherwise setObject, which deletes an empty hash as DEL does, would report
+	// every holder's grant as forcibly lost.
 	if e := t.find(key); h.len() == 0 && e != nil {
 		bare := *e
 		bare.setLock(nil)
@@ -97,7 +96,7 @@ func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
 	t.stage(t.db, key, false, changed)
 }
 
-// addToCounter adds n to one of phonon's counter keys. A key that does not hold an integer is left unchanged.
+// addToCounter adds n to a counter key such as phonon_R.refcount, unless the key holds a non-integer.
 func (t *Tx) addToCounter(key []byte, n int64) {
 	e := t.find(key)
 	if e == nil {
@@ -109,7 +108,7 @@ func (t *Tx) addToCounter(key []byte, n int64) {
 	}
 }
 
-// counter returns the value of one of phonon's counters, 0 if the key does not exist.
+// counter returns the value of a counter key such as phonon_R.refcount, or 0 if the key does not exist.
 func (v *View) counter(key []byte) int64 {
 	e := v.find(key)
 	if e == nil || !e.isString() {
@@ -119,7 +118,7 @@ func (v *View) counter(key []byte) int64 {
 	return n
 }
 
-// reference adds a process's reference to a resource. session may be "".
+// reference implements REF.ACQUIRE: it registers a process as a user of a resource. session may be "".
 func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, errReply resp.Value) {
 	if session != "" {
 		t.resume(r)
@@ -154,20 +153,20 @@ func (t *Tx) reference(r resource, process, session string) (count int, generati
 // releaseResult is the result of releasing a reference.
 type releaseResult struct {
 	count         int    // number of references that remain
-	last          bool   // releasing this reference ended the generation
-	modifications int64  // number of modifications of the resource in the generation
-	generation    uint64 // id of the generation: the node list's token
+	last          bool   // the release ended the generation: it was the last reference, or had COMPLETE
+	modifications int64  // value of the resource's modification counter (REF.TOUCH ... MODIFIED)
+	generation    uint64 // id of the generation that the reference belonged to
 	session       string // the session that the reference belonged to, "" for none
 }
 
-// releaseMode determines how releasing a reference affects the generation.
+// releaseMode is the option with which a reference is released: none, COMPLETE or DEFER.
 type releaseMode byte
 
 const (
 	releasePlain      releaseMode = iota
-	releaseComplete               // ends the generation even if other references are left
-	releaseDefer                  // defers the completion: see [deferredField]
-	releaseDeferEmpty             // defers the completion unless it has a payload
+	releaseComplete               // COMPLETE: finish the payload now, even if other references remain
+	releaseDefer                  // DEFER: leave the final payload to another process; see [deferredField]
+	releaseDeferEmpty             // like releaseDefer if the resource has no payload, else a plain release
 )
 
 // dereference releases a process's reference. held is false if it has none.
@@ -213,7 +212,7 @@ func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d
 	}
 	t.delete(r.timesModified())
 	if d.session == "" {
-		t.setRecordType(r, "") // no completion is created, so the client handles the payload itself
+		t.setRecordType(r, "") // without a session the payload is not queued for storing; the client handles it itself
 		return d, true
 	}
 	deferred := how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil

@@ -13,8 +13,8 @@ import (
 
 const refAcquire = "ref.acquire"
 
-// The reference commands. Their first argument is the resource name, which is also the key of the payload. The
-// keys of the node list, counters and completions are derived from it.
+// The REF.* commands, which count references to a shared resource. The first argument is the resource's name R,
+// which is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it.
 var refCommands = group("reference",
 	write(refAcquire, -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
@@ -49,8 +49,8 @@ var refCommands = group("reference",
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
 
-// refKeys returns the derived keys of a reference command: the node list and the completions. phonon's two
-// counters are omitted.
+// refKeys returns the keys that a REF.* command on resource R uses implicitly: phonon_R.nodelist and
+// phonon_R.completions. The two counter keys are omitted.
 func refKeys(args [][]byte) [][]byte {
 	r := resource(args[1])
 	return [][]byte{r.nodelist(), r.completions()}
@@ -72,7 +72,7 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
-	// refAcquireNoOp, because receipts expire by the cluster clock, which advances only with an entry.
+	// refAcquireNoOp, because records of past merges expire only when a log entry advances the clock.
 	if t.receipt(resource(args[1]), string(args[2])) != nil {
 		return errMerged
 	}
@@ -100,8 +100,8 @@ func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return errCompletions, !has && waiting.len() >= maxCompletions
 }
 
-// references returns the node list of a resource, its generation, and whether a process has a
-// reference.
+// references returns the hash of a resource's reference holders, its generation id, and whether the given
+// process is among the holders.
 func (v *View) references(r resource, process []byte) (h hash, generation uint64, has bool, errReply resp.Value) {
 	h, ok := get[hash](v, r.nodelist())
 	if !ok {
@@ -182,8 +182,8 @@ func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
 	return reply
 }
 
-// releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that ends the
-// generation and no older completion is pending, the process becomes the executor.
+// releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
+// payload and no older one is pending, the process also gets the right to store it.
 func (t *Tx) releaseReference(r resource, process string, how releaseMode) (releaseResult, resp.Value) {
 	if waiting, _ := get[hash](&t.View, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
 		how = releasePlain
@@ -208,8 +208,8 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 	return resp.List(resp.Int(count), resp.Flag(last), resp.Int64(c.modifications), resp.Int64(int64(c.generation)), right, payload)
 }
 
-// refReleaseNoOp replies to a process that has no reference, usually with nil. If the process ended a
-// generation whose completion is still pending, it gets its original reply again, in case that was lost.
+// refReleaseNoOp answers REF.RELEASE from a process without a reference, usually with nil. If the process
+// released the last reference and the payload is still pending, its possibly lost reply is repeated.
 func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
@@ -236,7 +236,7 @@ func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, true
 }
 
-// completionClaim holds the arguments of REF.WAITLAST, with which a process asks to execute a completion.
+// completionClaim holds the arguments of REF.WAITLAST, which asks for the right to store a final payload.
 type completionClaim struct {
 	resource         resource
 	process, session string
@@ -347,7 +347,7 @@ func refYieldCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), token))
 }
 
-// addRepeats adds n to holder.repeats of the oldest completion's executor, and returns the executor's token.
+// addRepeats adds n to holder.repeats of the process that is storing r's oldest payload, and returns its token.
 func (t *Tx) addRepeats(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
@@ -433,8 +433,8 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// refListCmd implements REF.LIST. It scans all keys, because phonon's Python clients keep node lists in plain
-// hashes, which are not indexed.
+// refListCmd implements REF.LIST. It scans all keys, because clients of the Python library phonon keep their
+// references in plain hashes, which are not indexed.
 func refListCmd(v *View, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {

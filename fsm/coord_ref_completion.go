@@ -8,11 +8,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The completions hash has the fields GENERATION.times_modified, .last, .payload and .type per completion. It
-// may also have the two fields below.
+// The hash phonon_R.completions holds the final payloads of resource R that wait to be stored, each in the
+// fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below.
 const (
-	// typeField holds the type of the current payload, which is still under the resource's key. A hash with
-	// only this field has no lock record, and is not pending.
+	// typeField holds the TYPE that REF.MERGE gave to the unfinished payload, which is still under the
+	// resource's key. A hash with only this field has no lock record, and REF.PENDING omits it.
 	typeField = "type"
 	// deferredField holds the generation of the deferred completion.
 	//
@@ -24,17 +24,17 @@ const (
 	deferredField = "deferred"
 )
 
-// deferredTTL is how long a deferred completion without a payload waits for an executor, in ms.
+// deferredTTL is how long, in ms, REF.PENDING lists a resource without a payload after REF.RELEASE DEFER.
 const deferredTTL = 10 * 60 * 1000
 
-// complete creates the completion of a generation, without an executor. A string payload is moved from the
-// resource's key into the completion.
+// complete queues a resource's final payload for storing, as a [completion] that no process has claimed yet. A
+// string payload is moved out of the resource's key.
 func (t *Tx) complete(r resource, process string, d releaseResult) {
-	t.undefer(r) // only the latest completion may be deferred, and the hash must not expire
+	t.undefer(r) // an earlier REF.RELEASE DEFER no longer applies, and its TTL on the hash must go
 	key := r.completions()
 	h, ok := get[hash](&t.View, key)
 	if !ok {
-		return // the key holds another type, so the completion cannot be stored
+		return // the key phonon_R.completions is not a hash, so nothing can be queued
 	}
 	h = h.edit(t)
 	g := strconv.FormatUint(d.generation, 10)
@@ -54,25 +54,25 @@ func (t *Tx) complete(r resource, process string, d releaseResult) {
 	t.putLockedHash(key, h, t.lockOfMode(key, completions), "hset")
 }
 
-// maxCompletions limits the fields of a completions hash (two to four per completion), because finding the
-// oldest completion scans them all. At the limit, new references with a session are rejected, because releasing
-// one could create another completion.
+// maxCompletions limits the fields of the hash of a resource's pending payloads (two to four fields each),
+// because finding the oldest scans them all. At the limit, REF.ACQUIRE with a session is rejected, because
+// releasing that reference could queue another payload.
 const maxCompletions = 3000
 
 var errCompletions = resp.Err("ERR too many generations of the resource wait to be completed: see REF.PENDING and REF.WAITLAST")
 
-// completion is the job left over when a generation ends: some process must handle the payload. Only a
-// resource's oldest completion can be executed, by one process at a time: the executor.
+// completion is a resource's final payload, waiting to be processed after the last reference was released. Only
+// the oldest completion of a resource can be executed, by one process at a time: the executor.
 type completion struct {
 	generation    uint64
-	modifications int64  // number of modifications of the resource in the generation
-	last          string // the process that had the last reference
+	modifications int64  // value of the resource's modification counter at the last release
+	last          string // name of the process that released the last reference
 	payload       resp.Value
 	recordType    string // the TYPE option of REF.MERGE, or ""
 }
 
-// eachGeneration calls f for each completion in a completions hash, until f returns false. prefix is the common
-// prefix of the completion's field names.
+// eachGeneration calls f for each pending payload in h, a phonon_R.completions hash, until f returns false.
+// prefix is the common prefix of that payload's field names.
 func eachGeneration(h hash, f func(generation uint64, prefix string) bool) {
 	for name := range h.each {
 		if prefix, is := strings.CutSuffix(name, ".times_modified"); is {
@@ -101,7 +101,7 @@ func (v *View) hasCompletion(r resource) (found bool) {
 	return found
 }
 
-// oldestCompletion returns the first element of [View.completions] without decoding the others.
+// oldestCompletion returns the oldest pending payload of a resource, without decoding the others.
 func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
 	h, _ := get[hash](v, r.completions())
 	oldest, prefix, tie := uint64(0), "", false
@@ -120,7 +120,7 @@ func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
 	return readCompletion(h, oldest, prefix), true
 }
 
-// completions returns the completions of a resource, the oldest first.
+// completions returns the final payloads of a resource that wait to be stored, oldest first.
 func (v *View) completions(r resource) (list []completion) {
 	h, _ := get[hash](v, r.completions())
 	eachGeneration(h, func(generation uint64, prefix string) bool {
@@ -136,8 +136,8 @@ func (v *View) completions(r resource) (list []completion) {
 	return list
 }
 
-// elect makes a process the executor of the oldest completion, and returns the completion and the
-// executor's token.
+// elect grants a process the exclusive right to store a resource's oldest pending payload. It returns that
+// completion and the grant's fencing token.
 func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
 	key := r.completions()
 	first, _ := t.oldestCompletion(r)
@@ -152,8 +152,8 @@ func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
 	return first, x.token
 }
 
-// yieldCompletion removes the executor of the oldest completion, if token is the executor's, so that another
-// process can be elected.
+// yieldCompletion implements REF.YIELD: the holder of token gives up the right to store the oldest pending
+// payload, so that another process can claim it.
 func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 	l := t.lockOfMode(key, completions)
 	if l.holders.byToken(token) == nil {
@@ -165,15 +165,15 @@ func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
 	return true
 }
 
-// putCompletions stores the hash of completions, with the executors in l.
+// putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
 func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
 	if h.len() == 1 && h.has([]byte(typeField)) {
-		l = lock{mode: references} // drop the lock record: an empty one of mode references is not stored
+		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
 	}
 	t.putLockedHash(r.completions(), h, l, event)
 }
 
-// setRecordType records the type of the resource's payload, or clears it if recordType is empty.
+// setRecordType records the TYPE that REF.MERGE gave to a resource's payload; "" clears it.
 func (t *Tx) setRecordType(r resource, recordType string) {
 	h, ok := get[hash](&t.View, r.completions())
 	if old, _ := h.field([]byte(typeField)); !ok || old == recordType {
@@ -188,7 +188,7 @@ func (t *Tx) setRecordType(r resource, recordType string) {
 	t.putCompletions(r, h, l, "hset")
 }
 
-// dropCompletion deletes the completion of a generation. l has the executors that remain.
+// dropCompletion deletes the pending payload of one generation. l becomes the lock record of the hash.
 func (t *Tx) dropCompletion(r resource, generation string, l lock) {
 	h, _ := get[hash](&t.View, r.completions())
 	h = h.edit(t)
@@ -198,7 +198,7 @@ func (t *Tx) dropCompletion(r resource, generation string, l lock) {
 	t.putCompletions(r, h, l, "hdel")
 }
 
-// deferCompletion marks the completion that was just created as deferred: see [deferredField].
+// deferCompletion marks the newest pending payload as left by REF.RELEASE DEFER: see [deferredField].
 func (t *Tx) deferCompletion(r resource, generation uint64) {
 	key, g := r.completions(), strconv.FormatUint(generation, 10)
 	h, ok := get[hash](&t.View, key)
@@ -215,7 +215,8 @@ func (t *Tx) deferCompletion(r resource, generation uint64) {
 	}
 }
 
-// undefer makes the deferred completion an ordinary one, and returns its generation, "" if there is none.
+// undefer removes the mark and the TTL that REF.RELEASE DEFER left on a resource's pending payload. It returns
+// that payload's generation, or "" if there was no mark.
 func (t *Tx) undefer(r resource) (generation string) {
 	key := r.completions()
 	h, _ := get[hash](&t.View, key)
@@ -230,8 +231,8 @@ func (t *Tx) undefer(r resource) (generation string) {
 	return generation
 }
 
-// resume folds a deferred completion back into the resource: its payload and modification count carry over to
-// the next generation. The completion stays if a client has stored a new payload meanwhile.
+// resume undoes REF.RELEASE DEFER when the resource gets a new reference: the pending payload and its
+// modification count move back to the resource. They stay pending if a client has written a new payload since.
 func (t *Tx) resume(r resource) {
 	g := t.undefer(r)
 	if g == "" {
@@ -254,9 +255,9 @@ func (t *Tx) resume(r resource) {
 	}
 }
 
-// withoutMergeFields returns a record as it is backed up, or nil to omit it. Payload types are dropped and
-// deferred completions become ordinary ones, because a backup may be restored below feature level 5, where old
-// and new nodes would treat them differently.
+// withoutMergeFields returns a record as it is backed up, or nil to omit it. It strips what REF.MERGE TYPE and
+// REF.RELEASE DEFER add to phonon_R.completions, because a backup may be restored below feature level 5, where
+// old and new nodes would treat those fields differently.
 func (m *Machine) withoutMergeFields(key string, e *record) *record {
 	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
 		return e
@@ -284,8 +285,8 @@ func (m *Machine) withoutMergeFields(key string, e *record) *record {
 	return &plain
 }
 
-// executedBy returns a generation's completion and the executor's token, if process is executing it. Otherwise
-// token is 0.
+// executedBy returns a generation's pending payload and a fencing token, if the given process currently has the
+// right to store that payload. Otherwise token is 0.
 func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
 	if l.holders.len() == 0 || l.holders.first().owner != process {

@@ -18,8 +18,8 @@ var (
 	errMerged     = resp.Err("MERGED this process name has merged into the resource: use a new name for each reference")
 )
 
-// merge holds the arguments of REF.MERGE, a compare-and-swap of the payload that also releases the reference.
-// The owner name is the idempotency key: see [receipt].
+// merge holds the arguments of REF.MERGE, a compare-and-swap of a resource's payload that also releases the
+// caller's reference. The owner name is the idempotency key: see [receipt].
 type merge struct {
 	resource   resource
 	owner      string
@@ -55,8 +55,8 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	return q, errReply
 }
 
-// noOp returns the reply to a merge that would change nothing. It checks the receipt first, so that a retry is
-// never applied twice, whatever has happened to the resource since.
+// noOp returns the reply to a REF.MERGE that would change nothing. It first checks whether the call was already
+// applied, so that a retry never applies twice, whatever has happened to the resource since.
 func (q *merge) noOp(v *View) (resp.Value, bool) {
 	if r := v.receipt(q.resource, q.owner); r != nil {
 		c, token := v.executedBy(q.resource, q.owner, r.generation)
@@ -71,7 +71,7 @@ func (q *merge) noOp(v *View) (resp.Value, bool) {
 		return errReply, true
 	case !has:
 		return resp.List(resp.Str("noref"), resp.Int64(v.m.receipts.window(v.now()))), true
-	case !ok: // the completions key has another type, so the last release could not store a completion
+	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued
 		return resp.ErrWrongType, true
 	case stored == nil:
 		return changedReply(resp.Null, ""), len(q.digest) > 0

@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// receiptTTL is how long a receipt is kept, in ms. Retries normally take seconds; the margin covers
-	// suspended or partitioned clients.
+	// receiptTTL is how long the outcome of a REF.MERGE is remembered for retries, in ms. Retries normally take
+	// seconds; the margin covers suspended or partitioned clients.
 	receiptTTL = 10 * 60 * 1000
-	// maxReceiptBytes bounds the memory of a group's receipts. Above it the oldest are evicted early.
+	// maxReceiptBytes bounds the memory of a group's REF.MERGE receipts. Above it the oldest are evicted.
 	maxReceiptBytes = 32 << 20
-	// receiptBytes is the memory of a receipt without its strings.
+	// receiptBytes is the memory of one REF.MERGE receipt, excluding its strings.
 	receiptBytes = 112
-	// maxReceiptExpiries limits the expired receipts that one entry deletes. Lookups ignore the remaining ones.
+	// maxReceiptExpiries limits how many expired receipts one log entry deletes. Lookups skip the rest.
 	maxReceiptExpiries = 1024
 )
 
-// receipt records that an owner's REF.MERGE was applied. It outlives the reference, session and completion, so
-// that a retry gets the original outcome. It is immutable.
+// receipt records that an owner's REF.MERGE was applied, so that a retry gets the original outcome. It is kept
+// even after the owner's session has ended and the payload was stored. It is immutable.
 type receipt struct {
 	db       int
 	resource resource
@@ -46,8 +46,8 @@ func (a *receipt) bytes() int64 {
 	return receiptBytes + textBytes(string(a.resource)) + textBytes(a.owner)
 }
 
-// receipts holds the receipts of a group. They are replicated state, but not keys: FLUSHALL, backups
-// and the mirror do not see them. The zero value is empty.
+// receipts holds a group's records of applied REF.MERGE calls. They are replicated state, but not keys:
+// FLUSHALL, backups and the mirror do not see them. The zero value is empty.
 type receipts struct {
 	byName, byAge *btree.BTreeG[*receipt] // two indexes of the receipts; nil while there are none
 	bytes         int64
@@ -62,7 +62,7 @@ func (s *receipts) len() int {
 	return s.byName.Len()
 }
 
-// empty reports whether there is no receipt state, so that a snapshot can omit it.
+// empty reports whether no REF.MERGE receipt is stored or was evicted, so that a snapshot can omit them.
 func (s *receipts) empty() bool { return s.len() == 0 && s.evicted == 0 }
 
 // clone returns a copy in O(1).
@@ -116,8 +116,8 @@ func (s *receipts) expire(now int64) {
 	}
 }
 
-// window returns the age in ms up to which no receipt has been dropped. The cluster clock never runs faster
-// than real time, so a client may compare the result with its own clock.
+// window returns the retry window of REF.MERGE in ms: every more recent merge still has its receipt. The
+// cluster clock never runs faster than real time, so a client may compare the result with its own clock.
 func (s *receipts) window(now int64) int64 {
 	if s.evicted == 0 {
 		return receiptTTL
@@ -210,7 +210,7 @@ func (d *snapshotReader) receipts(m *Machine) {
 	}
 }
 
-// MoveReceipts is the command that loads a chunk from [Backup.ReceiptChunks].
+// MoveReceipts is the command that loads the REF.MERGE receipts of migrating keys: see [Backup.ReceiptChunks].
 const MoveReceipts = "move.receipts"
 
 // ReceiptChunks yields the receipts that migrate with the given keys, in chunks of about size bytes. A receipt
@@ -253,7 +253,7 @@ func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	}
 }
 
-// moveReceiptsCmd loads migrated receipts. It is idempotent, because receipts never change.
+// moveReceiptsCmd loads the REF.MERGE receipts of migrated keys. It is idempotent: receipts never change.
 func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errMigration
@@ -271,7 +271,8 @@ func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// receiptsWithoutKey yields the node list keys that have receipts but no value, each with one receipt's size.
+// receiptsWithoutKey yields the key phonon_R.nodelist, and the size of one receipt, for each resource R that
+// has REF.MERGE receipts although that key does not exist.
 func (m *Machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 	return func(yield func(KeyName, int64) bool) {
 		var last *receipt

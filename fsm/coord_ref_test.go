@@ -87,7 +87,7 @@ func TestRefMergeWithCompleteEndsGeneration(t *testing.T) {
 	if v.Elems[1].Int != 1 || v.Elems[2].Int != 1 || v.Elems[6].Str != "1" {
 		t.Fatalf("got %s, want a completion with one reference left", show(v))
 	}
-	// Setting the next generation's payload type must not make the finished completion count as pending.
+	// The TYPE of a later REF.MERGE must not make REF.PENDING list the resource again after REF.DONE.
 	r.join("doc", "c")
 	wantOutcome(t, r.do("REF.MERGE", "doc", "b", "", "2", "TYPE", "second"), "merged")
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("first"))
@@ -184,7 +184,7 @@ func TestMergeReceiptsExpire(t *testing.T) {
 	}
 }
 
-// overflowReceipts merges once a second until the first receipt is evicted. It returns the first owner.
+// overflowReceipts runs a REF.MERGE per second until the oldest receipt is evicted, and returns its owner.
 func overflowReceipts(r *harness, resource string) (first string) {
 	long := strings.Repeat("x", 1<<20)
 	for i := range maxReceiptBytes >> 20 {
@@ -272,7 +272,7 @@ func TestDeferredCompletionsDoNotAccumulate(t *testing.T) {
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
-// An older node forwards REF.RELEASE with DEFER unchecked, and older replicas apply it as a syntax error.
+// Older nodes log REF.RELEASE DEFER unchanged and then reject it as a syntax error; so must this release.
 func TestLoggedRefReleaseRejectsDeferOption(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
@@ -291,8 +291,8 @@ func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 	wantReply(t, r.do("KEYS", "*"), resp.Strs("phonon_taken.completions"))
 }
 
-// A completion that has had an executor may already have been processed, so its payload must not return to the
-// resource.
+// A payload that a process claimed with REF.WAITLAST may already have been stored, so a new reference must not
+// move it back to the resource's key.
 func TestNewReferenceKeepsCompletionThatHadExecutor(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")

@@ -53,12 +53,12 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 		}
 	}
 	switch {
-	case t.draining(id): // the id's previous session still has grants, which the new one would inherit
+	case t.draining(id): // the previous session with this id still has grants, which the new one would inherit
 		return resp.NullArray
 	case old == nil:
-	case isSubSession && old.incarnation > s.incarnation: // a late call for an earlier incarnation of the session
+	case isSubSession && old.incarnation > s.incarnation: // a delayed call for an earlier session with the same id
 		return ErrNoSession
-	case isSubSession && old.incarnation < s.incarnation: // a sub-session of an earlier incarnation is left over in this group
+	case isSubSession && old.incarnation < s.incarnation: // this group still has the sub-session of an earlier session with the same id
 		const reason = "its id is used again"
 		if len(args) == 9 {
 			t.endSession(*old, reason)
@@ -82,8 +82,8 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// sessionPutGrows exempts a session from the capacity check if a migration has already loaded its grants here,
-// because their keys stay closed until the session is open.
+// sessionPutGrows exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
+// session's grants here, because their keys are unavailable until the session is open.
 func sessionPutGrows(v *View, args [][]byte) bool {
 	for g := range v.m.grantsOf(string(args[1])) {
 		if !v.m.migration.has(v.m.cfg.Group, []byte(g.key)) {
@@ -266,8 +266,8 @@ func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
 // sessionPageSize limits the sessions in one reply, because computing it blocks Apply.
 const sessionPageSize = 1000
 
-// sessionAllCmd describes a page of the sessions whose home is this group, and of the sub-sessions here that
-// have lost a grant.
+// sessionAllCmd implements SESSION.ALL. It lists a page of this group's sessions, including those of other
+// groups that have lost a grant here.
 func sessionAllCmd(v *View, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {

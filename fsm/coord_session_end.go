@@ -36,7 +36,7 @@ func (m *Machine) grantsOf(id string) iter.Seq[grant] {
 	}
 }
 
-// releasable is like grantsOf, but skips migrating keys, which their destination group releases.
+// releasable is like grantsOf, but skips keys in migration, whose grants the destination group releases.
 func (m *Machine) releasable(s *migration, id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for g := range m.grantsOf(id) {
@@ -93,7 +93,7 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 	return false
 }
 
-// endSession ends a session and releases all its grants in one entry, as below feature level 5.
+// endSession ends a session and releases all its grants in one log entry, the only way below feature level 5.
 func (t *Tx) endSession(s sessionState, reason string) {
 	t.releaseAll(t.m.releasable(t.m.migration, s.id), reason)
 	t.removeSession(s, reason)
@@ -105,8 +105,8 @@ func (t *Tx) removeSession(s sessionState, reason string) {
 	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
 }
 
-// endOrphans releases the grants of sessions that are neither open nor draining in this group. They arise when
-// a session ends while its keys are migrating here.
+// endOrphans releases the grants whose session no longer exists in this group. Such grants arrive when a
+// session ends while its keys are migrating here.
 func (t *Tx) endOrphans() {
 	for db := range Databases {
 		index := t.m.ks[db].sessionKeys
@@ -134,8 +134,8 @@ func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
 		} else if nodelist.holders.byToken(g.token) != nil && t.find(key) == nil {
-			// A client deleted this reference's field, and releasing the previous reference deleted the node
-			// list. Released versions fail here, and replaying their logs must have the same effect.
+			// A client deleted this reference's hash field, and the previous release then deleted the hash.
+			// Released versions panic here, and replaying their logs must have the same effect.
 			panic("fsm: session holds a reference whose node list was deleted")
 		}
 		t.releaseGrant(key, g.token, reason, releasePlain)
@@ -161,7 +161,7 @@ func (t *Tx) releaseGrant(key []byte, token uint64, reason string, how releaseMo
 	}
 }
 
-// dropReference drops the reference of a holder in the lock record of a node list.
+// dropReference releases the reference of holder h. key is the hash phonon_R.nodelist, and l its lock record.
 func (t *Tx) dropReference(key []byte, l lock, h *holder, reason string, how releaseMode) {
 	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, how); held {
 		return
@@ -178,8 +178,8 @@ func (v *View) draining(id string) bool {
 	return v.m.draining.len() > 0 && v.m.draining.has([]byte(id))
 }
 
-// Draining returns about limit draining sessions, starting at cursor, and a cursor just past the first of them.
-// It wraps around, so that the sessions take turns in coming first. It must not run concurrently with Apply.
+// Draining returns about limit ended sessions that still have grants, from cursor on, and a cursor just past
+// the first. It wraps around, so that sessions are served round-robin. It must not run concurrently with Apply.
 func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
 	add := func(id, _ string) { ids = append(ids, id) }
 	m.draining.scan(cursor, limit, add)
@@ -190,7 +190,7 @@ func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 	return ids, m.draining.scan(cursor, 1, func(_, _ string) {})
 }
 
-// newDraining returns an empty map from draining session id to end reason.
+// newDraining returns an empty map from the id of an ended session that still has grants to why it ended.
 func newDraining(h hasher) *dict[string] { return newDict(h, fieldWeight) }
 
 // drainChange records that an ended session has started or finished releasing its grants.

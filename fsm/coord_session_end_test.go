@@ -69,7 +69,7 @@ func TestSessionStopToleratesDeletedNodeList(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
 }
 
-// The drain limit counts grants rather than keys, and is shared by all sessions that one entry ends.
+// The limit on grants released per log entry counts grants, not keys, and is shared by all ending sessions.
 func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
 	r := newHarness(t)
 	var stops, drains []string
@@ -107,7 +107,7 @@ func TestEndedSessionsReleaseGrantsRoundRobin(t *testing.T) {
 	}
 }
 
-// After a restore, the grants of a draining session must belong to an open session, which then expires.
+// If an ended session still has grants at backup time, a restore must reopen it, so that it expires again.
 func TestBackupKeepsGrantsOfDrainingSession(t *testing.T) {
 	from, to := sessionWithReferences(t, 5, 5), newHarness(t)
 	from.must("SESSION.STOP s@eu expired 2")
@@ -127,8 +127,8 @@ func TestBackupKeepsGrantsOfDrainingSession(t *testing.T) {
 	wantReply(t, to.do("REF.PENDING"), resp.Strs("R0", "R1", "R2", "R3", "R4"))
 }
 
-// Each lock must be released by the group that owns it, and MOVE.OPEN must not release all grants of a draining
-// session in one entry.
+// Each lock must be released by the group that owns it, and MOVE.OPEN must not release all remaining grants of
+// an ended session in one log entry.
 func TestLocksMigratedDuringSessionDrainAreReleased(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.must(open, "LOCK.MULTI 3 m-1 m-2 stays me 0 SESSION s@eu")
@@ -147,7 +147,7 @@ func TestLocksMigratedDuringSessionDrainAreReleased(t *testing.T) {
 	wantReply(t, to.do(locks...), resp.Int(0))
 }
 
-// DEL must count a lost grant in each holder's session. So many sessions also exercise stagedSessions.index.
+// DEL must count a lost grant in each holder's session. There are enough sessions to use stagedSessions.index.
 func TestDelCountsLostGrantsInManySessions(t *testing.T) {
 	r := newHarness(t)
 	const sessions = 3 * fewKeys

@@ -6,8 +6,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// sessionKeys indexes the grants in one database by session. Under the empty session id it lists the completion
-// hashes that have no executor. It is derived from the keys, so snapshots omit it.
+// sessionKeys indexes the grants in one database by session. Under the empty session id it lists the resources
+// whose pending payloads no process has claimed. It is derived from the keys, so snapshots omit it.
 type sessionKeys struct{ tree *btree.BTreeG[sessionKey] }
 
 type sessionKey struct {
@@ -78,7 +78,7 @@ func (o sessionKeys) replace(key string, old, e *record) {
 	})
 }
 
-// abandoned reports whether the key has completions but no executor.
+// abandoned reports whether the key holds pending payloads (completions) that no process is storing.
 func (l *lock) abandoned() bool { return l.mode == completions && l.holders.len() == 0 }
 
 // firstExpiry returns the time of the cluster clock at which the first grant expires. It returns 0

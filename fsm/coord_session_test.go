@@ -112,7 +112,7 @@ func TestSessionLifecycle(t *testing.T) {
 		{"sub-session of an earlier incarnation", []any{
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", "+OK", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#1 :-1 :1", "SESSION.PUT s@us 5000 me - cli '' 0 7", ":0", "LOCK.CHECK k #1", ":1",
 			"SESSION.PUT s@us 6000 me - cli '' 0 8", "+OK", "EXISTS k", ":0", "SESSION.ALIVE s@us", "*2 :6000 :0", "LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#2 :-1 :1",
-			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a late call for the earlier incarnation has no effect
+			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession, "LOCK.CHECK k #2", ":1", // a delayed call for the earlier session with this id has no effect
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
@@ -239,7 +239,7 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 	}
 }
 
-// New references are rejected at the completion limit, and accepted again below it.
+// REF.ACQUIRE with a session fails while too many payloads wait to be stored, and succeeds after REF.DONE.
 func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 	r := newHarness(t)
 	n := 0
@@ -255,7 +255,7 @@ func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 		t.Fatalf("limit reached at %d completions, want maxCompletions/2", n)
 	}
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(0))
-	r.do("REF.ACQUIRE", "R", "other") // allowed: a reference without a session cannot create a completion
+	r.do("REF.ACQUIRE", "R", "other") // allowed: releasing a reference without a session queues no payload
 	v := r.do("REF.WAITLAST", "R", "p", "SESSION", "s@eu")
 	r.do("REF.DONE", "R", tok(uint64(v.Elems[2].Int)))
 	if v := r.do("REF.ACQUIRE", "R", "p", "SESSION", "s@eu"); v.Kind != resp.Array {
@@ -263,7 +263,7 @@ func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 	}
 }
 
-// At the completion limit, REF.RELEASE must ignore COMPLETE.
+// While the maximum number of payloads wait to be stored, REF.RELEASE must ignore the COMPLETE option.
 func TestRefReleaseIgnoresCompleteAtCompletionLimit(t *testing.T) {
 	r := newHarness(t)
 	r.do(strings.Fields(open)...)

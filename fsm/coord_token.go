@@ -36,15 +36,15 @@ const tokenMargin = 1 << 40
 // token space.
 const maxStartToken = 1 << 62
 
-// TokensSince returns an upper bound on the current tokens of a cluster whose highest token was last at time
-// now-ago. It assumes fewer than a million tokens per second. Because the bound grows with time, a second
-// restore of a backup starts above all tokens of the first.
+// TokensSince returns an upper bound on the fencing tokens that a cluster can have reached, given its highest
+// token (last) some time ago. It assumes fewer than a million tokens per second. Because the bound grows with
+// time, a second restore of a backup starts above all tokens of the first.
 func TokensSince(last uint64, ago time.Duration) uint64 {
 	return last + uint64(max(ago.Microseconds(), 0))
 }
 
-// TokensAbove returns the token that a cluster starts above after a restore or import. last is the highest
-// token of the source cluster.
+// TokensAbove returns the lower bound for a cluster's fencing tokens after a restore or import. The argument is
+// the highest token of the source cluster.
 func TokensAbove(last uint64) (uint64, error) {
 	if last > maxStartToken-tokenMargin {
 		return 0, fmt.Errorf("fencing token %d is too high: too few tokens would remain above it", last)
@@ -67,8 +67,8 @@ func (m *Machine) LastToken() uint64 { return m.token(0) }
 // token returns the n-th fencing token after the last one issued. The counter overflows into the epoch.
 func (m *Machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter + n }
 
-// advanceTokens makes token the last issued token; it must not be lower than the current one. If the epoch
-// changes, entries in flight become void, and their requests are retried.
+// advanceTokens records token as the last fencing token issued; it must not be lower than the current one. If
+// that changes the epoch, log entries in flight are ignored, and their requests are retried.
 func (m *Machine) advanceTokens(token uint64) {
 	m.epoch, m.counter = token>>tokenBits, token&(1<<tokenBits-1)
 }

@@ -55,7 +55,7 @@ func TestFencingTokensIncreaseAcrossRecoveryAndRestore(t *testing.T) {
 				r = newHarness(t)
 				above(token)
 			case 4:
-				above(1) // raising the counter to a lower token must change nothing
+				above(1) // raising the counter to an already issued token must change nothing
 			}
 			for range 3 {
 				got := uint64(r.do("LOCK.ACQUIRE", tok(last), "me", "1000").Elems[0].Int)
@@ -79,7 +79,7 @@ func TestSecondRestoreOfBackupGetsHigherTokens(t *testing.T) {
 	if busy := first + 500_000*60; err != nil || err2 != nil || again <= busy {
 		t.Errorf("second restore starts at token %d, want above %d; errors %v, %v", again, busy, err, err2)
 	}
-	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // a negative age means that one of the clocks is wrong
+	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // a backup dated in the future means that a clock is wrong
 		t.Errorf("with a negative backup age, restore starts at token %d, want above the backup's", early)
 	}
 	if token, err := TokensAbove(1<<63 - 1); err == nil {

@@ -13,14 +13,14 @@ import (
 // immutable: commands replace it.
 type everywhere struct {
 	prefixes []everywherePrefix
-	// guarded is true if writes to everywhere keys need a write intent. Prefixes set below feature level 5 are
-	// unguarded, because entries must have the same effect as on older releases.
+	// guarded is true if writes under these prefixes must be declared first (write intents). It is false for
+	// prefixes set below feature level 5, where entries must have the same effect as on older releases.
 	guarded bool
 }
 
 type everywherePrefix struct {
 	prefix string
-	ended  uint64 // index of the entry that removed this unguarded prefix, or 0 if it is active
+	ended  uint64 // Raft index that removed the prefix, 0 while it is active; used below feature level 5
 }
 
 // GuardEverywhere is the command that sets the read-everywhere prefixes. It requires feature level 5.
@@ -74,7 +74,7 @@ type EverywhereKeys struct {
 	hash hasher
 }
 
-// EverywhereKeys returns the current set of everywhere keys. It must not run concurrently with Apply.
+// EverywhereKeys returns the keys under a read-everywhere prefix. It must not run concurrently with Apply.
 func (m *Machine) EverywhereKeys() EverywhereKeys {
 	return EverywhereKeys{m.everywhere, m.cfg.Tag, m.hasher()}
 }
@@ -82,8 +82,8 @@ func (m *Machine) EverywhereKeys() EverywhereKeys {
 // Empty reports whether there are no read-everywhere prefixes.
 func (c *EverywhereKeys) Empty() bool { return len(c.prefixes) == 0 }
 
-// Guarded reports whether there are everywhere keys and writes to them need a write intent. Only then may
-// replicas read them locally.
+// Guarded reports whether read-everywhere prefixes exist, and writes under them must be declared first (write
+// intents). Only then may replicas read such keys locally.
 func (c *EverywhereKeys) Guarded() bool { return c.guarded }
 
 // Equal reports whether c and o have the same prefixes, and agree on whether writes need a write intent.
@@ -96,14 +96,14 @@ func (c *EverywhereKeys) Guards(prefixes []string) bool {
 	return (c.guarded || c.Empty()) && slices.EqualFunc(c.prefixes, prefixes, func(p everywherePrefix, s string) bool { return p.prefix == s })
 }
 
-// Contains reports whether key is an everywhere key.
+// Contains reports whether key is under a read-everywhere prefix.
 func (c *EverywhereKeys) Contains(key []byte) bool {
 	_, covered := c.bucket(key)
 	return covered
 }
 
-// bucket returns the bucket of an everywhere key. Keys with the same tag share a bucket, so a command's key
-// arguments also predict the related keys that it writes, such as a resource's node list.
+// bucket returns the hash bucket of a key under a read-everywhere prefix. Keys with the same tag share a
+// bucket, so a command's key arguments also cover its implicit keys, such as phonon_R.nodelist.
 func (c *EverywhereKeys) bucket(key []byte) (b Bucket, covered bool) {
 	if c.tag != nil {
 		key = c.tag(key)

@@ -8,15 +8,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// A command may write an everywhere key only in an entry that declares a write intent for the key's bucket.
-// [Tx.missingIntents] enforces this on each commit, so commands need not be aware of local reads. A request
-// that fails the check changes nothing, and gets the status [NoIntent].
+// An everywhere key is one that all replicas read locally. A log entry may write one only after declaring a
+// write intent for the key's hash bucket. [Tx.missingIntents] enforces this on each commit, so commands need
+// not be aware of it. A request that fails the check changes nothing, and gets the status [NoIntent].
 
-// DeclareIntents is the command that comes first in an entry that may write everywhere keys.
+// DeclareIntents is the command with which a log entry announces which read-everywhere keys it may write.
 const DeclareIntents = "everywhere.intents"
 
-// errNoIntent is the reply to a call that lacks a write intent, if an earlier call of its request has already
-// written.
+// errNoIntent is the reply to an undeclared write of a read-everywhere key, if an earlier call of the same
+// request has already written.
 var errNoIntent = resp.Err("TRYAGAIN the command changes a key that is read in every region, and was not applied")
 
 func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
@@ -28,11 +28,11 @@ func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// checksIntents reports whether commits need write intents. Speculative commits do not, because no reader sees
-// them.
+// checksIntents reports whether writes of read-everywhere keys must have been declared. Speculative writes need
+// no declaration, because no reader sees them.
 func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.speculative }
 
-// missingIntents returns the buckets that the staged changes touch, and that the entry has not declared.
+// missingIntents returns the buckets of read-everywhere keys that the command writes without a declared intent.
 func (t *Tx) missingIntents() (missing Buckets) {
 	m := t.m
 	switch {
@@ -45,7 +45,7 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	c := m.EverywhereKeys()
 	for i := range t.keys {
 		key := []byte(t.keys[i].key)
-		// No replica serves reads of a key in mid-migration, so such a key needs no intent.
+		// No replica serves reads of a key in mid-migration, so writing it needs no declared intent.
 		if b, covered := c.bucket(key); covered && !m.intents.Has(b) && m.migration.has(m.cfg.Group, key) {
 			missing = missing.Add(b)
 		}
@@ -53,9 +53,9 @@ func (t *Tx) missingIntents() (missing Buckets) {
 	return missing
 }
 
-// missingForRequest returns the write intents that a request with several calls lacks. Only a single call can
-// be rolled back, so such requests are checked up front. A command with key arguments writes only keys with the
-// same tags, as routing also assumes. Commands without keys are dry-run on a clone.
+// missingForRequest returns the write intents (declared writes of read-everywhere keys) that a multi-call
+// request lacks. It runs first, because only a single call can be rolled back. A command with key arguments
+// writes only keys with the same tags, as routing also assumes. Commands without keys are dry-run on a clone.
 func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
 		return nil
@@ -103,7 +103,7 @@ func (c *EverywhereKeys) addKeys(s Buckets, keys [][]byte) Buckets {
 	return s
 }
 
-// Predict returns the buckets that calls are likely to write. A misprediction costs a retry, but is safe.
+// Predict returns the buckets of read-everywhere keys that calls will likely write. A miss only costs a retry.
 func (c *EverywhereKeys) Predict(calls []command.Call) (s Buckets) {
 	var buf [8][]byte
 	for _, call := range calls {
@@ -119,8 +119,8 @@ func (c *EverywhereKeys) Predict(calls []command.Call) (s Buckets) {
 	return s
 }
 
-// SessionBuckets returns the buckets of the everywhere keys that the next entry would release by ending or
-// draining a session. It must not run concurrently with Apply.
+// SessionBuckets returns the buckets of the read-everywhere keys that the next log entry would write by
+// releasing the grants of a session. It must not run concurrently with Apply.
 func (m *Machine) SessionBuckets(id string) (s Buckets) {
 	if c := m.EverywhereKeys(); !c.Empty() {
 		m.SessionKeys(id, DrainLimit, func(_ int, key string) { s = c.addKeys(s, [][]byte{[]byte(key)}) })
@@ -128,11 +128,11 @@ func (m *Machine) SessionBuckets(id string) (s Buckets) {
 	return s
 }
 
-// Bucket identifies the everywhere keys whose tags hash to the same value. Write intents name buckets rather
-// than keys, which bounds their size.
+// Bucket is a hash bucket of read-everywhere keys, chosen by their tag. Log entries declare their writes (write
+// intents) by bucket rather than by key, which bounds the size of the declaration.
 type Bucket uint16
 
-// AllKeys is the pseudo-bucket that stands for all everywhere keys. Real buckets have lower numbers.
+// AllKeys is the pseudo-bucket that stands for all read-everywhere keys. Real buckets have lower numbers.
 const AllKeys Bucket = 4096
 
 // Buckets is a sorted set of buckets.

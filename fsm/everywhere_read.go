@@ -16,12 +16,12 @@ type Footprint struct {
 type localRead struct {
 	Footprint
 	keys       EverywhereKeys
-	ineligible bool // the read touched a key that is not an everywhere key of this group
+	ineligible bool // the read touched a key that only the leader may read, or that this group does not own
 }
 
-// ReadLocal executes reads on any replica. ok is false if they depend on anything but this group's everywhere
-// keys. The replies are linearizable if the replica's read lease covers the footprint. It must not run
-// concurrently with Apply.
+// ReadLocal executes reads on any replica. ok is false unless they touch only this group's read-everywhere
+// keys. The replies are linearizable if the replica's read lease covers f. It must not run concurrently with
+// Apply.
 func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
 	r := &localRead{Footprint: Footprint{Index: m.index}, keys: m.EverywhereKeys()}
 	if !r.keys.guarded {

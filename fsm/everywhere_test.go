@@ -36,7 +36,7 @@ func (r *harness) bucketsOf(keys ...string) (s Buckets) {
 	return s
 }
 
-// applyWith applies requests in an entry that declares intents.
+// applyWith applies requests in a log entry that first declares the given write intents.
 func (r *harness) applyWith(intents Buckets, reqs ...Request) []Outcome {
 	declare := Request{Kind: FromLeader, Calls: []command.Call{callOf(0, DeclareIntents, string(intents.Append(nil)))}}
 	return r.apply(append([]Request{declare}, reqs...)...)[1:]
@@ -47,7 +47,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 	for _, tc := range []struct {
 		kind  RequestKind
 		calls []string
-		keys  []string // keys that need a write intent; nil means all keys
+		keys  []string // keys whose write must be declared; nil means all keys
 	}{
 		{Run, []string{"SET c:a 2"}, []string{"c:a"}},
 		{Run, []string{"GET plain", "LPOP c:list"}, []string{"c:list"}},
@@ -67,7 +67,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 				want = r.bucketsOf(tc.keys...)
 			}
 			req, version := r.next(tc.kind, tc.calls...), r.m.StateVersion()
-			r.applyWith(want) // an intent is valid only within its own entry
+			r.applyWith(want) // a write intent declared in an earlier entry must not count
 			out := r.applyWith(r.bucketsOf("c:other"), req)[0]
 			if out.Status != NoIntent || !slices.Equal(out.Missing, want) || r.m.StateVersion() != version {
 				t.Fatalf("outcome %+v, want the intents %v; %d changes", out, want, r.m.StateVersion()-version)
@@ -90,8 +90,7 @@ func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
 	wantReply(t, r.applyWith(out[0].Missing, wait)[0].Replies[0], resp.Str("a"))
 }
 
-// Logs written by release b77a793 must keep their effect, and the prefixes that they set must not be read
-// locally.
+// Read-everywhere prefixes set by release b77a793 must not restrict writes, and must not allow local reads.
 func TestLegacyEverywherePrefixesNeedNoWriteIntent(t *testing.T) {
 	r := newHarness(t)
 	r.do("everywhere.set", "0", "c:")
@@ -123,7 +122,7 @@ func TestLocalReadFootprintIncludesEveryKeyLookedUp(t *testing.T) {
 	}
 }
 
-// A replica that is unaware of a migration would report the incoming keys as missing.
+// Starting a migration must interrupt local reads: an unaware replica would report incoming keys as missing.
 func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 	r := guardedHarness(t)
 	r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return nil, nil }
@@ -132,7 +131,7 @@ func TestMigrationStartNeedsWriteIntentForAllKeys(t *testing.T) {
 		t.Fatalf("outcome = %+v, want a missing intent for AllKeys", out)
 	}
 	wantReply(t, r.applyWith(Buckets{AllKeys}, begin)[0].Replies[0], resp.OK)
-	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a duplicate changes nothing, so it needs no intent
+	wantReply(t, r.do("move.begin", "1", "places"), resp.OK) // a duplicate changes nothing, so it needs no write intent
 	if r.m.StateVersion() != version {
 		t.Error("starting a migration changed the state version")
 	}

@@ -59,7 +59,7 @@ const (
 // machine executes a request once, and answers duplicates with the cached replies.
 type Request struct {
 	Kind       RequestKind
-	ProposerID uint64               // identifies one run of a node, which uses a second id for Wait requests
+	ProposerID uint64               // identifies one node process; blocking (Wait) requests use a second id
 	Seq        uint64               // the proposer's sequence number, starting at 1
 	Acked      uint64               // the proposer has received the replies to all requests with a lower Seq
 	Node       string               // for RegisterProposer: the node id
@@ -74,7 +74,7 @@ type Request struct {
 	// cumulative Acked, one call that blocks for hours would keep the replies of all later calls cached.
 	Done []uint64
 
-	chunk requestChunk // fragment carried by a Chunk request, which has no other field but its id
+	chunk requestChunk // for Chunk requests: the fragment; all other fields but the id are unset
 }
 
 // Append appends the entry's bytes to b.

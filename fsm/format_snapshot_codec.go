@@ -173,7 +173,7 @@ func (d *snapshotReader) varint() int64 {
 	return n
 }
 
-// number consumes a varint of used bytes, or fails if it is truncated, too large or not minimally encoded.
+// number consumes a varint of the given length, or fails if it is truncated, too large or not minimal.
 func (d *snapshotReader) number(used int) {
 	switch {
 	case d.err != nil:
@@ -222,7 +222,7 @@ func (d *snapshotReader) string() string {
 	return d.raw(int(n))
 }
 
-// ordered fails with an out-of-order error about what, unless ok is true.
+// ordered fails unless ok is true, with an error that the elements named by what are out of order.
 func (d *snapshotReader) ordered(ok bool, what string) {
 	if !ok {
 		d.failf("%ss are out of order", what)

@@ -184,7 +184,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		{"a longer number in a reply", append(piece(func(e *encoder) {
 			e.uvarint(1)
 			e.uint64(1)
-			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // rest of a proposer that has one cached request with one reply
+			e.buf = append(e.buf, 0, 0, 0, 0, 1, 1, 1) // the remaining bytes of an encoded proposer with one cached reply
 		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
 	} {
 		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))

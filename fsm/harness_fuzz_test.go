@@ -50,7 +50,7 @@ func randomTape(seed uint64, n int) []byte {
 
 func pick[T any](c chooser, of ...T) T { return of[c.IntN(len(of))] }
 
-// A decoder may allocate a fixed amount, plus the largest element (with growth overhead) per input byte.
+// Allocation budget of a fuzzed decoder: a fixed amount, plus the largest element's cost per input byte.
 const (
 	allocPerByte = 200
 	allocBase    = 1 << 20

@@ -96,17 +96,17 @@ type Machine struct {
 	deletions *deletions // when keys were deleted, for WATCH
 	clock     int64      // cluster clock, ms; never goes back
 	wall      int64      // cluster wall time, Unix ms: see [Machine.advance]. Only [SetTime] moves it back
-	slew      int64      // remaining allowance for correcting wall, in ns: see [Machine.advance]
+	slew      int64      // how far the wall time may still be corrected, in ns: see [Machine.advance]
 	sweepAt   int64      // cluster clock of the next sweep for idle proposers
 	index     uint64     // Raft index of the last entry applied
 	term      uint64     // Raft term of the last entry applied
 	sum       digest
 
-	applyingIndex uint64  // index of the entry that is being applied, for cfg.Changes
+	applyingIndex uint64  // Raft index of the entry being applied, which the mirror's change feed records
 	entryWall     int64   // wall time in the entry being applied
-	released      int64   // grants of ended sessions that this entry has released: see [Tx.drain]
-	intents       Buckets // write intents that this entry has declared
-	missing       Buckets // write intents that the last call lacked; it was rolled back if not nil
+	released      int64   // number of grants of ended sessions that the current entry has released
+	intents       Buckets // buckets of read-everywhere keys that the current entry may write
+	missing       Buckets // buckets that the last call wrote without a write intent; it was rolled back
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
@@ -263,9 +263,9 @@ func (m *Machine) flushDB(db int) {
 
 func (m *Machine) swapDBs(a, b int) {
 	m.version++
-	// A transaction that watches a missing key must fail if one SWAPDB brings the key in and the next takes it
-	// away. So SWAPDB records a deletion in each database that receives keys, and none in a database that only
-	// loses keys.
+	// WATCH of a missing key must detect a SWAPDB that brings the key in, followed by one that removes it
+	// again. So SWAPDB records a deletion in each database that receives keys, but not in one that only loses
+	// keys.
 	for _, db := range [][2]int{{a, b}, {b, a}} {
 		if m.ks[db[1]].keys.len() > 0 {
 			m.noteDeletions(db[0])

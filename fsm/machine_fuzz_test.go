@@ -15,7 +15,7 @@ const (
 	maxFuzzCalls   = 4
 )
 
-// fuzzStep is an entry of a log and its effect on the first machine.
+// fuzzStep is a generated log entry, with its effect on the reference machine.
 type fuzzStep struct {
 	entry    []byte
 	term     uint64

@@ -28,12 +28,12 @@ type migration struct {
 	number uint64 // number of the latest migration
 	text   string // the encoded plan: see Config.ParsePlan
 	plan   MigrationPlan
-	// Outgoing keys are no longer served in slots below closed, and are deleted in slots below cleared.
+	// Slot bounds for outgoing keys: slots < closed are no longer served, slots < cleared are deleted.
 	closed, cleared int
 	opened          []opened // progress of incoming keys, sorted by source group
 }
 
-// opened records that the keys coming from a source group are open in all slots below slot.
+// opened records that this group serves the keys migrating from a source group in all slots below a bound.
 type opened struct {
 	from string
 	slot int
@@ -68,7 +68,7 @@ func (s *migration) openedFrom(group string) int {
 type WrongGroup struct {
 	Move   uint64 // number of the latest migration that the group has seen
 	Group  string
-	Closed int // the group has closed its outgoing keys in all slots below this one
+	Closed int // the group no longer serves its outgoing keys in slots below this one
 }
 
 func (e *WrongGroup) Error() string { return "keys are migrating to another group" }
@@ -90,7 +90,7 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 		case v.Kind == resp.None:
 			return replies[:i], nil
 		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, wrongGroupPrefix):
-			// This may be a script's own error: nodes before release 0.3.0 do not flag script replies.
+			// The text may be a script's own error: nodes before 0.3.0 do not mark script replies.
 			e := new(WrongGroup)
 			if _, err := fmt.Sscan(v.Str[len(wrongGroupPrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e
@@ -134,8 +134,8 @@ func (m *Machine) wrongGroup() *WrongGroup {
 	return &WrongGroup{m.migration.number, m.cfg.Group, m.migration.closed}
 }
 
-// MigratedOut reports whether a key has migrated out of this group, or is closed and in transit. It must not
-// run concurrently with Apply.
+// MigratedOut reports whether a key has migrated out of this group, or is in transit and no longer served. It
+// must not run concurrently with Apply.
 func (m *Machine) MigratedOut(key []byte) bool {
 	if m.migration == nil {
 		return false
@@ -147,7 +147,7 @@ func (m *Machine) MigratedOut(key []byte) bool {
 // MigrationState is a group's progress in a migration.
 type MigrationState struct {
 	Number  uint64 // number of the latest migration, 0 if there was none
-	Closed  int    // outgoing keys are closed in all slots below this one
+	Closed  int    // outgoing keys are no longer served in slots below this one
 	Cleared int    // outgoing keys are deleted in all slots below this one
 	Text    string // the encoded [MigrationPlan]
 }
@@ -160,8 +160,8 @@ func (m *Machine) Migration() (s MigrationState) {
 	return s
 }
 
-// ClosedSlots returns a lower bound of [MigrationState.Closed] for this group, and for each group that it has
-// received keys from in the latest migration. It must not run concurrently with Apply.
+// ClosedSlots returns, by group, a slot below which that group has stopped serving its outgoing keys. It covers
+// this group and those that sent it keys in the latest migration. It must not run concurrently with Apply.
 func (m *Machine) ClosedSlots() map[string]int {
 	if m.migration == nil {
 		return nil
@@ -180,8 +180,8 @@ type KeyName struct {
 }
 
 // EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
-// size estimates the key's memory. Nonexistent node lists are included if their resources have receipts: see
-// [Backup.ReceiptChunks].
+// size estimates the key's memory. A missing key phonon_R.nodelist is included if R has REF.MERGE receipts,
+// which migrate with it: see [Backup.ReceiptChunks].
 func (b *Backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool) {
 	if b.m.migration == nil {
 		return
@@ -205,8 +205,8 @@ func (b *Backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 }
 
 // OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
-// group. It inspects the first sample keys of each database, which are a random sample because keys are in
-// keyed-hash order.
+// group. It inspects at most the given number of keys per database: the first ones, which are a random sample
+// because keys are in keyed-hash order.
 func (b *Backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int64 {
 	total := map[string]int64{}
 	var buf []byte
@@ -440,8 +440,8 @@ func (s *migration) closes(before *migration) bool {
 	return s.closed > 0 && (s.begins(before) || s.closed > before.closed || s.text != before.text)
 }
 
-// fences reports whether a replica that is still in the earlier state would serve keys wrongly: keys that s has
-// closed, or incoming keys, which it would report as missing.
+// fences reports whether s must interrupt local reads: a replica still in the earlier state would serve keys
+// that have left the group, or report incoming keys as missing.
 func (s *migration) fences(before *migration) bool { return s.begins(before) || s.closes(before) }
 
 // commitMigration applies the staged migration state.
@@ -449,7 +449,7 @@ func (t *Tx) commitMigration() {
 	m, s := t.m, t.migration
 	closes := s.closes(m.migration)
 	m.migration = s
-	if closes { // invalidate speculative script runs that may have read the closed keys
+	if closes { // invalidate speculative script runs that may have read the outgoing keys
 		m.version++
 	}
 	if closes && m.cfg.Swapped != nil { // wake the clients blocked on these keys, so that they are redirected

@@ -108,14 +108,14 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 		}
 	}
 	load()
-	is(to, "ELSEWHERE 1 us 0", "GET", "mine") // the destination has not opened the key's slot yet
+	is(to, "ELSEWHERE 1 us 0", "GET", "mine") // the destination does not serve the key's slot yet
 	if v := to.do("KEYS", "*"); len(v.Elems) != 0 {
 		t.Errorf("KEYS lists keys that are still in transit: %+v", v)
 	}
 	is(to, "OK", "MOVE.TOKENS", fmt.Sprint(highest))
 	is(to, "OK", "MOVE.OPEN", "1", "eu", "10")
 	is(to, "1", "GET", "mine")
-	is(to, "", "GET", "m-session") // the session has no sub-session here, so its grant was released
+	is(to, "", "GET", "m-session") // the holder's session is not open in the destination, so its lock was released
 	is(to, "OK", "SET", "mine", "newer")
 	load() // load the blocks again, as a new leader would
 	is(to, "newer", "GET", "mine")
@@ -139,7 +139,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	}
 }
 
-// The entry that closes a key must redirect the calls that are blocked on it.
+// When a group stops serving a migrating key, the same log entry must redirect the calls blocked on it.
 func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	r := migratingHarness(t, "eu")
 	call := callOf(0, "BLPOP", "m-list", "0")

@@ -31,7 +31,7 @@ type Change struct {
 	Index   uint64 // index of the log entry that made the change
 	Clock   int64  // cluster clock of that entry, ms
 
-	atTarget *record // the old value, which the target still has; nil if unknown
+	atTarget *record // the old value, which the mirror's Redis still has; nil if unknown
 	missing  uint64  // value of Changes.missing before Take returned this change
 	resets   int     // value of Changes.resets when Take returned this change
 }
@@ -269,7 +269,7 @@ type changedKeys struct {
 	first, last position
 	blocks      [][]changedKey
 	free        position           // head of the free list, linked through next
-	atTarget    map[string]*record // for some keys, the old value that the target still has
+	atTarget    map[string]*record // old values of some keys, which the mirror's Redis still has
 }
 
 // position is the index of an element across all blocks. 0 means none.
@@ -316,7 +316,7 @@ func (d *changedKeys) remove(k *changedKey) {
 	}
 }
 
-// take returns an unused element.
+// take allocates a list element, from the free list if possible.
 func (d *changedKeys) take() *changedKey {
 	if d.free == 0 {
 		block := make([]changedKey, blockKeys)
@@ -334,7 +334,7 @@ func (d *changedKeys) take() *changedKey {
 	return k
 }
 
-// keep stores the old value of a key, which the target still has.
+// keep stores the old value of a key, which the mirror's Redis still has, so that a diff can be sent.
 func (d *changedKeys) keep(key string, e *record) {
 	if d.atTarget == nil {
 		d.atTarget = map[string]*record{}

@@ -17,13 +17,13 @@ type copier struct {
 	m       *Machine
 	changes *Changes
 	target  *harness
-	at      map[dbKey]string // deadline and held flag of each key in the target
+	at      map[dbKey]string // by key in the target: its deadline, and whether it is a held lock
 
 	busy  bool // the changes in taken have not been written to the target yet
 	taken []Change
 	steps []func()
 
-	reading uint64 // value of cursor once the remaining steps have run
+	reading uint64 // value that cursor gets once the pending copy steps have run
 	cursor  uint64 // the target has all changes up to this version
 
 	patched, gaps int
@@ -342,7 +342,7 @@ func TestChangeFeedKeepsOldValuesForMirrorPatches(t *testing.T) {
 	}
 }
 
-// A patch is valid only until the old value expires in the target.
+// The mirror may send a diff instead of a whole value only until the old value expires in its Redis.
 func TestMirrorPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)

@@ -7,8 +7,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// stream adds the commands that turn the stream was into now. They require Redis 7.0. was is the zero stream if
-// the key does not exist in the target.
+// stream adds the commands that turn the old stream (was) into the new one (now). They require Redis 7.0. The
+// old stream is zero if the key does not exist in the target.
 //
 // Redis has no commands to set a consumer's seen time, or to make a deleted entry pending.
 func (p *patch) stream(was, now stream) {
@@ -165,7 +165,7 @@ func (p *patch) streamGroup(s stream, was, now *streamGroup) {
 		}
 		return p.left >= 0
 	})
-	var last pendingEntry // gives the consumer, time and count of the XCLAIM being built
+	var last pendingEntry // the previous entry, whose consumer, time and count the current XCLAIM uses
 	var claim []any
 	send := func() {
 		if claim != nil {

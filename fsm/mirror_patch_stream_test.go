@@ -51,7 +51,7 @@ func TestMirrorCommandsReproduceStreamsInRedis(t *testing.T) {
 			r.clock += 3
 			r.do(args...)
 		}
-		for _, name := range names { // purge deleted entries from the pending lists, which cannot be replicated to Redis
+		for _, name := range names { // XAUTOCLAIM drops pending entries that were deleted, which no Redis command can recreate
 			r.do("XAUTOCLAIM", "s", "group-"+name, "a", "999999999", "0", "COUNT", "2000")
 		}
 		now, there := r.m.Image(0, "s")

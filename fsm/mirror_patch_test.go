@@ -90,7 +90,7 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 	}
 }
 
-// flat returns the strings of a reply. Unless group is 0, they are sorted in runs of that many.
+// flat returns the strings of a reply. If group > 0, it sorts them as tuples of that many strings.
 func flat(reply resp.Value, group int) []string {
 	list := []string{reply.Str}
 	for _, e := range reply.Elems {

@@ -267,8 +267,8 @@ func TestLazilyExpiredKeyEmitsOneEvent(t *testing.T) {
 	}
 }
 
-// Each changed key must be reported with the tracking mark of the client whose command changed it. For a served
-// waiter, that is not the client that pushed the element.
+// Each changed key must be reported with the client-side caching id of the client that changed it. For a
+// blocked pop, that is the popping client, not the one that pushed the element.
 func TestChangedHookReportsWritingClient(t *testing.T) {
 	r := newHarness(t)
 	var reported []string

@@ -20,7 +20,7 @@ type RestorePhase byte
 const (
 	RestoreNone     RestorePhase = iota
 	RestoreStaging               // backup items are being staged; clients are unaffected
-	RestoreFenced                // calls on the keys that will be replaced get [ErrRestoring]
+	RestoreFenced                // commands on the keys that will be replaced fail with [ErrRestoring]
 	RestorePrepared              // all items are staged
 	RestoreApplying              // keys are being replaced; the restore cannot be aborted
 )
@@ -30,7 +30,7 @@ type stagedRestore struct {
 	RestoreState
 	number uint64 // identifies the restore; a later restore has a higher number
 	block  uint64 // number of the last block that was staged
-	// The staged items, in chunks. Node lists are applied last: see [Tx.restoreReferences].
+	// The staged items, in chunks. Hashes of reference holders (node lists) are applied after all other keys.
 	keys, nodelists []string
 	deleted         keyCursor // progress of deleting the live keys
 	// stored is the key of the last applied item, or nil if that item was skipped. More fragments of its value
@@ -252,14 +252,14 @@ func (d *snapshotReader) restoring() *stagedRestore {
 // ErrRestoring is the reply to a call on a key that an in-place restore is replacing. The call was not applied.
 var ErrRestoring = resp.Err("LOADING phonond restores this key from a backup; phononctl status says more")
 
-// fences reports whether s starts rejecting calls that the earlier state allowed.
+// fences reports whether restore state s rejects commands that the earlier state still allowed.
 func (s *stagedRestore) fences(before *stagedRestore) bool {
 	return s.Phase >= RestoreFenced && (before == nil || before.Phase < RestoreFenced)
 }
 
-// RestoreCovers reports whether an in-place restore of prefix replaces key. A resource's completions and
-// modification count are restored with its payload. Its references are not, because those without a session are
-// indistinguishable from stale ones.
+// RestoreCovers reports whether an in-place restore of prefix replaces key. A resource's pending payloads
+// (completions) and modification count are restored with the resource. Its references are not, because those
+// without a session are indistinguishable from stale ones.
 func RestoreCovers(prefix, key string) bool {
 	if strings.HasPrefix(key, prefix) {
 		return true

@@ -35,8 +35,8 @@ func (m *Machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 	return keyCursor{at.db, next}
 }
 
-// restoreKeeps reports whether an in-place restore leaves a key untouched, because it is held, or belongs to a
-// resource that sessions reference. e is the key's record, or nil.
+// restoreKeeps reports whether an in-place restore leaves a key untouched: it is a held lock or semaphore, or
+// belongs to a resource that a session has a reference to. e is the key's record, or nil.
 func (v *View) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && e.held() {
 		return true
@@ -65,7 +65,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
-		case e.held() && (covered || nodelist): // report any held node list: its payload key may match the prefix
+		case e.held() && (covered || nodelist): // report every resource with live references, whose payload may match the prefix
 			held = append(held, key)
 		case covered && !v.restoreKeeps(db, key, e):
 			deleted, bytes = deleted+1, bytes+e.bytes(key)
@@ -153,7 +153,7 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case l != nil && l.mode != completions:
 		return false
 	case nodelist:
-		i.record.token = t.newToken() // start a new generation: the backed-up one may already have been processed
+		i.record.token = t.newToken() // new generation id: the application may already have stored a payload under the old one
 	case l != nil:
 		i.record.setLock(lock{mode: completions}.seal())
 		i.sessions = nil
@@ -179,8 +179,8 @@ func (t *Tx) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
 	if !s.covers([]byte(r)) {
 		return
 	}
-	// Completions run in order, so a pending one of this or a later generation proves that this generation has
-	// already ended.
+	// Payloads are queued in generation order. If one of this or a later generation is already pending, the
+	// backed-up generation has ended, and must not be queued again.
 	if pending := t.completions(r); len(pending) == 0 || pending[len(pending)-1].generation < nodelist.token {
 		t.completeRestored(r, nodelist, modifications)
 	} else if e := t.find([]byte(r)); e != nil && e.isString() && !e.held() {
@@ -196,8 +196,8 @@ func (t *Tx) completeRestored(r resource, nodelist *record, modifications int64)
 	t.complete(r, last, releaseResult{generation: nodelist.token, modifications: modifications})
 }
 
-// restoreReferencesCmd loads node lists into an empty cluster, where references are restored too. They continue
-// in a new generation, as after REF.RELEASE with COMPLETE: see [Tx.restoreReferences] for the reason.
+// restoreReferencesCmd loads the hashes of reference holders (node lists) into an empty cluster. The references
+// stay valid under a new generation id, as after REF.RELEASE COMPLETE: see [Tx.restoreReferences] for why.
 func restoreReferencesCmd(t *Tx, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {

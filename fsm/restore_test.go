@@ -168,10 +168,10 @@ func TestRestoreFenceNeedsWriteIntentForAllKeys(t *testing.T) {
 	}
 }
 
-// viewsDatabase models an application database that adds each generation's payload at most once.
+// viewsDatabase models an application database that sums payloads, and deduplicates them by generation id.
 type viewsDatabase struct{ views, generation int64 }
 
-// drain executes all completions of the resource "page".
+// drain claims each pending payload of the resource "page", adds it to the database, and marks it done.
 func (d *viewsDatabase) drain(r *harness) {
 	r.t.Helper()
 	r.do("SESSION.PUT", "executor@eu", "5000", "executor", "", "client", "", "0")

@@ -8,18 +8,18 @@ import (
 )
 
 // lockScript is a built-in script: a Go implementation of a popular Lua lock script, identified by the SHA1 of
-// the original. It returns the same replies and errors. Unlike the original in Redis, it changes nothing if it
-// fails.
+// the Lua source. It returns the same replies and errors. Unlike the Lua script in Redis, it changes nothing if
+// it fails.
 type lockScript struct {
 	sha  string
 	name string
 	f    func(s *scriptRun) resp.Value
-	// calls lists the commands that the original may execute. The user's ACL must allow all of them.
+	// calls lists the commands that the Lua script may execute. The user's ACL must allow all of them.
 	calls string
 }
 
-// lockScripts maps each original's SHA1 to its built-in script. If a client's script is equivalent to one of
-// them, the leader logs the built-in script instead: see [LockScripts].
+// lockScripts maps the SHA1 of each known Lua lock script to its Go implementation. If a client's script is
+// equivalent to one of them, the leader logs the built-in script instead: see [LockScripts].
 var lockScripts = scriptsBySHA(
 	lockScript{"5688a2541c9edd77746bcd2385e65ff3639a664f", "redis-py 2.10 LuaLock acquire", (*scriptRun).acquire, "setnx pexpire"},
 	lockScript{"c3f8721cbb97f72bc19e972846bd7aaf91901658", "redis-py release", (*scriptRun).release, "get del"},
@@ -71,7 +71,7 @@ func arg(list [][]byte, i int) []byte {
 	return list[i-1]
 }
 
-// fail returns the error of a script whose redis.call fails at the given line of the original.
+// fail returns the error that Redis gives when redis.call fails at the given line of the Lua script.
 func (s *scriptRun) fail(errReply resp.Value, line int) resp.Value {
 	return resp.Err(errReply.Str + " script: " + s.script.sha + ", on @user_script:" + strconv.Itoa(line) + ".")
 }
@@ -79,8 +79,8 @@ func (s *scriptRun) fail(errReply resp.Value, line int) resp.Value {
 // errScriptArgs is the error of redis.call if an argument is nil.
 var errScriptArgs = resp.Err("ERR Lua redis lib command arguments must be strings or integers")
 
-// get runs redis.call("get", KEYS[1]), which is on line 2 of every original that has it. held reports whether
-// the key exists, and own whether its value is ARGV[1].
+// get emulates redis.call("get", KEYS[1]). Its errors cite line 2, where all the emulated Lua scripts make that
+// call. held reports whether the key exists, and own whether its value is ARGV[1].
 func (s *scriptRun) get() (held, own bool, errReply resp.Value) {
 	key := arg(s.keys, 1)
 	if key == nil {
@@ -94,7 +94,7 @@ func (s *scriptRun) get() (held, own bool, errReply resp.Value) {
 	return held, held && token != nil && value == string(token), errReply
 }
 
-// del runs redis.call("del", KEYS[1]) for a key that exists.
+// del emulates the Lua call redis.call("del", KEYS[1]) for a key that exists.
 func (s *scriptRun) del() resp.Value {
 	s.changes = true
 	if s.tx != nil {
@@ -103,7 +103,7 @@ func (s *scriptRun) del() resp.Value {
 	return resp.Int(1)
 }
 
-// pexpire runs redis.call("pexpire", KEYS[1], ttl) for a key that exists.
+// pexpire emulates the Lua call redis.call("pexpire", KEYS[1], ttl) for a key that exists.
 func (s *scriptRun) pexpire(ttl []byte, line int) resp.Value {
 	if ttl == nil {
 		return s.fail(errScriptArgs, line)
@@ -223,8 +223,8 @@ func (s *scriptRun) deleteOrAbsent() resp.Value {
 	return resp.Int(0)
 }
 
-// touch returns a script that resets the TTL of the caller's lock. line is the line of the PEXPIRE in the
-// original, for error texts.
+// touch returns a built-in script that resets the TTL of the caller's lock. Its errors cite the given line,
+// where the Lua script calls PEXPIRE.
 func touch(line int) func(*scriptRun) resp.Value {
 	return func(s *scriptRun) resp.Value {
 		_, own, errReply := s.get()

@@ -32,8 +32,8 @@ func withScripts(t *testing.T) *harness {
 	return r
 }
 
-// The test checks each script's reply and effect on a missing key, and on keys that "me" holds forever or for
-// 100 s. The expected values come from running the Lua originals on Redis 7.0.15.
+// The test checks each script's reply and effect on a missing key, and on locks that the owner "me" holds
+// forever or for 100 s. The expected values come from running the Lua scripts on Redis 7.0.15.
 func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
 	const (
 		gone = -2

@@ -93,7 +93,7 @@ func computeSHA(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// lockSHAs maps each of lockTexts to its SHA1, which saves every replica a hash per EVAL of a lock script.
+// lockSHAs maps the source of each built-in lock script to its SHA1, so that EVAL need not hash it.
 var lockSHAs = func() map[string]string {
 	shas := make(map[string]string, len(lockTexts))
 	for _, text := range lockTexts {

@@ -69,7 +69,7 @@ func (d *dict[V]) clone() *dict[V] {
 }
 
 // edit returns a writable copy; d must not be modified afterwards. Unlike clone it does not write to d, so it
-// is safe for concurrent use. take allows in-place edits: see [treeMap.edit].
+// is safe for concurrent use. If take == true, the copy edits d's nodes in place: see [treeMap.edit].
 func (d *dict[V]) edit(take bool) *dict[V] {
 	c := *d
 	c.tree = d.tree.edit(take)

@@ -123,7 +123,7 @@ type collection interface {
 	finishEdit(keep bool)
 }
 
-// owns reports whether the tree nodes of e's collection are reachable only through its key.
+// owns reports whether no clone or other key shares the tree nodes of e's collection.
 func (m *Machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
@@ -161,12 +161,12 @@ func (t *Tx) edited(c collection) bool {
 	return t.editSet[c]
 }
 
-// shares reports whether the nodes of the collection staged in k may be reachable other than through its key.
+// shares reports whether another key or a clone may share tree nodes with the collection staged in k.
 func (t *Tx) shares(k *stagedKey) bool {
 	c, ok := k.record.obj().(collection)
 	if !ok {
 		return false
 	}
-	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the key keeps its own collection, as with EXPIRE
+	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the command stored the same collection again, as EXPIRE does
 	return !kept && !t.edited(c)
 }

@@ -155,7 +155,7 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 		changes.minKept = 0
 		m.cfg.Changes = changes
 		m.cfg.Changed = func(int, string, string) {
-			if n++; n%5 == 0 { // another node has copied the changes to the target meanwhile
+			if n++; n%5 == 0 { // simulate that another node has copied these changes to the mirror's Redis
 				changes.Done(m.version - 1)
 			}
 			if m == r.copies {

@@ -17,14 +17,14 @@ type record struct {
 	value
 	more     *extras  // optional fields; nil if all are zero
 	revision revision // version of the key, and how its string was written
-	token    uint64   // fencing token of a string without a lock record; generation of a node list
+	token    uint64   // fencing token of a SET NX lock; for phonon_R.nodelist, the generation id
 }
 
 // extras holds the optional fields of a record. It is immutable, and may be shared between records.
 type extras struct {
 	deadline int64      // cluster clock in ms after which the key is expired, 0 for never
 	lock     *lock      // holders, if LOCK.ACQUIRE or a similar command has granted the key
-	plain    *plainLock // the client that stored the string, if it used SET NX or a similar command
+	plain    *plainLock // who stored the string and when, if it was set with SET NX or a similar command
 }
 
 func (e *record) extras() extras {
@@ -258,7 +258,7 @@ func (d *database) countExpired(now int64) int {
 // value is a tagged union of a string and an object, half the size of a struct with both.
 type value struct {
 	data unsafe.Pointer // the string's bytes, or the object's single pointer field
-	size int            // the length of the string, or ^kind of the object
+	size int            // length of the string; for an object, the bitwise complement of its kind
 }
 
 func textValue(s string) value { return value{unsafe.Pointer(unsafe.StringData(s)), len(s)} }

@@ -21,7 +21,7 @@ type waiter struct {
 func (a *applying) wait(at int, o *proposer, r *Request) {
 	a.outcomes[at].Status = Waiting
 	a.waiters = append(a.waiters, waiter{at, o, r, ParseBlocking(r.Calls[0])})
-	if a.served == a.version { // nothing has changed since the older waiters were tried: try only the new one
+	if a.served == a.version { // nothing changed since the older blocked calls were tried, so try only the new one
 		a.serveFrom(len(a.waiters) - 1)
 	}
 	a.serve()

@@ -20,25 +20,25 @@ import (
 type BlockingCall struct {
 	command.Call
 	Keys    [][]byte // the keys that the call waits for; empty if its arguments are invalid
-	Queued  bool     // the call acquires a lock, permits or a completion, in FIFO order
+	Queued  bool     // the call is a LOCK, SEM or REF.WAITLAST acquisition, served in FIFO order
 	Reads   bool     // the call is an XREAD, which changes nothing
 	Grouped bool     // the call is an XREADGROUP
 	Group   string   // consumer group of XREADGROUP; calls of different groups do not compete
-	Shared  bool     // a queued call for a shared lock: several such calls can be served together
-	Session string   // the session that a queued call names, "" for none
+	Shared  bool     // the call requests a shared lock; several such calls can be served together
+	Session string   // the SESSION option of a lock, semaphore or REF.WAITLAST call, or ""
 	// Identity is the session and owner name of a queued call. Calls with the same identity and keys get the
 	// same grant, even if they arrive through different nodes.
 	Identity string
 
-	claim   claimArgs // parsed arguments of a queued call; nil if they are invalid
-	timeout int64     // wait timeout of a queued call in ms; 0 blocks forever, -1 does not block
-	ttl     int64     // TTL in ms that a queued call requests for its grant
+	claim   claimArgs // parsed arguments of a lock, semaphore or REF.WAITLAST call; nil if invalid
+	timeout int64     // WAIT option in ms; 0 blocks forever, -1 does not block
+	ttl     int64     // requested TTL of the lock or permits, in ms
 
-	kind  kind // type of value that a pop call pops from
+	kind  kind // for BLPOP and similar commands: the type of value to pop from
 	first int  // index of a pop call's first key in Args
 }
 
-// claimArgs holds the parsed arguments of a queued call: a [claim] or a [completionClaim].
+// claimArgs holds the parsed arguments of a lock, semaphore or REF.WAITLAST call.
 type claimArgs interface {
 	// holds reports whether the client already holds the requested grant.
 	holds(v *View) bool
@@ -53,7 +53,7 @@ const (
 	refWaitLast = "ref.waitlast"
 )
 
-// isQueued reports whether calls of a command are queued calls. The name is in lower case.
+// isQueued reports whether a command (in lower case) acquires a grant in FIFO order, as LOCK.ACQUIRE does.
 func isQueued(name string) bool {
 	switch name {
 	case lockAcquire, lockMulti, semAcquire, refWaitLast:
@@ -158,8 +158,8 @@ func (m *Machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	return errReply
 }
 
-// valid reports whether c is a queued call with valid arguments. Its TTL can become invalid while it waits,
-// because [longestTTL] shrinks over time.
+// valid reports whether c is a lock, semaphore or REF.WAITLAST call with valid arguments. Its TTL can become
+// invalid while it waits, because [longestTTL] shrinks over time.
 func (c *BlockingCall) valid(v *View) bool { return c.claim != nil && c.ttl <= longestTTL(v) }
 
 // servable reports whether a blocked call can complete now, and returns the call to execute. For queued calls
@@ -185,7 +185,7 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 	return execute, false
 }
 
-// grantable reports whether a queued call can complete now, with a grant or an error.
+// grantable reports whether a blocked lock, semaphore or REF.WAITLAST call can now succeed or fail.
 func (c *BlockingCall) grantable(v *View, reserved reservedKeys) bool {
 	if !c.valid(v) {
 		return true // an invalid call completes immediately, with an error
@@ -216,7 +216,7 @@ func (c *BlockingCall) withKey(i int) [][]byte {
 // such a key succeeds only if its client already holds the grant.
 type reservedKeys map[dbKey]struct{}
 
-// add reserves the keys of a queued call.
+// add reserves the keys that a blocked lock request waits for, so that newer requests cannot overtake it.
 func (r *reservedKeys) add(c *BlockingCall) {
 	if *r == nil {
 		*r = reservedKeys{}

@@ -24,20 +24,20 @@ func (p Point) Valid() bool { return longitudes.has(p.Lon) && latitudes.has(p.La
 
 func (a axis) has(degrees float64) bool { return degrees >= a.min && degrees <= a.max }
 
-// part returns the index of the interval that contains degrees, out of 1<<level. a.max maps to 1<<level, one
-// past the end, as in Redis.
+// part divides the axis into 1<<level intervals, and returns the index of the one that contains the coordinate.
+// a.max maps to 1<<level, one past the end, as in Redis.
 func (a axis) part(degrees float64, level int) uint32 {
 	return uint32((degrees - a.min) / (a.max - a.min) * float64(uint64(1)<<level))
 }
 
-// ends returns the bounds in degrees of interval number part, out of 1<<level.
+// ends divides the axis into 1<<level intervals, and returns the bounds in degrees of the given one.
 func (a axis) ends(part uint32, level int) (from, to float64) {
 	parts := float64(uint64(1) << level)
 	at := func(n float64) float64 { return a.min + float64(n/parts*(a.max-a.min)) }
 	return at(float64(part)), at(float64(part) + 1)
 }
 
-// middle returns the midpoint in degrees of interval number part, clamped to the axis.
+// middle returns the midpoint in degrees of the given one of 1<<level intervals, clamped to the axis.
 func (a axis) middle(part uint32, level int) float64 {
 	from, to := a.ends(part, level)
 	return min(max((from+to)/2, a.min), a.max)

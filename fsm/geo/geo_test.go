@@ -62,7 +62,7 @@ func TestSineAndCosineAreCorrectlyRounded(t *testing.T) {
 	}
 }
 
-// The sines half an ULP below and above each result must bracket the argument.
+// x is the correctly rounded arcsine of y if y lies between sin(x - ULP/2) and sin(x + ULP/2).
 func TestArcsineIsCorrectlyRounded(t *testing.T) {
 	for _, y := range angles(1) {
 		x, want := arcsine(y), new(big.Float).SetFloat64(y)

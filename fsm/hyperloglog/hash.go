@@ -11,7 +11,7 @@ const (
 	valueBits = 64 - indexBits
 )
 
-// place returns an element's register and the minimum value that it gives that register.
+// place hashes an element, and returns the index of its register and the value to raise that register to.
 func place(element []byte) (index int, value byte) {
 	h := hash(element)
 	// The sentinel bit bounds the value if all other bits are zero.

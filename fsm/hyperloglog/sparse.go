@@ -104,7 +104,7 @@ func (s *Sketch) replace(p position, index int, value byte) bool {
 	if value > maxSparseValue {
 		return false
 	}
-	var buf [5]byte // the longest replacement: long zeros, the value, long zeros
+	var buf [5]byte // at most: a two-byte run of zeros, the value, and another such run
 	parts := appendRun(buf[:0], run{p.value, index - p.first})
 	parts = appendRun(parts, run{value, 1})
 	parts = appendRun(parts, run{p.value, p.first + p.length - index - 1})

@@ -105,8 +105,8 @@ var (
 	argvName = vm.Const("ARGV")
 )
 
-// Run runs a script; sha is the SHA1 of text, and keys the compilation cache. Cancelling ctx aborts the script
-// with the context's cause, which the script cannot catch. Panics of the host propagate.
+// Run runs a script; sha is the SHA1 of text, and the key of the compilation cache. Cancelling ctx aborts the
+// script with the context's cause, which the script cannot catch. Panics of the host propagate.
 //
 // completed is false if ctx or one of the [Limits] aborted the script. The host must then roll back its
 // effects.

@@ -21,8 +21,8 @@ type Migration struct {
 type Rollback struct {
 	Step      RollbackStep `json:"step"`
 	Abandoned KeyPlacement `json:"abandoned"` // the target of the cancelled migration
-	// Moved[from][to] is the slot below which keys had already migrated between two groups. It is set after
-	// [RollbackHalt].
+	// Moved[from][to] is the slot below which keys had already migrated from one group to the other. It is set
+	// after [RollbackHalt].
 	Moved map[string]map[string]int `json:"moved,omitempty"`
 }
 
@@ -31,7 +31,7 @@ type RollbackStep string
 
 // The steps of a rollback, in order.
 const (
-	RollbackHalt   RollbackStep = "halt"   // groups stop the migration, and report which slots they have opened
+	RollbackHalt   RollbackStep = "halt"   // groups stop the migration, and report which slots they have taken over
 	RollbackSettle RollbackStep = "settle" // keys in transit revert to their source group, and duplicate copies are deleted
 	RollbackReturn RollbackStep = "return" // the keys that had migrated move back
 )

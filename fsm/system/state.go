@@ -32,8 +32,8 @@ const (
 	// FeatureChunks enables chunked requests, read-everywhere prefixes, and the other log and state formats
 	// that release 0.2.0 does not support.
 	FeatureChunks = 4
-	// FeatureMerge enables REF.MERGE with its receipts, and the other log and state formats that release
-	// b77a793 does not support.
+	// FeatureMerge enables REF.MERGE, and the other log and state formats that release b77a793 does not
+	// support.
 	FeatureMerge = command.LevelMerge
 )
 
@@ -92,7 +92,7 @@ type Region struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"` // fencing token epoch, to be raised when the region's group is restored from a backup
 	// Removed is set if the region was removed or became a witness. Its keys stay in the group of the same
-	// name, which then has another home.
+	// name, whose leader then runs in another region.
 	Removed bool `json:"removed,omitempty"`
 }
 
@@ -142,8 +142,8 @@ type Group struct {
 	// without a quorum, or 0 if it was never recovered. Replicas with lower numbers predate the recovery. They
 	// may have entries that the group has lost, and must not be used.
 	RecoveryGen uint64 `json:"born,omitempty"`
-	// RecoveredFrom names the replica of the previous generation that the group was recovered from. It is
-	// cleared once all nodes have returned or been removed.
+	// RecoveredFrom names the surviving replica from which the group was recovered after losing its quorum. It
+	// is cleared once all nodes have returned or been removed.
 	RecoveredFrom string `json:"from,omitempty"`
 	// InitialVoters names the first voters of a group that was added to a running cluster. It never changes, so
 	// each of them bootstraps with the same Raft configuration, however late its node learns of the group.
@@ -160,7 +160,7 @@ func (s *State) NodeIDs() []string {
 	return names(s.Nodes, func(n *Node) string { return n.ID })
 }
 
-// Homes returns, in order, the regions that can be a group's home: all but witnesses and removed regions.
+// Homes returns, in order, the regions that may lead a group: all but witnesses and removed regions.
 func (s *State) Homes() (list []string) {
 	for _, r := range s.Regions {
 		if !r.Removed {
@@ -194,13 +194,13 @@ func find[T any](list []T, is func(*T) bool) *T {
 	return nil
 }
 
-// Newer reports whether s is at least as new as other. A later recovery generation of the system group wins
+// Newer reports whether s is at least as new as other. A state from after a recovery of the system group wins
 // regardless of epochs, because the lost quorum may have kept advancing its epoch.
 func (s *State) Newer(other *State) bool { return !other.Version().After(s.Version()) }
 
 // Version orders states: by recovery generation, then by epoch.
 type Version struct {
-	RecoveryGen uint64 `json:"life,omitempty"` // recovery generation of the system group: see [State.RecoveryGen]
+	RecoveryGen uint64 `json:"life,omitempty"` // identifies the system group's last recovery from quorum loss
 	Epoch       uint64 `json:"epoch,omitempty"`
 }
 
@@ -212,7 +212,7 @@ func (v Version) After(other Version) bool {
 	return v.RecoveryGen > other.RecoveryGen || v.RecoveryGen == other.RecoveryGen && v.Epoch > other.Epoch
 }
 
-// RecoveryGen returns the recovery generation of the system group: see [Group.RecoveryGen].
+// RecoveryGen identifies the system group's last recovery from quorum loss, or is 0: see [Group.RecoveryGen].
 func (s *State) RecoveryGen() uint64 {
 	if g := s.Group("system"); g != nil {
 		return g.RecoveryGen
@@ -318,7 +318,7 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 	case n.Incarnation < old.Incarnation:
 		return resp.Err("ERR node " + n.ID + " has been started again since")
 	}
-	n.Leaving = old.Leaving // Leaving is set by the cluster, so the node cannot overwrite it
+	n.Leaving = old.Leaving // only the cluster sets Leaving, so keep the stored value
 	if n == *old {
 		return resp.OK
 	}

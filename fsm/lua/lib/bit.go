@@ -51,8 +51,8 @@ func Bit() *vm.Table {
 	return t
 }
 
-// bitArg returns argument n modulo 2^32. Adding the constant moves the integer part of the number
-// into its low bits.
+// bitArg returns argument n modulo 2^32. As in LuaBitOp, adding 2^52+2^51 moves the integer part of the float
+// into the low bits of its mantissa.
 func bitArg(st *vm.State, args []vm.Value, n int) uint32 {
 	f := number(st, args, n)
 	if f != f {

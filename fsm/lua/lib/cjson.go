@@ -84,7 +84,8 @@ func boolOption(field func(*cjsonSettings) *bool) native {
 	}
 }
 
-// switchArg returns argument n: a boolean, "on", "off" or one of words. The default is otherwise.
+// switchArg parses argument n as a boolean, "on", "off" or one of words. The parameter otherwise is the
+// default.
 func switchArg(st *vm.State, args []vm.Value, n int, otherwise string, words ...string) string {
 	v := arg(args, n)
 	if b, ok := v.Bool(); ok {

@@ -240,8 +240,8 @@ func (d *jsonDecoder) array() vm.Value {
 	})
 }
 
-// table parses an array or an object up to the token end. element parses one element, starting at the current
-// token. comma and more name the expected tokens in syntax errors: where a comma is missing, and after a comma.
+// table parses a JSON array or object up to its closing token, and calls element for each element. The strings
+// comma and more say in syntax errors what was expected: in place of a missing comma, and after a comma.
 func (d *jsonDecoder) table(end, comma, more string, element func(t *vm.Table, i int)) vm.Value {
 	if d.depth++; d.depth > min(d.decodeDepth, maxJSONDepth) {
 		d.st.Errorf("Found too many nested data structures (%d) at character %d", d.depth, d.at)

@@ -174,8 +174,8 @@ func (sp *spec) integer(prefix, digits string) string {
 	return sp.pad(prefix, digits, sp.precision < 0)
 }
 
-// pad extends a number to the width. It adds zeros after the prefix if zeros is set and the flags
-// ask for them, and spaces otherwise.
+// pad extends a formatted number to the field width: with zeros after the prefix if the caller allows it and
+// the 0 flag is given, and with spaces otherwise.
 func (sp *spec) pad(prefix, s string, zeros bool) string {
 	fill := sp.width - len(prefix) - len(s)
 	switch {

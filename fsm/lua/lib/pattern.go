@@ -322,8 +322,7 @@ func (m *matcher) capture(i, start, end int) vm.Value {
 	return substring(m.st, m.src, c.start, c.start+c.size)
 }
 
-// all returns all captures of a match. If there are none and whole is set, it returns the whole
-// match.
+// all returns all captures of a match. If the pattern has none and whole == true, it returns the entire match.
 func (m *matcher) all(start, end int, whole bool) []vm.Value {
 	n := m.level
 	if n == 0 && whole {

@@ -35,7 +35,7 @@ func newLayout(st *vm.State, f string) *layout {
 	return &layout{st: st, f: f, order: binary.LittleEndian, align: 1}
 }
 
-// number parses a number in the format string. If there is none, it returns the argument otherwise.
+// number parses a number in the format string, or returns the given default if there is none.
 func (l *layout) number(otherwise int) int {
 	if l.at >= len(l.f) || !isDigit(l.f[l.at]) {
 		return otherwise

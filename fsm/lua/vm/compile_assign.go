@@ -76,7 +76,7 @@ func (c *compiler) assignOne(s *assignStmt) exec {
 	}
 }
 
-// lineOf returns the line on which the evaluation of an expression ends.
+// lineOf returns the source line on which the evaluation of an expression ends.
 func lineOf(e expression, otherwise int) int {
 	switch e := e.(type) {
 	case *indexExpr:

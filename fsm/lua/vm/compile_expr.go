@@ -111,8 +111,8 @@ func (c *compiler) index(e *indexExpr) eval {
 	}
 }
 
-// callee compiles the function expression of a call. The result stores the function, and a method's receiver,
-// in the first stack slots of the call.
+// callee compiles the function expression of a call. The returned closure stores the function, and a method's
+// receiver, in the first stack slots of the call.
 func (c *compiler) callee(e *callExpr) (callee func(fr *frame, places []Value), places int, at *site) {
 	if e.method == "" {
 		fn := c.expr(e.fn)

@@ -60,8 +60,8 @@ func (f *analyzer) step(what string, next, no *step) *step {
 	return &step{what, next, no}
 }
 
-// The analysis follows every path through a script, in continuation-passing style. Type then is the
-// continuation of a statement, and type with that of an expression, whose value it receives.
+// The analysis follows every path through a script, in continuation-passing style. The type "then" is the
+// continuation of a statement. The type "with" is that of an expression, and receives its value.
 type (
 	then func(p *path) *step
 	with func(p *path, v string) *step
@@ -249,7 +249,7 @@ func (f *analyzer) binary(e *binaryExpr, p *path, after with) *step {
 
 // equal analyses both outcomes of the comparison of two values.
 func (f *analyzer) equal(a, b string, p *path, yes, no then) *step {
-	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' { // put constants last
+	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' { // canonical operand order: a constant goes on the right
 		a, b = b, a
 	}
 	fixed := func(v string) bool { return !isResult(v) && (!isText(v) || v[0] == '"') && v[0] != '(' }
@@ -275,8 +275,7 @@ func (f *analyzer) test(v string, p *path, yes, no then) *step {
 		return no(p)
 	}
 	s := f.decide(v, p, yes, no)
-	// If a result is tested for truth and then compared with a string, keep only the comparison, which implies
-	// the test.
+	// Reduce "if v and v == 'text'" to the comparison alone, which implies that v is true.
 	if t := s.next; s.no != nil && s.what == v && t.no != nil && strings.HasPrefix(t.what, v+" == ") && isText(t.what[len(v+" == "):]) {
 		return f.choose(t.what, t.next, f.choose(v, t.no, s.no))
 	}

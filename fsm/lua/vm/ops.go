@@ -140,10 +140,10 @@ func (st *State) SetMetatable(t, meta *Table) {
 	t.meta = meta
 }
 
-// SetInt sets t[i] without checks. t must have been created by a library function.
+// SetInt sets t[i] without the read-only and key checks. t must have been created by a library function.
 func (st *State) SetInt(t *Table, i int, v Value) { t.put(st, Int(i), v) }
 
-// SetField sets a field, unchecked, of a table that a library function created. name must be a constant.
+// SetField is like SetInt for a named field. name must be a constant string.
 func (st *State) SetField(t *Table, name, v Value) { t.put(st, name, v) }
 
 type arithOp struct {

@@ -69,8 +69,8 @@ func (p *parser) expect(text string) {
 	}
 }
 
-// match expects the token that closes a construct. opening is the token that has opened it, on the
-// given line.
+// match consumes the closing token of a construct, such as "end". The opening token and its line are for the
+// syntax error.
 func (p *parser) match(closing, opening string, line int) {
 	if p.accept(closing) {
 		return

@@ -58,7 +58,7 @@ func TableValue(t *Table) Value { return Value{ref: t} }
 // NativeValue returns a Go function as a value.
 func NativeValue(f func(*State, []Value) []Value) Value { return Value{ref: &Native{fn: f}} }
 
-// NativeClosure returns a Go function as a value. The values in held count as reachable for as long as it is.
+// NativeClosure returns a Go function as a value. The held values count as live memory while the function does.
 func (st *State) NativeClosure(f func(*State, []Value) []Value, held ...Value) Value {
 	st.Charge(closureBytes + len(held)*valueBytes)
 	return Value{ref: &Native{fn: f, held: held}}
