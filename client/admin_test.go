@@ -92,7 +92,7 @@ func check(t *testing.T, err error, got, want any) {
 	}
 }
 
-func TestStatusAcceptsSingleElementArray(t *testing.T) {
+func TestAdminStatusAcceptsReplyWrappedInArray(t *testing.T) {
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": l{m{"node", "a1", "healthy", true}}}, options...)
 		status, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())

@@ -283,7 +283,7 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 	}
 }
 
-func TestOpenProcessFailsOnShortTTLOrNoNode(t *testing.T) {
+func TestOpenProcessFailsIfTTLIsTooShortOrNoNodeIsReachable(t *testing.T) {
 	c := open(t, Config{Addrs: []string{unusedAddr(t)}, Timeout: 100 * time.Millisecond})
 	if _, err := c.OpenProcess(t.Context(), ProcessOptions{TTL: time.Millisecond}); !errors.Is(err, ErrConfig) {
 		t.Errorf("OpenProcess with a 1 ms TTL = %v, want ErrConfig", err)

@@ -27,7 +27,7 @@ func refusing(t *testing.T) *Client {
 	return c
 }
 
-func TestCancelledContextIsNotApplied(t *testing.T) {
+func TestCallWithCancelledContextReturnsErrNotApplied(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := refusing(t).Do(ctx, "INCR", "n")
@@ -36,7 +36,7 @@ func TestCancelledContextIsNotApplied(t *testing.T) {
 	}
 }
 
-func TestRetryKeepsAnUnknownOutcome(t *testing.T) {
+func TestRetryReportsUnknownOutcomeIfAnyAttemptHadOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -80,7 +80,7 @@ func TestPipelineWindowAdaptsToFailuresAndPayloadSize(t *testing.T) {
 	}
 }
 
-func TestRecordTypeIncludesGoTypeAndPrefix(t *testing.T) {
+func TestCacheTypeNameIncludesGoTypeAndKeyPrefix(t *testing.T) {
 	type views map[string]int
 	for got, want := range map[string]string{
 		recordTypeOf[views](CacheOptions{Prefix: "a."}):               "go:views:a.",
@@ -97,7 +97,7 @@ func TestRecordTypeIncludesGoTypeAndPrefix(t *testing.T) {
 	}
 }
 
-func TestReceiptKeyHasTheHashTagOfItsResource(t *testing.T) {
+func TestMergeDeduplicationKeyHasHashTagOfMergedKey(t *testing.T) {
 	for resource, want := range map[string]string{"a.b": "phonon_{a.b}.receipt.o", "a{b}c": "phonon_a{b}c.receipt.o", "a{b": "phonon_{a{b}.receipt.o", "a}b": "", "a{}b": ""} {
 		if got := (&Reference{resource: resource, owner: "o"}).receiptKey(); got != want {
 			t.Errorf("got %s, want %s", got, want)

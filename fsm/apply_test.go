@@ -122,7 +122,7 @@ func TestScriptEffectsConflictIfStateChanged(t *testing.T) {
 	}
 }
 
-func TestBlockedCallsAreServedWithinEntry(t *testing.T) {
+func TestBlockedCallIsServedByLaterWriteInSameLogEntry(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		make     string

@@ -146,7 +146,7 @@ func sameValue(a, b Image) bool {
 
 // After a restore, grants last for their remaining TTL, however old the backup is. Other keys expire at their
 // original wall-clock time.
-func TestLoadedBackupKeepsGrantsForRemainingTTL(t *testing.T) {
+func TestLoadedBackupKeepsLocksForRemainingTTL(t *testing.T) {
 	from := populatedHarness(t)
 	from.apply()
 	const day = 24 * 60 * 60 * 1000

@@ -89,7 +89,7 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 
 // Released versions fail to end a session if a client has deleted one of its references from the hash
 // phonon_R.nodelist, and releasing another one then deletes the hash. Replicas must reproduce that failure.
-func TestSessionEndWithDeletedNodeListFailsAsInPreviousRelease(t *testing.T) {
+func TestSessionEndAfterHDelOfReferenceFailsAsInPreviousRelease(t *testing.T) {
 	runSteps(t, []any{
 		open, "+OK", "REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2", "HDEL phonon_R.nodelist b", ":1",
 		endSession, "-" + resp.ErrInternal.Str, "REF.COUNT R", ":1",

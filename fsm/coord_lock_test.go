@@ -199,7 +199,7 @@ func TestLockListPageSkipsNonLockKeys(t *testing.T) {
 
 // A queued call whose TTL has become too long while it waited must be served with an error, or it would block
 // the queue forever.
-func TestQueuedAcquireWithOverflowingTTLBecomesReady(t *testing.T) {
+func TestBlockedLockAcquireIsWokenWhenItsTTLOverflows(t *testing.T) {
 	r := newHarness(t)
 	longest := strconv.FormatInt(math.MaxInt64/2-testWall-r.clock, 10)
 	r.do("LOCK.ACQUIRE", "k", "me", "50")

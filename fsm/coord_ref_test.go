@@ -79,7 +79,7 @@ func TestRefMergeSwapsPayloadAndReleasesReference(t *testing.T) {
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
-func TestRefMergeWithCompleteEndsGeneration(t *testing.T) {
+func TestRefMergeCompleteReturnsPayloadDespiteOtherReferences(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
@@ -125,7 +125,7 @@ func TestRefMergeRetryIsIdempotent(t *testing.T) {
 	}
 }
 
-func TestRefMergeRetryReturnsTokenOnlyToExecutor(t *testing.T) {
+func TestRefMergeRetryOmitsTokenAfterSessionEnds(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	first := r.do("REF.MERGE", "doc", "a", "", "1")
@@ -169,7 +169,7 @@ func TestInvalidRefMergeKeepsReference(t *testing.T) {
 	}
 }
 
-func TestMergeReceiptsExpire(t *testing.T) {
+func TestRefMergeDeduplicationRecordsExpire(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
@@ -197,7 +197,7 @@ func overflowReceipts(r *harness, resource string) (first string) {
 	return "0" + long
 }
 
-func TestEvictedReceiptsShortenMergeRetryWindow(t *testing.T) {
+func TestRefMergeReportsShorterRetryWindowAfterEviction(t *testing.T) {
 	r := newHarness(t)
 	first := overflowReceipts(r, "doc")
 	if r.m.receipts.bytes > maxReceiptBytes {
@@ -214,7 +214,7 @@ type resourcePlan struct{}
 
 func (resourcePlan) Of([]byte) (from, to string, slot int) { return "eu", "us", 0 }
 
-func TestMergeReceiptsMigrateWithResource(t *testing.T) {
+func TestRefMergeDeduplicationRecordsMigrateWithKeys(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	to.m.cfg.Group, to.clock = "us", 500_000
 	evicted := overflowReceipts(from, "large")
@@ -245,7 +245,7 @@ func TestMergeReceiptsMigrateWithResource(t *testing.T) {
 	}
 }
 
-func TestMigrationSendsNoChunksWithoutMergeReceipts(t *testing.T) {
+func TestMigrationSendsNoDeduplicationDataIfRefMergeIsUnused(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
@@ -253,7 +253,7 @@ func TestMigrationSendsNoChunksWithoutMergeReceipts(t *testing.T) {
 	}
 }
 
-func TestDeferredCompletionsDoNotAccumulate(t *testing.T) {
+func TestRepeatedRefReleaseDeferLeavesNoBacklog(t *testing.T) {
 	r := newHarness(t)
 	const releases = maxCompletions
 	for range releases {
@@ -273,14 +273,14 @@ func TestDeferredCompletionsDoNotAccumulate(t *testing.T) {
 }
 
 // Older nodes log REF.RELEASE DEFER unchanged and then reject it as a syntax error; so must this release.
-func TestLoggedRefReleaseRejectsDeferOption(t *testing.T) {
+func TestRefReleaseDeferInRaftLogIsSyntaxError(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	wantReply(t, r.do("REF.RELEASE", "doc", "a", "DEFER"), resp.ErrSyntax)
 	wantReply(t, r.do("REF.COUNT", "doc"), resp.Int(1))
 }
 
-func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
+func TestKeyLeftByRefReleaseDeferExpiresIfThereIsNoData(t *testing.T) {
 	r := newHarness(t)
 	for _, name := range []string{"left", "taken"} {
 		r.join(name, "a")
@@ -293,7 +293,7 @@ func TestDeferredCompletionWithoutPayloadExpires(t *testing.T) {
 
 // A payload that a process claimed with REF.WAITLAST may already have been stored, so a new reference must not
 // move it back to the resource's key.
-func TestNewReferenceKeepsCompletionThatHadExecutor(t *testing.T) {
+func TestRefAcquireKeepsPayloadPendingAfterRefYield(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("SET", "doc", "1")
@@ -304,7 +304,7 @@ func TestNewReferenceKeepsCompletionThatHadExecutor(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("doc"))
 }
 
-func TestResumedCompletionKeepsTypeAndNewerPayload(t *testing.T) {
+func TestRefAcquireAfterDeferRestoresValueUnlessOverwritten(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")
@@ -320,7 +320,7 @@ func TestResumedCompletionKeepsTypeAndNewerPayload(t *testing.T) {
 	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
 }
 
-func TestBackupOmitsPayloadTypesAndDeferredMarks(t *testing.T) {
+func TestBackupOmitsRefMergeTypeAndRefReleaseDeferFields(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	for _, name := range []string{"open", "deferred"} {
 		from.join(name, "a")

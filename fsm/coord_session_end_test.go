@@ -9,7 +9,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestStoppedSessionReleasesGrantsIncrementally(t *testing.T) {
+func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 	threeLocks := []any{
 		open, "+OK", "LOCK.ACQUIRE a me 0 SESSION s@eu DELAY 500", "*3 :#1 :-1 :1", "LOCK.ACQUIRE b me 0 SESSION s@eu DELAY 500", "*3 :#2 :-1 :1",
 		"LOCK.ACQUIRE c me 0 SESSION s@eu DELAY 500", "*3 :#3 :-1 :1",
@@ -39,7 +39,7 @@ func TestStoppedSessionReleasesGrantsIncrementally(t *testing.T) {
 	}
 }
 
-func TestDrainingSessionDoesNotExecuteCompletion(t *testing.T) {
+func TestRefMergeInEndedSessionGetsNoFencingToken(t *testing.T) {
 	r := newHarness(t)
 	r.must(open, "REF.ACQUIRE R me SESSION s@eu", "SESSION.STOP s@eu expired 0")
 	if reply := r.do("REF.MERGE", "R", "me", "", "payload"); reply.Elems[0].Str != "merged" || reply.Elems[5].Kind != resp.Nil {
@@ -48,7 +48,7 @@ func TestDrainingSessionDoesNotExecuteCompletion(t *testing.T) {
 	wantReply(t, r.do("REF.PENDING"), resp.Strs("R"))
 }
 
-func TestCleanSessionStopDefersEmptyCompletions(t *testing.T) {
+func TestEmptyRefPendingEntriesExpireAfterCleanSessionClose(t *testing.T) {
 	for reason, want := range map[string]resp.Value{"": resp.Strs("full"), "expired": resp.Strs("empty", "full")} {
 		r := newHarness(t)
 		r.must(open, "REF.ACQUIRE empty me SESSION s@eu", "REF.ACQUIRE full me SESSION s@eu", "SET full payload")
@@ -62,7 +62,7 @@ func TestCleanSessionStopDefersEmptyCompletions(t *testing.T) {
 	}
 }
 
-func TestSessionStopToleratesDeletedNodeList(t *testing.T) {
+func TestSessionStopToleratesReferenceRemovedWithHDel(t *testing.T) {
 	r := newHarness(t)
 	r.must(open, "REF.ACQUIRE R a SESSION s@eu", "REF.ACQUIRE R b SESSION s@eu", "HDEL phonon_R.nodelist b", "SESSION.STOP s@eu expired 9")
 	wantReply(t, r.do("SESSION.OWNS", "s@eu"), resp.List())
@@ -70,7 +70,7 @@ func TestSessionStopToleratesDeletedNodeList(t *testing.T) {
 }
 
 // The limit on grants released per log entry counts grants, not keys, and is shared by all ending sessions.
-func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
+func TestEndingSessionsShareLockReleaseLimitPerLogEntry(t *testing.T) {
 	r := newHarness(t)
 	var stops, drains []string
 	for s := range 10 {
@@ -90,7 +90,7 @@ func TestSessionDrainLimitAppliesPerEntry(t *testing.T) {
 	}
 }
 
-func TestEndedSessionsReleaseGrantsRoundRobin(t *testing.T) {
+func TestEndedSessionsAreCleanedUpRoundRobin(t *testing.T) {
 	r := newHarness(t)
 	for s := range 3 {
 		id := fmt.Sprintf("s%d@eu", s)
@@ -108,7 +108,7 @@ func TestEndedSessionsReleaseGrantsRoundRobin(t *testing.T) {
 }
 
 // If an ended session still has grants at backup time, a restore must reopen it, so that it expires again.
-func TestBackupKeepsGrantsOfDrainingSession(t *testing.T) {
+func TestBackupKeepsUnreleasedLocksOfEndedSession(t *testing.T) {
 	from, to := sessionWithReferences(t, 5, 5), newHarness(t)
 	from.must("SESSION.STOP s@eu expired 2")
 	for block := range from.m.Backup().Blocks(BackupBlock) {
@@ -129,7 +129,7 @@ func TestBackupKeepsGrantsOfDrainingSession(t *testing.T) {
 
 // Each lock must be released by the group that owns it, and MOVE.OPEN must not release all remaining grants of
 // an ended session in one log entry.
-func TestLocksMigratedDuringSessionDrainAreReleased(t *testing.T) {
+func TestLocksMigratedWhileSessionEndsAreReleased(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.must(open, "LOCK.MULTI 3 m-1 m-2 stays me 0 SESSION s@eu")
 	to.must("MOVE.OPEN 1 eu 3")
@@ -148,7 +148,7 @@ func TestLocksMigratedDuringSessionDrainAreReleased(t *testing.T) {
 }
 
 // DEL must count a lost grant in each holder's session. There are enough sessions to use stagedSessions.index.
-func TestDelCountsLostGrantsInManySessions(t *testing.T) {
+func TestDelOfLockCountsALossInEveryHoldersSession(t *testing.T) {
 	r := newHarness(t)
 	const sessions = 3 * fewKeys
 	for i := range 2 * sessions {

@@ -143,7 +143,7 @@ func TestSessionGetsEventForEachLostGrant(t *testing.T) {
 
 // More locks expire than one entry can remove. If another owner acquires a lock that is expired but not yet
 // removed, the previous holder's session must still count the loss.
-func TestMassLockExpiryCountsEveryLostGrant(t *testing.T) {
+func TestMassLockExpiryCountsEveryLossInItsSession(t *testing.T) {
 	r := newHarness(t)
 	r.do("SESSION.PUT", "s@eu", "5000", "", "", "", "", "0")
 	const locks = maxExpiries + 10
@@ -240,7 +240,7 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 }
 
 // REF.ACQUIRE with a session fails while too many payloads wait to be stored, and succeeds after REF.DONE.
-func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
+func TestRefAcquireFailsIfTooManyPayloadsArePending(t *testing.T) {
 	r := newHarness(t)
 	n := 0
 	for ; n < 2*maxCompletions; n++ {
@@ -264,7 +264,7 @@ func TestRefAcquireFailsAtCompletionLimit(t *testing.T) {
 }
 
 // While the maximum number of payloads wait to be stored, REF.RELEASE must ignore the COMPLETE option.
-func TestRefReleaseIgnoresCompleteAtCompletionLimit(t *testing.T) {
+func TestRefReleaseIgnoresCompleteOptionIfBacklogIsFull(t *testing.T) {
 	r := newHarness(t)
 	r.do(strings.Fields(open)...)
 	const more = 10
@@ -281,7 +281,7 @@ func TestRefReleaseIgnoresCompleteAtCompletionLimit(t *testing.T) {
 	wantReply(t, r.do("REF.COUNT", "R"), resp.Int(1))
 }
 
-func TestReferenceCountingAndCompletions(t *testing.T) {
+func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		steps []any

@@ -10,7 +10,7 @@ import (
 )
 
 // Nodes of release 0.2 propose TOKEN.RAISE, so every release must apply it in the same way.
-func TestLegacyTokenRaiseKeepsItsBehaviour(t *testing.T) {
+func TestTokenRaiseCommandBehavesAsInOlderReleases(t *testing.T) {
 	runSteps(t, []any{
 		"LOCK.ACQUIRE a me 5000", "*3 :#1 :5000 :1",
 		"TOKEN.RAISE #500", ":#500",

@@ -42,7 +42,7 @@ func (r *harness) applyWith(intents Buckets, reqs ...Request) []Outcome {
 	return r.apply(append([]Request{declare}, reqs...)...)[1:]
 }
 
-func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
+func TestUndeclaredWriteToReadEverywhereKeyChangesNothing(t *testing.T) {
 	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
 	for _, tc := range []struct {
 		kind  RequestKind
@@ -80,7 +80,7 @@ func TestEverywhereWriteWithoutIntentChangesNothing(t *testing.T) {
 	}
 }
 
-func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
+func TestBlockedCallOnReadEverywhereKeyWaitsForWriteIntent(t *testing.T) {
 	r := guardedHarness(t)
 	wait := r.next(Wait, "BLMOVE list c:list LEFT LEFT 0")
 	out := r.apply(wait, r.next(Run, "RPUSH list a"))
@@ -91,7 +91,7 @@ func TestWaiterWithoutWriteIntentIsNotServed(t *testing.T) {
 }
 
 // Read-everywhere prefixes set by release b77a793 must not restrict writes, and must not allow local reads.
-func TestLegacyEverywherePrefixesNeedNoWriteIntent(t *testing.T) {
+func TestReadEverywherePrefixesOfOlderReleaseDoNotRestrictWrites(t *testing.T) {
 	r := newHarness(t)
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
@@ -109,7 +109,7 @@ func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 	}
 }
 
-func TestLocalReadFootprintIncludesEveryKeyLookedUp(t *testing.T) {
+func TestLocalReadReportsEveryKeyItLookedUp(t *testing.T) {
 	r := guardedHarness(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
 	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
 	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) || f.Deadline != r.clock+5000 {

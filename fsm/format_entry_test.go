@@ -73,7 +73,7 @@ func TestRequestAndCallDecodersReturnTrailingBytes(t *testing.T) {
 	}
 }
 
-func TestEntryOfPreEncodedRequestsHasSameBytes(t *testing.T) {
+func TestEntryEncodesIdenticallyFromPreEncodedRequests(t *testing.T) {
 	e := sampleEntry()
 	var encoded [][]byte
 	for i := range e.Requests {

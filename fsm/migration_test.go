@@ -155,7 +155,7 @@ func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	}
 }
 
-func TestCompletedRepliesParsesWrongGroupRedirect(t *testing.T) {
+func TestWrongGroupRedirectIsParsedFromErrorReply(t *testing.T) {
 	m := migratedMachine(t)
 	want := WrongGroup{1, m.cfg.Group, 5}
 	replies, err := CompletedReplies([]resp.Value{resp.OK, m.wrongGroup().Reply(), resp.OK}, false)

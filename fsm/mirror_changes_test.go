@@ -293,7 +293,7 @@ func TestChangeFeedDiscardsCopiedChangesInBoundedBatches(t *testing.T) {
 	}
 }
 
-func TestChangeFeedKeepsOldValuesForMirrorPatches(t *testing.T) {
+func TestChangeFeedKeepsOldValuesForComputingDiffs(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c
@@ -343,7 +343,7 @@ func TestChangeFeedKeepsOldValuesForMirrorPatches(t *testing.T) {
 }
 
 // The mirror may send a diff instead of a whole value only until the old value expires in its Redis.
-func TestMirrorPatchDeadlineIsExpiryOfOldValue(t *testing.T) {
+func TestMirrorDiffIsValidOnlyUntilOldValueExpires(t *testing.T) {
 	r := newHarness(t)
 	c := NewChanges(func(int, string) bool { return true }, 10)
 	r.m.cfg.Changes = c

@@ -100,7 +100,7 @@ func TestInPlaceRestoreDeletesNothingUntilFullyStaged(t *testing.T) {
 	}
 }
 
-func TestRecoveryAbortsUnpreparedRestore(t *testing.T) {
+func TestQuorumLossRecoveryAbortsPartlyStagedRestore(t *testing.T) {
 	for step, kept := range map[string]bool{RestoreFence: false, RestorePrepare: true} {
 		r := newHarness(t)
 		r.stage("", nil)
@@ -111,7 +111,7 @@ func TestRecoveryAbortsUnpreparedRestore(t *testing.T) {
 	}
 }
 
-func TestPrefixRestoreKeepsCompletionsAndSemaphoreLimits(t *testing.T) {
+func TestPrefixRestoreKeepsPendingPayloadsAndSemaphoreLimits(t *testing.T) {
 	r := newHarness(t)
 	r.join("other", "a")
 	for _, name := range []string{"p:done", "p:open"} {
@@ -133,7 +133,7 @@ func TestPrefixRestoreKeepsCompletionsAndSemaphoreLimits(t *testing.T) {
 	}
 }
 
-func TestRestoreFenceRejectsOnlyAffectedKeys(t *testing.T) {
+func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 	r := newHarness(t)
 	r.must("SET p:k 1", "SET other 1", "SET p:plain me NX PX 60000")
 	token := r.must("LOCK.ACQUIRE p:lock me 60000").Elems[0].Int
@@ -160,7 +160,7 @@ func TestRestoreFenceRejectsOnlyAffectedKeys(t *testing.T) {
 	wantReply(t, r.do("KEYS", "*"), ErrRestoring)
 }
 
-func TestRestoreFenceNeedsWriteIntentForAllKeys(t *testing.T) {
+func TestRestoreNeedsWriteIntentForAllKeysBeforeBlockingClients(t *testing.T) {
 	r := guardedHarness(t)
 	r.stage("", nil)
 	if out := r.apply(r.next(Run, RestoreFence+" id"))[0]; out.Status != NoIntent || !out.Missing.Covers(AllKeys) {
@@ -228,7 +228,7 @@ func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
 	}
 }
 
-func TestReferencesRestoredIntoNewClusterStartNewGeneration(t *testing.T) {
+func TestRestoreIntoNewClusterKeepsReferencesAndCountsDataOnce(t *testing.T) {
 	old := newHarness(t)
 	generation := old.join("page", "a")
 	old.must("INCRBY page 1")
@@ -253,7 +253,7 @@ func TestReferencesRestoredIntoNewClusterStartNewGeneration(t *testing.T) {
 	}
 }
 
-func TestRestoredNodelistWithoutSessionsGetsANewGeneration(t *testing.T) {
+func TestRefAcquireReturnsHigherGenerationIDAfterRestore(t *testing.T) {
 	r := newHarness(t)
 	generation := r.must("REF.ACQUIRE page a").Elems[1].Int
 	r.stage("", blocksOf(t, r.m, BackupBlock))

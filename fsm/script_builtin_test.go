@@ -34,7 +34,7 @@ func withScripts(t *testing.T) *harness {
 
 // The test checks each script's reply and effect on a missing key, and on locks that the owner "me" holds
 // forever or for 100 s. The expected values come from running the Lua scripts on Redis 7.0.15.
-func TestBuiltinLockScriptsMatchLuaOriginals(t *testing.T) {
+func TestGoLockScriptsBehaveLikeTheirLuaSources(t *testing.T) {
 	const (
 		gone = -2
 		ever = -1

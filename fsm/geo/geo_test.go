@@ -102,7 +102,7 @@ func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 }
 
 // A sorted set may contain scores that GEOADD never produces.
-func TestAnyScoreDecodesToValidPoint(t *testing.T) {
+func TestAnySortedSetScoreDecodesToValidCoordinates(t *testing.T) {
 	for _, score := range []float64{-1, -1e300, 1e300, math.Inf(1), math.Inf(-1), 1 << 60, 1 << 63, 1<<64 - 1<<11, 0.5} {
 		if p := At(score); !p.Valid() {
 			t.Errorf("At(%v) = %v, want a valid point", score, p)
@@ -119,7 +119,7 @@ func randomArea(rnd *rand.Rand, most float64) Area {
 }
 
 // Areas that cross a pole and points at 180 degrees are skipped: as in Redis, a search may miss some of those.
-func TestScoreRangesCoverSearchArea(t *testing.T) {
+func TestGeohashRangesCoverSearchArea(t *testing.T) {
 	rnd, inside := rand.New(rand.NewPCG(5, 6)), 0
 	for range 20_000 {
 		a := randomArea(rnd, math.Exp(rnd.Float64()*17))
@@ -147,7 +147,7 @@ func TestScoreRangesCoverSearchArea(t *testing.T) {
 }
 
 // A search reads every member in its score ranges, so these must not be much larger than the area.
-func TestSmallAreasScanSmallScoreRanges(t *testing.T) {
+func TestSmallSearchAreasScanSmallGeohashRanges(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	for range 1000 {
 		a, scores := randomArea(rnd, 10_000), 0.

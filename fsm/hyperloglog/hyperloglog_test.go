@@ -14,7 +14,7 @@ func TestHyperLogLogSelfTestPasses(t *testing.T) {
 }
 
 // A sketch becomes dense when it would exceed MaxSparse bytes or a value does not fit the sparse encoding.
-func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
+func TestHyperLogLogBecomesDenseAtSparseLimit(t *testing.T) {
 	s, before := New(), 0
 	for i := 0; !s.Dense(); i++ {
 		before = len(s)
@@ -33,7 +33,7 @@ func TestSketchBecomesDenseAtSparseLimit(t *testing.T) {
 	}
 }
 
-func TestViewRejectsNonSketchStrings(t *testing.T) {
+func TestViewRejectsStringsThatAreNotHyperLogLogs(t *testing.T) {
 	whole := string(New())
 	for _, text := range []string{"", "HYLL", whole[:headerSize-1], "hyll" + whole[4:], "HYLL\x02" + whole[5:], "HYLL\x00" + whole[5:]} {
 		if _, err := View(text); !errors.Is(err, ErrNotSketch) {

@@ -165,7 +165,7 @@ func TestFunctionCallsShareNoState(t *testing.T) {
 }
 
 // The limits of scripts also apply to a library, both when it is loaded and when it is called.
-func TestRunawayLibrariesHitLimits(t *testing.T) {
+func TestRunawayLuaFunctionsHitLimits(t *testing.T) {
 	e, host := New(Limits{Steps: 200_000, Memory: 1 << 20}), realRedis{}
 	for _, body := range []string{
 		"while true do end",

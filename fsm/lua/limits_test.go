@@ -307,7 +307,7 @@ func TestDefaultScriptLimitsAllowDeletingManyKeys(t *testing.T) {
 	}
 }
 
-func TestDefaultScriptLimitsAllowEncodingMegabytes(t *testing.T) {
+func TestDefaultScriptLimitsAllowEncodingLargeValues(t *testing.T) {
 	e := New(Limits{})
 	for _, script := range []string{
 		`local t = {} for i = 1, 12 do t[i] = string.rep('x', 1e6) end return #cmsgpack.pack(t) > 12e6`,

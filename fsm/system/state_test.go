@@ -52,7 +52,7 @@ func TestDecodeReadsGoldenState(t *testing.T) {
 	}
 }
 
-func TestDecodeReadsGoldenRollback(t *testing.T) {
+func TestDecodeReadsGoldenStateWithMigrationRollback(t *testing.T) {
 	text, err := os.ReadFile("testdata/rollback.json")
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestSysInitKeepsExistingState(t *testing.T) {
 	}
 }
 
-func TestSysNodeAcceptsOnlyNewerDescriptionOfMember(t *testing.T) {
+func TestNodeMetadataUpdateRejectsStaleOrUnknownNode(t *testing.T) {
 	for what, c := range map[string]struct {
 		description string
 		want        string // expected prefix of the reply

@@ -60,7 +60,7 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 }
 
 // The analysis must give up on short scripts whose values or paths double with every statement.
-func TestNormalFormBoundsExponentialScripts(t *testing.T) {
+func TestScriptNormalizationGivesUpOnExponentialGrowth(t *testing.T) {
 	for name, text := range map[string]string{
 		"a sum":           "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",
 		"arguments":       "local a = '" + strings.Repeat("x", 1000) + "' redis.call('get', KEYS[1]" + strings.Repeat(", a", 500) + ")",
