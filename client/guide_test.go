@@ -29,10 +29,10 @@ func connect(east, west []string) (*client.Client, error) {
 	})
 }
 
-// importOrders runs on every machine, and does the job on one of them at a time.
+// importOrders is called on every machine, and runs job on one of them at a time.
 func importOrders(ctx context.Context, p *client.Process, job func(context.Context) error) error {
 	return p.WithLock(ctx, "import.lock", func(ctx context.Context, _ *client.Lock) error {
-		return job(ctx) // ctx ends when the lock is lost
+		return job(ctx) // ctx is cancelled if the lock is lost
 	})
 }
 
@@ -45,7 +45,7 @@ func campaign(ctx context.Context, c *client.Client, addr string, lead func(ctx 
 			return err
 		}
 		err = p.WithLock(ctx, "scheduler.leader", func(ctx context.Context, l *client.Lock) error {
-			return lead(ctx, l.Token()) // ctx ends before another process leads
+			return lead(ctx, l.Token()) // ctx is cancelled before another process leads
 		}, client.LockOptions{Meta: addr})
 		p.Close(ctx)
 		if ctx.Err() != nil || !errors.Is(err, client.ErrLost) && !errors.Is(err, client.ErrSessionLost) {
@@ -66,7 +66,7 @@ func leader(ctx context.Context, c *client.Client) (string, error) {
 	return info.Holders[0].Meta, nil
 }
 
-// upload sends a file while fewer than ten others are sent, on all machines together.
+// upload sends a file, with at most ten concurrent uploads across all machines.
 func upload(ctx context.Context, p *client.Process, file string, send func(ctx context.Context, file string) error) error {
 	permit, err := p.Semaphore("uploads", 10).Acquire(ctx, 1)
 	if err != nil {
@@ -75,7 +75,7 @@ func upload(ctx context.Context, p *client.Process, file string, send func(ctx c
 	defer permit.Release(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(permit.Context(), cancel)() // when the permit is lost
+	defer context.AfterFunc(permit.Context(), cancel)() // cancel if the permit is lost
 	return send(ctx, file)
 }
 
@@ -84,8 +84,8 @@ type database interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// setBalance changes an account under its lock. The database refuses the write if another process
-// has had the lock since, whatever this process believes.
+// setBalance changes an account under its lock. The database rejects the write if it has
+// seen a higher fencing token, even if this process believes that it holds the lock.
 func setBalance(ctx context.Context, p *client.Process, db database, account, balance int) error {
 	return p.WithLock(ctx, fmt.Sprintf("account.%d.lock", account), func(ctx context.Context, l *client.Lock) error {
 		result, err := db.ExecContext(ctx, "UPDATE account SET balance = $1, fence = $2 WHERE id = $3 AND fence <= $2",
@@ -103,11 +103,11 @@ func setBalance(ctx context.Context, p *client.Process, db database, account, ba
 // views counts page views by page.
 type views map[string]int
 
-// countViews merges the page views of a user from all processes, and stores them once. A process may
-// die after it has stored them: so store keeps the generation with the result, and skips one that it has.
+// countViews merges the page views of a user from all processes, and stores them once. store can be
+// called twice after a crash, so it must save the generation number with the result and skip duplicates.
 func countViews(p *client.Process, store func(ctx context.Context, user string, generation uint64, v views) error) (*client.Cache[views], error) {
 	return client.NewCache(p, client.Update[views]{
-		Merge: func(before, from views) views { // must not change either of them
+		Merge: func(before, from views) views { // must not modify its arguments
 			all := maps.Clone(before)
 			for page, n := range from {
 				all[page] += n
