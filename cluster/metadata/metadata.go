@@ -67,7 +67,7 @@ func (s *State) Read(ctx context.Context) (resp.Value, error) {
 func (s *State) Latest(ctx context.Context) (*system.State, error) {
 	text, err := s.Read(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this cannot be changed while group system has no leader: restart its nodes with their data directories; if most are lost, run phononctl recover system (%w)", err)
+		return nil, fmt.Errorf("cannot change cluster metadata while the system group has no leader: restart its nodes with their data directories; if most of them are lost, run phononctl recover system (%w)", err)
 	}
 	if text.Kind != resp.Bulk {
 		return nil, ErrStarting

@@ -73,8 +73,8 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call) *r
 	return &request{group: name, calls: req.Calls, wait: w, ids: b.requestIDs, decoded: req, body: req.Append(nil)}
 }
 
-// finish records that a blocking call has finished. If replied is set, its reply came from the log, so the
-// group has dropped the earlier replies that the call acknowledged. An error reply may bypass the log.
+// finish queues a finished blocking call for acknowledgement: the group stores its reply until a later call lists
+// it in Done. replied means that w went through the log, so the acknowledgements in w.Done were delivered.
 func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

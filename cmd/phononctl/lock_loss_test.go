@@ -158,7 +158,7 @@ func TestSessionExpiryWarningIsClearedByLaterKeepAlive(t *testing.T) {
 }
 
 // If only one of --ttl and --kill-after is given, the other is derived from it.
-func TestLockDerivesTTLAndKillAfterFromEachOther(t *testing.T) {
+func TestLockCommandAdjustsUnsetTimeoutFlag(t *testing.T) {
 	for args, want := range map[string][2]time.Duration{
 		"":                         {15 * time.Second, 5 * time.Second},
 		"--ttl 3s":                 {3 * time.Second, time.Second},

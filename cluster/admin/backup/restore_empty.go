@@ -87,11 +87,11 @@ func (c *Commands) currentRestore() string { return c.State.Load().Settings[Rest
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
 func (c *Commands) stopRestore(id string) resp.Value {
-	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are down do
-	// not matter, since they store nothing.
+	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are down need
+	// not confirm, since they are not loading blocks.
 	//
-	// Share runs twice. Another node may have run END just before it saw the first call; the second call waits
-	// until this node has the metadata that END wrote.
+	// The stop marker is written twice. Another node may have run END just before it saw the first write; the
+	// second write waits until this node has the metadata that END wrote.
 	for range 2 {
 		if _, err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
 			return route.ErrorReply(err)
