@@ -20,7 +20,6 @@ import (
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
-	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/console"
 	"phonond/cluster/console/httpserver"
@@ -41,6 +40,7 @@ import (
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
+	"phonond/cluster/wallclock"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -104,7 +104,7 @@ type Node struct {
 	incarnation atomic.Uint64
 	started     time.Time
 
-	clock *clock.Monitor
+	clock *wallclock.Monitor
 
 	book       *gossip.AddressBook
 	mux        *transport.Mux

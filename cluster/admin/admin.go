@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/clock"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
@@ -20,6 +19,7 @@ import (
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
+	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -36,7 +36,7 @@ type Commands struct {
 	Table      *atomic.Pointer[route.Table]
 	Peers      *rpc.Peers
 	Survey     *health.Survey
-	Clock      *clock.Monitor
+	Clock      *wallclock.Monitor
 	Migrator   *rebalance.Migrator
 	History    *metrics.Recorder
 	Leader     *rebalance.Leader

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package clock
+package wallclock
 
 import "time"
 
