@@ -15,8 +15,8 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
-	"phonond/cluster/mirror"
 	"phonond/cluster/rebalance"
+	"phonond/cluster/redismirror"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/wallclock"
@@ -46,7 +46,7 @@ type Commands struct {
 	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
 	EverywhereReads func() int64
-	Mirror          func() *mirror.Mirror // nil if this region has no mirror
+	Mirror          func() *redismirror.Mirror // nil if this region has no mirror
 
 	HasMirror metadata.HasMirror
 	Gossip    func() []gossip.Member // the nodes as seen by gossip

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/mirror"
+	"phonond/cluster/redismirror"
 	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -25,9 +25,9 @@ type mirrorRequest struct {
 
 // mirrorReply is the reply of the "mirror" RPC.
 type mirrorReply struct {
-	Mirror   bool                `json:"mirror"` // whether the node has a mirror configured
-	Copies   []mirror.Status     `json:"copies"`
-	Compared []mirror.Comparison `json:"compared"`
+	Mirror   bool                     `json:"mirror"` // whether the node has a mirror configured
+	Copies   []redismirror.Status     `json:"copies"`
+	Compared []redismirror.Comparison `json:"compared"`
 }
 
 func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
@@ -189,7 +189,7 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	done := map[string]bool{}
 	for _, node := range c.State.Load().Nodes {
 		for _, s := range replies[node.ID].Copies {
-			if s.Role == mirror.Writer || s.Writer == "" {
+			if s.Role == redismirror.Writer || s.Writer == "" {
 				done[node.Region+" "+s.Group] = true
 			}
 		}
@@ -240,13 +240,13 @@ func (c *Commands) comparisons(region, group string, replies map[string]mirrorRe
 const maxMirrorLag = time.Minute
 
 // urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
-func urgency(s mirror.Status) int {
+func urgency(s redismirror.Status) int {
 	switch {
-	case s.State == mirror.Refused:
+	case s.State == redismirror.Refused:
 		return 3
 	case s.LagMs > maxMirrorLag.Milliseconds():
 		return 2
-	case s.State != mirror.OK && s.State != mirror.Resync:
+	case s.State != redismirror.OK && s.State != redismirror.Resync:
 		return 1
 	}
 	return 0
@@ -258,7 +258,7 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		if len(replies[id].Copies) == 0 {
 			continue
 		}
-		worst := slices.MaxFunc(replies[id].Copies, func(a, b mirror.Status) int {
+		worst := slices.MaxFunc(replies[id].Copies, func(a, b redismirror.Status) int {
 			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.LagMs, b.LagMs))
 		})
 		text := ""
@@ -272,7 +272,7 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		default:
 			continue
 		}
-		if worst.State != mirror.OK && worst.State != mirror.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
+		if worst.State != redismirror.OK && worst.State != redismirror.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
 			text += ": " + worst.Error
 		}
 		list = append(list, text)

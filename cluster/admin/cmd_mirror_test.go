@@ -4,19 +4,19 @@ import (
 	"slices"
 	"testing"
 
-	"phonond/cluster/mirror"
+	"phonond/cluster/redismirror"
 )
 
 func TestMirrorWarningsReportWorstProblemPerNode(t *testing.T) {
-	says := func(copies ...mirror.Status) mirrorReply { return mirrorReply{Mirror: true, Copies: copies} }
+	says := func(copies ...redismirror.Status) mirrorReply { return mirrorReply{Mirror: true, Copies: copies} }
 	got := mirrorWarnings(map[string]mirrorReply{
 		"none": {},
-		"well": says(mirror.Status{State: mirror.OK, LagMs: 59_000, Error: "an old one"}),
-		"gone": says(mirror.Status{State: mirror.OK}, mirror.Status{State: mirror.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
-		"late": says(mirror.Status{State: mirror.Unreachable, LagMs: 61_000, Error: "EOF"}, mirror.Status{State: mirror.OK, LagMs: 3000}),
-		"slow": says(mirror.Status{State: mirror.OK, LagMs: 90_000, Error: "an old one"}),
-		"sent": says(mirror.Status{State: mirror.Resync, LagMs: 70_000, Error: "an old one"}),
-		"shut": says(mirror.Status{State: mirror.Unreachable, LagMs: 90_000}, mirror.Status{State: mirror.Refused, Error: "it is a replica"}, mirror.Status{State: mirror.Full, LagMs: 70_000}),
+		"well": says(redismirror.Status{State: redismirror.OK, LagMs: 59_000, Error: "an old one"}),
+		"gone": says(redismirror.Status{State: redismirror.OK}, redismirror.Status{State: redismirror.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
+		"late": says(redismirror.Status{State: redismirror.Unreachable, LagMs: 61_000, Error: "EOF"}, redismirror.Status{State: redismirror.OK, LagMs: 3000}),
+		"slow": says(redismirror.Status{State: redismirror.OK, LagMs: 90_000, Error: "an old one"}),
+		"sent": says(redismirror.Status{State: redismirror.Resync, LagMs: 70_000, Error: "an old one"}),
+		"shut": says(redismirror.Status{State: redismirror.Unreachable, LagMs: 90_000}, redismirror.Status{State: redismirror.Refused, Error: "it is a replica"}, redismirror.Status{State: redismirror.Full, LagMs: 70_000}),
 	})
 	want := []string{
 		"node gone: the mirror is in state unreachable: EOF",

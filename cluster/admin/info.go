@@ -13,7 +13,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
-	"phonond/cluster/mirror"
+	"phonond/cluster/redismirror"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
@@ -247,10 +247,10 @@ func (c *InfoCommands) infoMirror() []redisproto.Field {
 		return nil
 	}
 	var groups []redisproto.Field
-	last, state := mirror.Status{ErrorMs: -1}, mirror.OK
+	last, state := redismirror.Status{ErrorMs: -1}, redismirror.OK
 	for _, s := range list {
 		last.LagMs, last.Waiting = max(last.LagMs, s.LagMs), last.Waiting+s.Waiting
-		if state == mirror.OK || state == mirror.Resync && s.State != mirror.OK {
+		if state == redismirror.OK || state == redismirror.Resync && s.State != redismirror.OK {
 			state = s.State
 		}
 		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {
