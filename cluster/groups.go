@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// openGroup adds the node's services to the Raft group configuration from package replica, and opens the group.
+// openGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
 func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
 	events := n.broker.Notifier(n.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)

@@ -33,7 +33,7 @@ import (
 	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
 	"phonond/cluster/redismirror"
-	"phonond/cluster/replica"
+	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
@@ -97,7 +97,7 @@ type Node struct {
 	lock     *os.File // the data directory lock
 	disk     *storage.SpaceMonitor
 	memory   health.Memory
-	replicas *replica.Manager
+	replicas *replicamanager.Manager
 	self     system.Node // this node's record; its Incarnation (start count) may be stale: see [Node.me]
 	// incarnation is the node's start count as assigned by the cluster, after it has admitted the node with an
 	// empty data directory. Unless it is 0, it overrides self.Incarnation.

@@ -14,7 +14,7 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metrics"
 	"phonond/cluster/redismirror"
-	"phonond/cluster/replica"
+	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
 	"phonond/cluster/scripting"
 	"phonond/cluster/storage"
@@ -155,7 +155,7 @@ func (n *Node) openMembership(id membership.Identity) error {
 		Self: n.me, Running: n.isRunning, Groups: n.localGroups,
 		Clock: n.clock.Local, DiskFull: func() bool { return n.disk.Space().Level == storage.SpaceFull },
 	}
-	n.replicas = replica.NewManager(replica.Config{
+	n.replicas = replicamanager.NewManager(replicamanager.Config{
 		Settings: n.cfg.Config, Log: n.log, Fatal: n.cfg.Fatal, Uptime: n.cfg.Uptime, Tasks: &n.tasks, State: &n.state, Survey: &n.survey,
 		Membership: n.membership, OpenStorage: n.cfg.Storage, OpenGroup: n.openGroup, OnRetire: n.probes.Reset,
 	}, id)

@@ -334,7 +334,7 @@ var All = []Defect{
 	},
 	{
 		Name: "old-life-goes-on", What: "a rejoining node serves the state from before the recovery",
-		File: "cluster/replica/recovery.go",
+		File: "cluster/replicamanager/recovery.go",
 		Edits: []Edit{{
 			"		if metadata.ReplicaOutdated(s, name, g.Replica()) {\n",
 			"		if metadata.ReplicaOutdated(s, name, g.Replica()) && false {\n",
@@ -343,7 +343,7 @@ var All = []Defect{
 	},
 	{
 		Name: "empty-replica-wins", What: "cluster metadata from before a recovery makes a node discard a recovered replica",
-		File: "cluster/replica/reconcile.go",
+		File: "cluster/replicamanager/reconcile.go",
 		Edits: []Edit{{
 			"	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()):",
 			"	case false:",

@@ -1,7 +1,7 @@
-// Package replica manages the Raft replicas that one node hosts. It opens them at startup, then opens, replaces and
+// Package replicamanager manages the Raft replicas that one node hosts. It opens them at startup, then opens, replaces and
 // deletes them as the cluster metadata changes. Only package cluster calls it. It never decides where replicas belong
 // (package metadata does) and never changes a group's Raft configuration (package rebalance does).
-package replica
+package replicamanager
 
 import (
 	"fmt"
