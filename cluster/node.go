@@ -23,10 +23,10 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/console"
 	"phonond/cluster/console/httpserver"
+	"phonond/cluster/followerread"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/localread"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
@@ -127,7 +127,7 @@ type Node struct {
 	table        atomic.Pointer[route.Table]
 	router       atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
 	fencing      metrics.FencingRejects
-	localReads   *localread.Reads
+	localReads   *followerread.Reads
 	portsOpen    atomic.Bool         // set once the cluster port is open
 	mirrorTarget *redismirror.Target // the Redis that mirrors keys in this region; nil without a mirror
 	broker       *pubsub.Broker

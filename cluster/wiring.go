@@ -10,10 +10,10 @@ import (
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/followerread"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/localread"
 	"phonond/cluster/metrics"
 	"phonond/cluster/placement"
 	"phonond/cluster/pubsub"
@@ -123,7 +123,7 @@ func (n *Node) openPeers() {
 		},
 	})
 	n.broker = pubsub.New(pubsub.Config{Peers: n.peers, State: &n.state, Tasks: &n.tasks, Server: func() *redisproto.Server { return n.resp }})
-	n.localReads = localread.New(localread.Node{
+	n.localReads = followerread.New(followerread.Node{
 		Region: n.self.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
 		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoreGate.Load,
 	})

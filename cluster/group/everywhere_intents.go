@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/placement"
 	"phonond/fsm"
 

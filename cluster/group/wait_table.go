@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )

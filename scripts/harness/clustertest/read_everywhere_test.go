@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 )

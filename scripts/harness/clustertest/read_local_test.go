@@ -9,7 +9,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/config"
-	"phonond/cluster/localread/everywhere"
+	"phonond/cluster/followerread/everywhere"
 	"phonond/cluster/placement"
 	"phonond/redisproto/resp"
 )

@@ -403,7 +403,7 @@ var All = []Defect{
 	{
 		Name: "near-lacks-own-writes", What: "a local read may miss the connection's own writes",
 		Sign: `read-your-writes violated`,
-		File: "cluster/localread/localread.go",
+		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{{
 			"return p.index >= seen.index && (recent || seen.asked > barrier)",
 			"return p.index >= seen.index",
@@ -413,7 +413,7 @@ var All = []Defect{
 	{
 		Name: "near-goes-back", What: "local reads of one connection are not monotonic",
 		Sign: `non-monotonic read`,
-		File: "cluster/localread/localread.go",
+		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{
 			{"return p.index >= seen.index && ", "return "},
 			{"least = max(least, seen.index)", "least = p.index"},
@@ -423,7 +423,7 @@ var All = []Defect{
 	{
 		Name: "near-too-old", What: "local reads ignore the staleness bound",
 		Sign: `staleness bound exceeded`,
-		File: "cluster/localread/localread.go",
+		File: "cluster/followerread/followerread.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
 			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
@@ -433,7 +433,7 @@ var All = []Defect{
 	{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its write intent",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/intent.go",
+		File: "cluster/followerread/everywhere/intent.go",
 		Edits: []Edit{
 			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
@@ -452,7 +452,7 @@ var All = []Defect{
 	{
 		Name: "intent-closed-early", What: "a write intent is closed when its write is proposed instead of applied",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/intent.go",
+		File: "cluster/followerread/everywhere/intent.go",
 		Edits: []Edit{
 			{"\t\tl.buckets[name].entries--\n", "\t\t_ = name\n"},
 			{"\tl.index = max(l.index, index)\n", ""},
@@ -496,7 +496,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-new-leader", What: "a new leader does not wait for its predecessor's leases to expire",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/ledger.go",
+		File: "cluster/followerread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"priorLeasesEnd: uptime() + LeaseDuration + LeaseDuration/drift,", "priorLeasesEnd: 0,"},
 		},
@@ -514,7 +514,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/lease.go",
+		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
 		},
@@ -523,7 +523,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/ledger.go",
+		File: "cluster/followerread/everywhere/ledger.go",
 		Edits: []Edit{
 			{"return now < h.until && ", "return now+LeaseDuration/2 < h.until && "},
 		},
@@ -532,7 +532,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-first-key", What: "a replica checks only the first key of a read for write intents",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/lease.go",
+		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"range f.Buckets {", "range f.Buckets[:min(1, len(f.Buckets))] {"},
 		},
@@ -541,7 +541,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-expiry", What: "a replica serves a key that may have expired on the leader",
 		Sign: staleOrAnomaly,
-		File: "cluster/localread/everywhere/lease.go",
+		File: "cluster/followerread/everywhere/lease.go",
 		Edits: []Edit{
 			{"if f.Deadline != 0 && ", "if false && "},
 		},
@@ -557,7 +557,7 @@ var All = []Defect{
 	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
 		Sign:   staleOrAnomaly,
-		File:   "cluster/localread/everywhere/lease.go",
+		File:   "cluster/followerread/everywhere/lease.go",
 		Edits:  []Edit{{"g.LeaseDuration - g.LeaseDuration/drift", "g.LeaseDuration + g.LeaseDuration/drift + g.LeaseDuration/5"}},
 		Faults: "region-cut,cut", MaxSeeds: 400,
 	},

@@ -1,4 +1,4 @@
-package localread
+package followerread
 
 import (
 	"context"
