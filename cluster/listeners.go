@@ -9,10 +9,10 @@ import (
 
 	"phonond/cluster/admin"
 	"phonond/cluster/config"
-	"phonond/cluster/console"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
 	"phonond/cluster/httpserver"
+	"phonond/cluster/httpserver/console"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/transport"
