@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // next returns the harness's next request of the given kind, with one call per line.
@@ -28,7 +28,7 @@ func formatOutcomes(outcomes []Outcome) (all []string) {
 		if o.Status == Applied || o.Status == Duplicate {
 			word = ""
 			for _, v := range o.Replies {
-				word += string(codec.AppendReply(nil, v, 3))
+				word += string(respcodec.AppendReply(nil, v, 3))
 			}
 			word = strings.Join(strings.Fields(word), " ")
 		}

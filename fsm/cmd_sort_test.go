@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -29,7 +29,7 @@ func TestSortAndGeoRadiusKeysMatchRedis(t *testing.T) {
 		for _, k := range keys {
 			elems = append(elems, resp.Str(string(k)))
 		}
-		if got := resp.List(elems...); string(codec.AppendReply(nil, got, 2)) != string(codec.AppendReply(nil, want, 2)) {
+		if got := resp.List(elems...); string(respcodec.AppendReply(nil, got, 2)) != string(respcodec.AppendReply(nil, want, 2)) {
 			t.Errorf("%s: got %v, want %v", line, got, want)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // tokens matches the fencing tokens of epoch 1, which brief abbreviates as #n.
@@ -16,7 +16,7 @@ var tokens = regexp.MustCompile(`\b2814749767\d{5}\b`)
 
 // brief formats a reply in one line.
 func brief(v resp.Value) string {
-	text := strings.Join(strings.Fields(string(codec.AppendReply(nil, v, 3))), " ")
+	text := strings.Join(strings.Fields(string(respcodec.AppendReply(nil, v, 3))), " ")
 	return tokens.ReplaceAllStringFunc(text, func(s string) string {
 		n, _ := strconv.ParseUint(s, 10, 64)
 		return "#" + strconv.FormatUint(n-1<<48, 10)

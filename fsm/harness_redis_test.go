@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/respclient"
 )
@@ -73,7 +73,7 @@ func (c redisConn) mustNotBlock(t testing.TB, args ...string) resp.Value {
 // onWire returns v as a client that uses RESP version proto would decode it.
 func onWire(t testing.TB, v resp.Value, proto int) resp.Value {
 	t.Helper()
-	got, err := respclient.Read(bufio.NewReader(bytes.NewReader(codec.AppendReply(nil, v, proto))))
+	got, err := respclient.Read(bufio.NewReader(bytes.NewReader(respcodec.AppendReply(nil, v, proto))))
 	if err != nil {
 		t.Fatal(err)
 	}

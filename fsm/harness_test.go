@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // testConfig returns the configuration of the machines in these tests.
@@ -123,4 +123,4 @@ func wantReply(t testing.TB, got, want resp.Value) {
 	}
 }
 
-func show(v resp.Value) string { return fmt.Sprintf("%q", codec.AppendReply(nil, v, 3)) }
+func show(v resp.Value) string { return fmt.Sprintf("%q", respcodec.AppendReply(nil, v, 3)) }

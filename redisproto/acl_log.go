@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -75,7 +75,7 @@ func aclLog(c *Client, args [][]byte) resp.Value {
 		d.latest = nil
 		return resp.OK
 	case len(args) == 3:
-		n, ok := codec.Integer(args[2])
+		n, ok := respcodec.Integer(args[2])
 		if !ok {
 			return resp.ErrNotInteger
 		}

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"phonond/redisproto/acl"
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 func aclCommands() Command {
@@ -273,7 +273,7 @@ func aclGenPass(_ *Client, args [][]byte) resp.Value {
 		return errSubcommand(args)
 	}
 	if len(args) == 3 {
-		n, ok := codec.Integer(args[2])
+		n, ok := respcodec.Integer(args[2])
 		if !ok {
 			return resp.ErrNotInteger
 		}

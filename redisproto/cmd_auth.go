@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"strconv"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 var (
@@ -44,7 +44,7 @@ func auth(c *Client, args [][]byte) resp.Value {
 func hello(c *Client, args [][]byte) resp.Value {
 	proto := c.proto
 	if len(args) > 1 {
-		n, ok := codec.Integer(args[1])
+		n, ok := respcodec.Integer(args[1])
 		switch {
 		case !ok:
 			return errBadVersion

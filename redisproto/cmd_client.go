@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // CLIENT ID
@@ -65,7 +65,7 @@ func parseListed(args [][]byte) (chosen clientListFilter, errReply resp.Value) {
 	case len(args) > 3 && bytes.EqualFold(args[2], []byte("ID")):
 		chosen.ids = map[int64]bool{}
 		for _, arg := range args[3:] {
-			id, ok := codec.Integer(arg)
+			id, ok := respcodec.Integer(arg)
 			if !ok {
 				return chosen, resp.Err("ERR Invalid client ID")
 			}
@@ -186,7 +186,7 @@ func (f *killFilter) parse(s *Server, args [][]byte) resp.Value {
 		value := args[1]
 		switch strings.ToLower(string(args[0])) {
 		case "id":
-			id, ok := codec.Integer(value)
+			id, ok := respcodec.Integer(value)
 			if !ok || id < 1 {
 				return resp.Err("ERR client-id should be greater than 0")
 			}

@@ -3,9 +3,9 @@ package redisproto
 import (
 	"slices"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // Common flag sets: anyTime marks commands that work in every node state, "own" adds that scripts cannot call
@@ -193,7 +193,7 @@ func selectDB(c *Client, args [][]byte) resp.Value {
 
 // database parses a database index.
 func (s *Server) database(arg []byte) (db int, errReply resp.Value) {
-	n, ok := codec.Integer(arg)
+	n, ok := respcodec.Integer(arg)
 	switch {
 	case !ok:
 		return 0, resp.ErrNotInteger

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // MONITOR
@@ -60,7 +60,7 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 		}
 		b = appendRepr(b, arg)
 	}
-	line := codec.AppendReply(nil, resp.Status(string(b)), 2)
+	line := respcodec.AppendReply(nil, resp.Status(string(b)), 2)
 	h := &c.srv.hub
 	h.mu.RLock()
 	defer h.mu.RUnlock()

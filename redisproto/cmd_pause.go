@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // pause is an active CLIENT PAUSE on this node. It is immutable; a new CLIENT PAUSE replaces it.
@@ -29,7 +29,7 @@ func clientPause(c *Client, args [][]byte) resp.Value {
 		}
 		all = !write
 	}
-	ms, ok := codec.Integer(args[2])
+	ms, ok := respcodec.Integer(args[2])
 	switch {
 	case !ok:
 		return resp.Err("ERR timeout is not an integer or out of range")

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // The slow log keeps at most this many arguments per command and bytes per argument, as in Redis.
@@ -117,7 +117,7 @@ func slowlogGet(c *Client, args [][]byte) resp.Value {
 	case len(args) > 3:
 		return errSubcommand(args)
 	case len(args) == 3:
-		n, ok := codec.Integer(args[2])
+		n, ok := respcodec.Integer(args[2])
 		if !ok || n < -1 {
 			return resp.Err("ERR count should be greater than or equal to -1")
 		}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // maxPrefixes bounds the prefixes of one client, because each new one is compared with all others.
@@ -70,7 +70,7 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 			prefixes = append(prefixes, string(args[0]))
 		case name == "redirect" && len(args) > 1:
 			args = args[1:]
-			id, ok := codec.Integer(args[0])
+			id, ok := respcodec.Integer(args[0])
 			switch {
 			case o.redirect != 0:
 				return o, nil, resp.Err("ERR A client can only redirect to a single other client")

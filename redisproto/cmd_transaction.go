@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"phonond/redisproto/acl"
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // argOverhead approximates the per-argument memory overhead, in bytes.
@@ -208,7 +208,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		c.holdMessages() // a message must not arrive in the middle of the reply
 	}
 	if !c.drop.all && !c.drop.this {
-		c.out.buf = codec.AppendArray(c.output(), len(queue))
+		c.out.buf = respcodec.AppendArray(c.output(), len(queue))
 	}
 	for _, cmd := range queue {
 		if cmd.run != nil {

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/codec"
+	"phonond/redisproto/respcodec"
 )
 
 // Setting is one setting that CONFIG shows, under the name that Redis gives it.
@@ -52,7 +52,7 @@ func nothing(context.Context) error { return nil }
 // Number returns an integer setting that is stored in at and ranges from low to high.
 func Number(name string, at *atomic.Int64, low, high int64) Setting {
 	return variable(name, at, func(s string) (int64, error) {
-		n, ok := codec.Integer([]byte(s))
+		n, ok := respcodec.Integer([]byte(s))
 		if !ok {
 			return 0, errors.New("argument couldn't be parsed into an integer")
 		}

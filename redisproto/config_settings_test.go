@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/redisproto/codec"
+	"phonond/redisproto/respcodec"
 )
 
 func TestConfigSetValidationMatchesRedis(t *testing.T) {
@@ -36,7 +36,7 @@ func TestConfigSetAppliesToOpenConnections(t *testing.T) {
 	old.exchange(cmd("PING"), "+PONG\r\n")
 	admin.exchange(cmd("CONFIG", "SET", "proto-max-bulk-len", "1mb", "maxclients", "2", "client-output-buffer-limit", "normal 5kb 0 0"), "+OK\r\n")
 	third := dial(t, addr)
-	third.want(string(codec.AppendReply(nil, errMaxClients, 2)))
+	third.want(string(respcodec.AppendReply(nil, errMaxClients, 2)))
 	third.wantEnd()
 	old.exchange(cmd("PING"), "+PONG\r\n") // the new limit applies from the next read on
 	old.exchange("*2\r\n$4\r\nPING\r\n$1048577\r\n", "-ERR Protocol error: invalid bulk length: proto-max-bulk-len is 1048576\r\n")

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"phonond/redisproto/acl"
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // Client is a connection and its state: database, protocol version, name and so on. One goroutine at a time,
@@ -141,7 +141,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	c.wire = &wire{
 		Conn: out, out: out, client: c, stats: &s.stats,
 		tune: &s.tune, handshakeTimeout: s.cfg.HandshakeTimeout,
-		in: codec.Reader{Limits: codec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
+		in: respcodec.Reader{Limits: respcodec.Limits{Args: s.cfg.MaxArgs, Inline: s.cfg.MaxInline}},
 	}
 	if config != nil {
 		c.wire.tls = tls.Server(out, config)

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // Reasons why a blocked command returns without being served.
@@ -142,7 +142,7 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 	default:
 		return resp.Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"), false
 	}
-	id, ok := codec.Integer(args[2])
+	id, ok := respcodec.Integer(args[2])
 	if !ok {
 		return resp.ErrNotInteger, false
 	}
@@ -166,11 +166,11 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 // for its whole timeout. The reply is capped at numreplicas, so WAIT 0 returns 0, as on a Redis without
 // replicas.
 func waitReplicas(c *Client, args [][]byte) resp.Value {
-	enough, ok := codec.Integer(args[1])
+	enough, ok := respcodec.Integer(args[1])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	ms, ok := codec.Integer(args[2])
+	ms, ok := respcodec.Integer(args[2])
 	switch {
 	case !ok:
 		return resp.Err("ERR timeout is not an integer or out of range")

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -58,7 +58,7 @@ func (c *Client) sumOverNodes(args [][]byte) (sum int) {
 func (c *Client) listRemote(args [][]byte) string {
 	query := slices.Clone(args[:3])
 	for _, arg := range args[3:] {
-		if id, _ := codec.Integer(arg); c.srv.byID(id) == nil {
+		if id, _ := respcodec.Integer(arg); c.srv.byID(id) == nil {
 			query = append(query, arg)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -310,7 +310,7 @@ func (c *Client) write(v resp.Value) {
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
 	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.out.limit.Load()
-	c.out.buf = codec.AppendReplyParts(c.output(), v, c.proto, c)
+	c.out.buf = respcodec.AppendReplyParts(c.output(), v, c.proto, c)
 	switch {
 	case c.out.partial:
 		c.out.buf = c.Take(c.out.buf)

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -32,7 +32,7 @@ type wire struct {
 	out              *replyQueue
 	client           *Client
 	tls              *tls.Conn // nil on a plain connection
-	in               codec.Reader
+	in               respcodec.Reader
 	stats            *Stats
 	tune             *tunables
 	handshakeTimeout time.Duration // timeout of the TLS handshake
@@ -179,19 +179,19 @@ func (w *wire) cork() {
 // another protocol, whose connection must close immediately.
 func (w *wire) sendProtocolError(err error) (linger bool) {
 	w.stats.ProtocolErrors.Add(1)
-	if errors.Is(err, codec.ErrTooBigQuery) {
+	if errors.Is(err, respcodec.ErrTooBigQuery) {
 		w.stats.QueryLimit.Add(1)
 	}
-	if errors.Is(err, codec.ErrForeign) {
+	if errors.Is(err, respcodec.ErrForeign) {
 		w.client.srv.warnForeignProtocol(w.client)
 		return false
 	}
 	if !w.client.drop.all && !w.client.drop.this {
 		text := "ERR " + err.Error()
-		if err == codec.ErrTooBigQuery {
+		if err == respcodec.ErrTooBigQuery {
 			text += fmt.Sprintf(": client-query-buffer-limit is %d", w.in.Query)
 		}
-		w.Write(codec.AppendReply(nil, resp.Err(text), 2))
+		w.Write(respcodec.AppendReply(nil, resp.Err(text), 2))
 	}
 	return true
 }

@@ -3,8 +3,8 @@ package redisproto
 import (
 	"sync"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // frame is a message encoded in both RESP2 and RESP3, shared by all its receivers.
@@ -12,7 +12,7 @@ type frame struct{ resp2, resp3 []byte }
 
 func newFrame(elems ...resp.Value) frame {
 	v := resp.Value{Kind: resp.Push, Elems: elems}
-	return frame{codec.AppendReply(nil, v, 2), codec.AppendReply(nil, v, 3)}
+	return frame{respcodec.AppendReply(nil, v, 2), respcodec.AppendReply(nil, v, 3)}
 }
 
 func (f frame) in(proto int) []byte {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/redisproto/codec"
+	"phonond/redisproto/respcodec"
 )
 
 // tape derives choices from the bytes of a fuzz input, one byte per choice. So a small change
@@ -173,7 +173,7 @@ func differsByDesign(in []byte) bool {
 		if in[0] != '*' {
 			line, rest, _ := bytes.Cut(in, []byte("\n"))
 			_, err := commandsIn(in[:len(in)-len(rest)])
-			if errors.Is(err, codec.ErrForeign) && !bytes.HasPrefix(bytes.ToUpper(line), []byte("POST")) || bytes.IndexByte(line, 0) >= 0 {
+			if errors.Is(err, respcodec.ErrForeign) && !bytes.HasPrefix(bytes.ToUpper(line), []byte("POST")) || bytes.IndexByte(line, 0) >= 0 {
 				return true
 			}
 			in = rest
@@ -202,7 +202,7 @@ func differsByDesign(in []byte) bool {
 
 // commandsIn returns the commands in a stream, up to the first error.
 func commandsIn(stream []byte) (list [][][]byte, err error) {
-	in := codec.Reader{Limits: testLimits, Authenticated: true}
+	in := respcodec.Reader{Limits: testLimits, Authenticated: true}
 	in.Reset(bytes.Clone(stream))
 	for {
 		args, err := in.Next()
@@ -213,7 +213,7 @@ func commandsIn(stream []byte) (list [][][]byte, err error) {
 	}
 }
 
-var testLimits = codec.Limits{Bulk: 16 << 20, Args: 1 << 20, Query: 64 << 20, Inline: 64 << 10}
+var testLimits = respcodec.Limits{Bulk: 16 << 20, Args: 1 << 20, Query: 64 << 20, Inline: 64 << 10}
 
 // looseCount parses a RESP length line as leniently as Redis does. n is -1 if the length is invalid or the line
 // is unterminated. differs is set if this server parses the line differently.
@@ -222,7 +222,7 @@ func looseCount(in []byte) (n int, rest []byte, differs bool) {
 	if bytes.IndexByte(line, 0) >= 0 || len(rest) > 0 && rest[0] != '\n' {
 		return -1, nil, true
 	}
-	count, ok := codec.Integer(line[min(1, len(line)):])
+	count, ok := respcodec.Integer(line[min(1, len(line)):])
 	if !ended || len(rest) == 0 || !ok {
 		return -1, nil, false
 	}

@@ -10,8 +10,8 @@ import (
 	"net/netip"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 const (
@@ -121,7 +121,7 @@ func (s *Server) rejectConn(conn net.Conn, errReply resp.Value, expectsTLS bool)
 		stop := context.AfterFunc(s.ctx, func() { conn.Close() })
 		defer stop()
 		conn.SetDeadline(time.Now().Add(lingerTime))
-		if _, err := conn.Write(codec.AppendReply(nil, errReply, 2)); err != nil {
+		if _, err := conn.Write(respcodec.AppendReply(nil, errReply, 2)); err != nil {
 			return
 		}
 		if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {

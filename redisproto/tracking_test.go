@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"phonond/redisproto/acl"
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/respclient"
 )
 
@@ -70,7 +70,7 @@ func (p *clientSet) runStep(step string) string {
 				}
 				return
 			}
-			if text := string(codec.AppendReply(nil, v, 3)); !strings.Contains(text, sentinel) {
+			if text := string(respcodec.AppendReply(nil, v, 3)); !strings.Contains(text, sentinel) {
 				replies = append(replies, text)
 			}
 		}
@@ -84,7 +84,7 @@ func (p *clientSet) runStep(step string) string {
 			if err != nil {
 				p.t.Fatalf("%s: client %s: %v", step, name, err)
 			}
-			done = strings.Contains(string(codec.AppendReply(nil, v, 3)), sentinel)
+			done = strings.Contains(string(respcodec.AppendReply(nil, v, 3)), sentinel)
 			note(v)
 		}
 		got = append(got, fmt.Sprintf("%s: %q told %q", name, replies, slices.Sorted(maps.Keys(heard))))

@@ -11,9 +11,9 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/fsm"
-	"phonond/redisproto/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 )
 
 // lockScriptVariants are lock scripts as they appear in client libraries and documentation.
@@ -53,7 +53,7 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	after := func(m *fsm.Machine) (state string) {
 		for _, key := range []string{"a", "b"} {
 			for _, look := range []string{"TYPE", "GET", "PTTL", "LOCK.INFO"} {
-				state += fmt.Sprintf("%s %s: %q\n", look, key, codec.AppendReply(nil, do(m, words(look, key)...), 3))
+				state += fmt.Sprintf("%s %s: %q\n", look, key, respcodec.AppendReply(nil, do(m, words(look, key)...), 3))
 			}
 		}
 		return state
@@ -104,7 +104,7 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 			got := do(native, call...)
 			want, _ := s.Run(context.Background(), "", func(args [][]byte) resp.Value { return do(interpreted, args...) }, sha, text, keys, argv)
 			left, wanted := after(native), after(interpreted)
-			if string(codec.AppendReply(nil, got, 3)) != string(codec.AppendReply(nil, want, 3)) || left != wanted || !changes && left != before {
+			if string(respcodec.AppendReply(nil, got, 3)) != string(respcodec.AppendReply(nil, want, 3)) || left != wanted || !changes && left != before {
 				t.Fatalf("%s\nkeys %q, args %q: reply = %+v, want %+v; state:\n%swant:\n%s", text, keys, argv, got, want, left, wanted)
 			}
 		}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/respclient"
 )
 
@@ -59,11 +59,11 @@ func loadOnRedis(server realRedis, code string) resp.Value {
 // wire round-trips a reply through RESP2, and returns it in RESP3 so that all types are visible.
 func wire(t *testing.T, v resp.Value) string {
 	t.Helper()
-	got, err := respclient.Read(bufio.NewReader(strings.NewReader(string(codec.AppendReply(nil, v, 2)))))
+	got, err := respclient.Read(bufio.NewReader(strings.NewReader(string(respcodec.AppendReply(nil, v, 2)))))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(codec.AppendReply(nil, got, 3))
+	return string(respcodec.AppendReply(nil, got, 3))
 }
 
 // TestFunctionLoadMatchesRedis loads libraries here and on a real server, and compares the functions or the errors.
@@ -137,7 +137,7 @@ func TestFunctionCallsMatchRedis(t *testing.T) {
 			t.Fatal(code, v)
 		}
 		for range 2 {
-			want := string(codec.AppendReply(nil, server.do("FCALL", "f", "2", "k1", "k2", "10", "\x00\xff"), 3))
+			want := string(respcodec.AppendReply(nil, server.do("FCALL", "f", "2", "k1", "k2", "10", "\x00\xff"), 3))
 			reply, _ := e.Call(context.Background(), host, l, "f", [][]byte{[]byte("k1"), []byte("k2")}, [][]byte{[]byte("10"), []byte("\x00\xff")})
 			if got := wire(t, reply); got != want {
 				t.Errorf("%s\n  here:  %q\n  Redis: %q", code, got, want)

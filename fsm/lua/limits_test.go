@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -92,7 +92,7 @@ func TestRunawayScriptsHitLimits(t *testing.T) {
 			done.Store(true)
 			<-watched
 			if !strings.HasPrefix(reply.Str, "ERR ") || reply.Kind != resp.Error {
-				t.Errorf("reply = %.100q, want an error", codec.AppendReply(nil, reply, 2))
+				t.Errorf("reply = %.100q, want an error", respcodec.AppendReply(nil, reply, 2))
 			}
 			if took > limit {
 				t.Errorf("script took too long (%v): %s", took, reply.Str)
@@ -104,7 +104,7 @@ func TestRunawayScriptsHitLimits(t *testing.T) {
 		})
 	}
 	if got := runScript(e, echo{}, "return 1"); got.Int != 1 {
-		t.Errorf("return 1 after the runaway scripts = %q, want 1", codec.AppendReply(nil, got, 2))
+		t.Errorf("return 1 after the runaway scripts = %q, want 1", respcodec.AppendReply(nil, got, 2))
 	}
 }
 
@@ -165,7 +165,7 @@ local t = {}
 for _, l in ipairs({string, table, math, bit, cjson, redis}) do for k, v in pairs(l) do n = n + 1 end end
 return {n, ('x'):upper(), tostring(getmetatable('').__index == string), tostring(rawget(_G, 'leak')), KEYS[1], #KEYS, #ARGV,
   cjson.encode({1 / 3}), cjson.encode_max_depth(), tostring(t.x), tostring({}), type(redis.call('echo', 'x'))}`
-	want := string(codec.AppendReply(nil, runScript(e, echo{}, probe), 2))
+	want := string(respcodec.AppendReply(nil, runScript(e, echo{}, probe), 2))
 	for _, script := range []string{
 		`getmetatable('').__index = nil`,
 		`getmetatable('').__index = function() return 'leak' end`,
@@ -192,7 +192,7 @@ return {n, ('x'):upper(), tostring(getmetatable('').__index == string), tostring
 		`local t = {} for i = 1, 1000 do t[i] = {} end error(t)`,
 	} {
 		runScript(e, echo{}, script)
-		if got := string(codec.AppendReply(nil, runScript(e, echo{}, probe), 2)); got != want {
+		if got := string(respcodec.AppendReply(nil, runScript(e, echo{}, probe), 2)); got != want {
 			t.Errorf("after %s\n  %q\nbefore\n  %q", script, got, want)
 		}
 	}
@@ -229,7 +229,7 @@ func FuzzScript(f *testing.F) {
 	e := New(Limits{Steps: 100_000, Memory: 4 << 20, Time: time.Second, Cached: 1})
 	f.Fuzz(func(t *testing.T, script string) {
 		start := time.Now()
-		codec.AppendReply(nil, runScript(e, echo{}, script), 3)
+		respcodec.AppendReply(nil, runScript(e, echo{}, script), 3)
 		if took := time.Since(start); took > 5*time.Second {
 			t.Errorf("script took %v, want at most 5s", took)
 		}
@@ -244,7 +244,7 @@ func FuzzCjsonDecode(f *testing.F) {
 	script := `local v = cjson.decode(ARGV[1]) local s = cjson.encode(v) return s == cjson.encode(cjson.decode(s))`
 	f.Fuzz(func(t *testing.T, text []byte) {
 		reply, _ := e.Run(context.Background(), echo{}, shaOf(script), script, nil, [][]byte{text})
-		codec.AppendReply(nil, reply, 2)
+		respcodec.AppendReply(nil, reply, 2)
 	})
 }
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/codec"
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/respclient"
 )
@@ -80,13 +80,13 @@ func compare(t *testing.T, e *Engine, server realRedis, host Host, scripts []str
 		if s = strings.TrimSpace(s); s == "" {
 			continue
 		}
-		want := string(codec.AppendReply(nil, server.do("EVAL", s, "2", "k1", "k2", "10", "b", "\x00\xff"), 3))
+		want := string(respcodec.AppendReply(nil, server.do("EVAL", s, "2", "k1", "k2", "10", "b", "\x00\xff"), 3))
 		reply := runScript(e, host, s)
-		got, err := respclient.Read(bufio.NewReader(strings.NewReader(string(codec.AppendReply(nil, reply, 2)))))
+		got, err := respclient.Read(bufio.NewReader(strings.NewReader(string(respcodec.AppendReply(nil, reply, 2)))))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if g := string(codec.AppendReply(nil, got, 3)); g != want {
+		if g := string(respcodec.AppendReply(nil, got, 3)); g != want {
 			t.Errorf("%s\n  here:  %q\n  Redis: %q", s, g, want)
 		}
 	}

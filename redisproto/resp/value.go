@@ -1,5 +1,5 @@
 // Package resp defines Redis replies as values, and Redis's error texts. The state machine creates the values
-// and package codec encodes them for clients. It imports no other package of this module.
+// and package respcodec encodes them for clients. It imports no other package of this module.
 package resp
 
 import (

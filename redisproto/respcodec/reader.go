@@ -1,4 +1,4 @@
-// Package codec parses client commands and encodes replies for package redisproto; it does no I/O. It wraps
+// Package respcodec parses client commands and encodes replies for package redisproto; it does no I/O. It wraps
 // redcon:
 //
 //   - redcon.ReadNextCommand splits a command into arguments: see reader.go.
@@ -6,7 +6,7 @@
 //
 // It adds what redcon lacks: limits, checked before redcon sees any input (limits.go), Redis's inline quoting,
 // and RESP3.
-package codec
+package respcodec
 
 import (
 	"bytes"
