@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // difference describes how a key in the target differs from the cluster's.
@@ -62,10 +62,10 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 	for n, it := range list {
 		key := v.mirror.cfg.Target.Prefix + it.key
 		left[n] = p.Do(ctx, "PTTL", key)
-		values[n] = p.Do(ctx, upstream.Types[it.image.Type()].Read(key)...)
+		values[n] = p.Do(ctx, externalredis.Types[it.image.Type()].Read(key)...)
 	}
 	back := p.Do(ctx, "SELECT", v.conn.cursorDB)
-	if _, err := p.Exec(ctx); err != nil && !upstream.IsReply(err) {
+	if _, err := p.Exec(ctx); err != nil && !externalredis.IsReply(err) {
 		return err
 	}
 	if err := errors.Join(clock.Err(), back.Err()); err != nil {
@@ -120,10 +120,10 @@ func equal(i fsm.Image, reply any) bool {
 			ours = append(ours, value)
 		}
 	}
-	theirs := upstream.Texts(nil, reply)
+	theirs := externalredis.Texts(nil, reply)
 	if kind == "zset" {
-		upstream.TidyScores(ours)
-		upstream.TidyScores(theirs)
+		externalredis.TidyScores(ours)
+		externalredis.TidyScores(theirs)
 	}
-	return upstream.Equal(kind, ours, theirs)
+	return externalredis.Equal(kind, ours, theirs)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/fsm"
+	"phonond/redisproto/externalredis"
 	"phonond/redisproto/glob"
-	"phonond/redisproto/upstream"
 )
 
 // Timeouts for the target. The copier reconnects after a timeout.
@@ -123,7 +123,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
 		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
 	}
-	o.Dialer = upstream.WithCloseReason(redis.NewDialer(o))
+	o.Dialer = externalredis.WithCloseReason(redis.NewDialer(o))
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
 	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
@@ -149,7 +149,7 @@ func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, err
 // explain adds a hint to a connection error that may be caused by wrong TLS settings.
 func (t *Target) explain(err error) error {
 	var op *net.OpError
-	var why *upstream.Error
+	var why *externalredis.Error
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	switch {
 	case errors.As(err, &why):
@@ -179,7 +179,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	if err != nil {
 		return classify(err)
 	}
-	info := upstream.Info(text)
+	info := externalredis.Info(text)
 	switch {
 	case info["phonond_version"] != "":
 		return fmt.Errorf("%w: it is a phonond node", errRefused)
@@ -350,7 +350,7 @@ func (conn *connection) do(ctx context.Context, db int, args ...any) (reply *red
 
 // length returns a key's element count, or its size in bytes for a string.
 func (conn *connection) length(ctx context.Context, db int, key, kind string) (int, error) {
-	n, err := conn.do(ctx, db, upstream.Types[kind].Length, key)
+	n, err := conn.do(ctx, db, externalredis.Types[kind].Length, key)
 	if err != nil {
 		return 0, err
 	}
@@ -369,7 +369,7 @@ func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (
 		return nil, "", errors.New("invalid SCAN reply from the target")
 	}
 	next, _ = reply[0].(string)
-	return upstream.Texts(nil, reply[1]), next, nil
+	return externalredis.Texts(nil, reply[1]), next, nil
 }
 
 // scanCount is the COUNT argument of SCAN.
@@ -377,7 +377,7 @@ const scanCount = 1000
 
 // classify wraps an error reply in errFull or errRefused where one applies.
 func classify(err error) error {
-	if err == nil || !upstream.IsReply(err) {
+	if err == nil || !externalredis.IsReply(err) {
 		return err
 	}
 	text := err.Error()

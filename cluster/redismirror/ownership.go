@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // The copiers of all groups write to one target, each based on its own replica. A replica that lags, or that
@@ -85,7 +85,7 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 		p.Do(ctx, readCursor(c.mirror.cursorKey(group))...)
 	}
 	replies, err := p.Exec(ctx)
-	if err != nil && !upstream.IsReply(err) {
+	if err != nil && !externalredis.IsReply(err) {
 		return nil, err
 	}
 	cursors := map[string]cursor{}

@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -208,7 +208,7 @@ func targetContents(t *testing.T, addr string) map[string]content {
 					list = append(list, flat[i]+"\x00"+flat[i+1])
 				}
 			case "stream":
-				for _, e := range upstream.Texts(nil, c.Do(ctx, "XRANGE", key, "-", "+").Val()) {
+				for _, e := range externalredis.Texts(nil, c.Do(ctx, "XRANGE", key, "-", "+").Val()) {
 					list = append(list, e+"\x00")
 				}
 			}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"phonond/fsm"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // Status is one node's view of the copy of one group's keys.
@@ -215,7 +215,7 @@ func (c *copier) noteError(err error) {
 		state = Full
 	case errors.Is(err, errRefused):
 		state = Refused
-	case !upstream.IsReply(err):
+	case !externalredis.IsReply(err):
 		state = Unreachable
 	}
 	c.update(func(n *storedStatus) { n.state, n.err, n.errAt = state, err.Error(), time.Now() })

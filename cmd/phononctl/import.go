@@ -20,7 +20,7 @@ import (
 	"phonond/client"
 	"phonond/cluster/config/input"
 	"phonond/cmd/phononctl/transfer"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // redisPassword is the environment variable that holds the Redis password for import and export.
@@ -268,7 +268,7 @@ func redisServer(address string, workers int, dial dialFunc) (s transfer.Server,
 		if o.Dialer = dial; dial == nil {
 			o.Dialer = redis.NewDialer(&o)
 		}
-		o.Dialer = upstream.WithCloseReason(o.Dialer)
+		o.Dialer = externalredis.WithCloseReason(o.Dialer)
 		return redis.NewClient(&o)
 	}}, db, nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // verdict is the result of comparing a key.
@@ -150,7 +150,7 @@ var errDiffers = errors.New("the values differ")
 // compareLarge compares a large value chunk by chunk. The values are equal if the target contains every source
 // chunk and the lengths match.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
-	to, how := c.to.db(c.target(db)), upstream.Types[it.kind]
+	to, how := c.to.db(c.target(db)), externalredis.Types[it.kind]
 	err := c.from.readChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
 			return err // the target would reject a request with elements this long

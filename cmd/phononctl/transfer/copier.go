@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/redisproto/externalredis"
 	"phonond/redisproto/glob"
-	"phonond/redisproto/upstream"
 )
 
 var (
@@ -191,7 +191,7 @@ func (c *Copier) survey(ctx context.Context) error {
 	}
 	for _, db := range dbs {
 		err := c.to.db(c.target(db)).Ping(ctx).Err()
-		if upstream.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
+		if externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
 			c.lost.skipAll("the target has no such database", db, c.from.databases[db])
 			total -= c.from.databases[db]
 			continue

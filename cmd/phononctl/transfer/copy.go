@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // reasonKeyLong is the reason in the report for keys that are too long.
@@ -61,7 +61,7 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 	all, err := c.from.inspect(ctx, p.from.DB, keys)
 	items := all[:0]
 	for _, it := range all {
-		_, known := upstream.Types[it.kind]
+		_, known := externalredis.Types[it.kind]
 		switch {
 		case it.kind == "":
 			t.Gone++
@@ -152,7 +152,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			busy = append(busy, items[i])
 		case keyIsLong(err):
 			t.skip(reasonKeyLong, db, items[i].key)
-		case values[i].kind == "stream" && upstream.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
+		case values[i].kind == "stream" && externalredis.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
 			t.skip("the target has an older version, which cannot read this stream", db, items[i].key)
 		default:
 			return err
@@ -174,7 +174,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 const absoluteSince = 50000
 
 func keyIsLong(err error) bool {
-	return upstream.IsReply(err) && strings.Contains(err.Error(), "key is too long")
+	return externalredis.IsReply(err) && strings.Contains(err.Error(), "key is too long")
 }
 
 // resolveExisting handles keys that already exist in the target. An equal value needs no copy; often an earlier

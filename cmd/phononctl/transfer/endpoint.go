@@ -17,7 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // Server is the source or the target.
@@ -63,7 +63,7 @@ func connect(ctx context.Context, s Server) (*endpoint, error) {
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", s.Name, err)
 	}
-	info := upstream.Info(text)
+	info := externalredis.Info(text)
 	m.id = cmp.Or(s.ID, info["run_id"])
 	_, m.phonond = info["phonond_version"]
 	m.cluster = info["cluster_enabled"] == "1"
@@ -109,7 +109,7 @@ func (m *endpoint) checkNotRestarted(ctx context.Context, c *redis.Conn) error {
 	if err != nil {
 		return err
 	}
-	run := upstream.Info(info)["run_id"]
+	run := externalredis.Info(info)["run_id"]
 	if !m.run.CompareAndSwap(nil, &run) && *m.run.Load() != run {
 		return restarted{m.Name}
 	}
@@ -186,7 +186,7 @@ func send(ctx context.Context, p redis.Pipeliner) error {
 	if p.Len() == 0 {
 		return nil
 	}
-	if _, err := p.Exec(ctx); err != nil && !upstream.IsReply(err) {
+	if _, err := p.Exec(ctx); err != nil && !externalredis.IsReply(err) {
 		return err
 	}
 	return nil

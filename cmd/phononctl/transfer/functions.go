@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // ErrLibrary is returned when the target has a function library with the same name but different code, and
@@ -77,4 +77,4 @@ func (m *endpoint) libraries(ctx context.Context) ([]redis.Library, error) {
 }
 
 // isPermanent reports whether err is an error reply that a retry would not fix.
-func isPermanent(err error) bool { return upstream.IsReply(err) && !retryable(err) }
+func isPermanent(err error) bool { return externalredis.IsReply(err) && !retryable(err) }

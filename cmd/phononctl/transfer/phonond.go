@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // This file handles phonond-specific state: session-held locks and references, and fencing tokens.
@@ -127,7 +127,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 		return fmt.Errorf("cannot read the last fencing token of %s: %w", c.from.Name, err)
 	}
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
-	if upstream.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
+	if externalredis.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
 		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
 	}
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm/rdb"
-	"phonond/redisproto/upstream"
+	"phonond/redisproto/externalredis"
 )
 
 // A batch holds at most batchBytes, unless it is a single large value. A value over largeBytes is read in
@@ -54,7 +54,7 @@ func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, 
 		items[i] = item{key: k, kind: kind}
 		if m.sizes {
 			items[i].size = sizes[i].Val()
-		} else if how, ok := upstream.Types[kind]; ok {
+		} else if how, ok := externalredis.Types[kind]; ok {
 			sizes[i] = redis.NewIntCmd(ctx, how.Length, k)
 			p.Process(ctx, sizes[i])
 		}
@@ -89,7 +89,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 	}
 	replies, dumps, ttls := make([]*redis.Cmd, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))
 	for i, it := range items {
-		replies[i] = p.Do(ctx, upstream.Types[it.kind].Read(it.key)...)
+		replies[i] = p.Do(ctx, externalredis.Types[it.kind].Read(it.key)...)
 		if it.kind == "stream" {
 			dumps[i] = p.Dump(ctx, it.key)
 		}
@@ -103,7 +103,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 	values, now := make([]value, len(items)), time.Now()
 	for i, it := range items {
 		reply, err := replies[i].Result()
-		v := value{kind: it.kind, elems: upstream.Texts(nil, reply), at: now, late: now.Sub(asked).Milliseconds()}
+		v := value{kind: it.kind, elems: externalredis.Texts(nil, reply), at: now, late: now.Sub(asked).Milliseconds()}
 		if err == nil && it.kind == "stream" {
 			v.elems = append(v.elems, "") // an empty stream is a value, too
 			v.dumped, err = dumps[i].Result()
@@ -123,7 +123,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 			return nil, err
 		}
 		if v.kind == "zset" {
-			upstream.TidyScores(v.elems)
+			externalredis.TidyScores(v.elems)
 		}
 		values[i] = v
 	}
@@ -182,7 +182,7 @@ const (
 // bytes for a string). The argument most limits string chunks, in bytes. A member of a set, hash or sorted set
 // may appear in two chunks, because SCAN may return duplicates.
 func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
-	c, how := m.db(db), upstream.Types[it.kind]
+	c, how := m.db(db), externalredis.Types[it.kind]
 	length, err := c.Do(ctx, how.Length, it.key).Int64()
 	if err != nil || length == 0 {
 		return err
@@ -210,7 +210,7 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 			at += int64(len(elems))
 		}
 		if it.kind == "zset" {
-			upstream.TidyScores(elems)
+			externalredis.TidyScores(elems)
 		}
 		switch {
 		case redis.HasErrorPrefix(err, "WRONGTYPE"):
@@ -312,5 +312,5 @@ func appendScore(b []byte, text string, asBits bool) []byte {
 
 // equal reports whether two values are the same.
 func (v value) equal(w value) bool {
-	return v.kind == w.kind && upstream.Equal(v.kind, v.elems, w.elems)
+	return v.kind == w.kind && externalredis.Equal(v.kind, v.elems, w.elems)
 }
