@@ -18,7 +18,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
-	"phonond/scripts/harness/redisdiff"
+	"phonond/scripts/harness/knowndiffs"
 )
 
 var update = flag.Bool("update", false, "regenerate commands.md and metrics.md")
@@ -191,7 +191,7 @@ func status(s command.Spec) string {
 		return "later"
 	}
 	var numbers []string
-	for i, d := range redisdiff.Table {
+	for i, d := range knowndiffs.Table {
 		if slices.Contains(d.Commands, s.Name) {
 			numbers = append(numbers, strconv.Itoa(i+1))
 		}
@@ -220,7 +220,7 @@ func missing(b *strings.Builder, prose string) {
 // differences writes the section on differences from Redis 7.0.
 func differences(b *strings.Builder, prose string) {
 	b.WriteString("\n## Differences\n\n" + prose + "\n| | commands | what differs | why |\n|--:|---|---|---|\n")
-	for i, d := range redisdiff.Table {
+	for i, d := range knowndiffs.Table {
 		fmt.Fprintf(b, "| %d | %s | %s | %s |\n", i+1, names(d.Commands), d.What, d.Why)
 	}
 }

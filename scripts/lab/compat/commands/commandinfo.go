@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/redisdiff"
+	"phonond/scripts/harness/knowndiffs"
 )
 
 // runCommandInfo compares the replies to COMMAND INFO for each command and subcommand that both
@@ -37,7 +37,7 @@ func runCommandInfo(ctx context.Context, l *harness, _ options, r *report) error
 			}
 			compared++
 			d := difference{name: "command|info", want: want, got: got}
-			switch d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: args, Want: want, Got: got}); {
+			switch d.allowed = knowndiffs.Find(d.name, knowndiffs.Case{Args: args, Want: want, Got: got}); {
 			case same(want, got):
 			case d.allowed != nil:
 				r.allow(d)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/harness/redisdiff"
+	"phonond/scripts/harness/knowndiffs"
 )
 
 // rule specifies how two replies are compared. The zero rule means byte for byte.
@@ -56,7 +56,7 @@ type difference struct {
 	name      string
 	want, got resp.Value
 	note      string
-	allowed   *redisdiff.Difference
+	allowed   *knowndiffs.Difference
 }
 
 // signature returns a text that is equal for differences that probably have the same cause.
@@ -82,7 +82,7 @@ func compareOutcomes(steps []step, want, got []outcome, report func(difference) 
 		w, g := want[i], got[i]
 		reportDifference := func(d difference) bool {
 			if d.allowed == nil && d.name == "exec" && absent[s.conn] {
-				d.allowed = redisdiff.Find(d.name, redisdiff.Case{Args: s.args, Want: d.want, Got: d.got, Absent: true})
+				d.allowed = knowndiffs.Find(d.name, knowndiffs.Case{Args: s.args, Want: d.want, Got: d.got, Absent: true})
 				return report(d) && d.allowed == nil // stop if phonond aborted EXEC for a known reason: only Redis ran it, so the keys differ
 			}
 			return report(d)
@@ -163,7 +163,7 @@ func compareReply(i int, s step, want, got resp.Value, report func(difference) b
 	if equal(r, want, got) {
 		return true
 	}
-	return report(difference{at: i, name: name, want: want, got: got, allowed: redisdiff.Find(name, redisdiff.Case{Args: s.args, Want: r.normal(want), Got: r.normal(got)})})
+	return report(difference{at: i, name: name, want: want, got: got, allowed: knowndiffs.Find(name, knowndiffs.Case{Args: s.args, Want: r.normal(want), Got: r.normal(got)})})
 }
 
 // among reports whether every element of the first reply is in the second.

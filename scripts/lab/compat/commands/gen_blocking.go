@@ -6,7 +6,7 @@ import (
 )
 
 // blockSession generates blocking commands, and writes that serve them. If one command fills several keys on
-// which a client waits, phonond may serve it from another key than Redis does (see package redisdiff), and all
+// which a client waits, phonond may serve it from another key than Redis does (see package knowndiffs), and all
 // later replies would differ. So a session takes one of three forms: each client waits on one key; clients wait
 // on several keys, but no transaction fills more than one; or clients move elements, and each command adds at
 // most one.

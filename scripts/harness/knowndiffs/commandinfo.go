@@ -1,4 +1,4 @@
-package redisdiff
+package knowndiffs
 
 import (
 	"slices"

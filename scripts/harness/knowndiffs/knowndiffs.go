@@ -1,7 +1,7 @@
-// Package redisdiff lists every known difference between phonond and Redis 7.0, with its reason. The comparison
+// Package knowndiffs lists every known difference between phonond and Redis 7.0, with its reason. The comparison
 // in scripts/lab/compat/commands accepts these differences and no others, and docs/commands.md is generated
 // from the list. The package imports only redisproto/resp.
-package redisdiff
+package knowndiffs
 
 import (
 	"slices"
