@@ -21,9 +21,9 @@ import (
 	"phonond/scripts/lab/e2e/console"
 	"phonond/scripts/lab/e2e/deploy"
 	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
 	"phonond/scripts/lab/e2e/lifecycle"
-	"phonond/scripts/lab/e2e/migration"
 	"phonond/scripts/lab/e2e/mirror"
 	"phonond/scripts/lab/e2e/stress"
 	"phonond/scripts/lab/e2e/upgrade"
@@ -37,7 +37,7 @@ var subcommands = []struct {
 	{"torture", "injects faults into a cluster, and checks the clients' histories", chaos.Run},
 	{"mirror", "injects faults into clusters and their Redis mirrors, and compares the two", mirror.Run},
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
-	{"moves", "migrates a million keys to another region while clients use them", migration.Run},
+	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", exactlyonce.Run},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deploy.Run},

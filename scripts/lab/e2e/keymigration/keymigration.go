@@ -1,10 +1,10 @@
 //go:build unix
 
-// Package migration migrates a million keys to another region while clients use both these and other keys. It
+// Package keymigration migrates a million keys to another region while clients use both these and other keys. It
 // prints the write throughput on the other keys before, during and after the migration, and the longest stalls.
 // It fails if a key is lost, changed or duplicated, if a counter contradicts the replies, or if a fencing token
 // does not increase. "make moves" runs it.
-package migration
+package keymigration
 
 import (
 	"context"
