@@ -1,4 +1,4 @@
-package mirror
+package redismirror
 
 import (
 	"math/rand/v2"
