@@ -19,7 +19,7 @@ import (
 	"phonond/scripts/lab/compat/commands"
 	"phonond/scripts/lab/e2e/alerts"
 	"phonond/scripts/lab/e2e/console"
-	"phonond/scripts/lab/e2e/deploy"
+	"phonond/scripts/lab/e2e/deployguide"
 	"phonond/scripts/lab/e2e/exactlyonce"
 	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
@@ -40,7 +40,7 @@ var subcommands = []struct {
 	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
 	{"updates", "injects faults at every step of a merge, and checks that each update is stored once", exactlyonce.Run},
-	{"deploy", "runs the commands of the deployment guide in network namespaces", deploy.Run},
+	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
 	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},
 	{"hostile", "stresses a node with idle connections, clients that never read, and garbage", stress.Hostile},

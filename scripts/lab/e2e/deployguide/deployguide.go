@@ -1,11 +1,11 @@
 //go:build unix
 
-// Package deploy runs the commands of the deployment guide on machines simulated by Linux namespaces: it brings
+// Package deployguide runs the commands of the deployment guide on machines simulated by Linux namespaces: it brings
 // up a cluster, adds a node and renews the certificates. "make deploy" runs it, as root on Debian.
 //
 // The package, apt, the user phonond and the network are real. The scripts in fakes replace ssh, scp and
 // systemctl.
-package deploy
+package deployguide
 
 import (
 	"context"
