@@ -10,7 +10,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -55,12 +55,12 @@ func (s *injection) migrateAppends(ctx context.Context) error {
 	var to string
 	if err := proctest.Until(ctx, func() error {
 		to = s.groups[s.rng.IntN(len(s.groups))]
-		_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Prefix, to)
+		_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appendworkload.Prefix, to)
 		return err
 	}); err != nil {
 		return fmt.Errorf("%w: %w", errNoEffect, err)
 	}
-	s.logf("migrate keys: PREFIX %s %s", appends.Prefix, to)
+	s.logf("migrate keys: PREFIX %s %s", appendworkload.Prefix, to)
 	return nil
 }
 
@@ -73,7 +73,7 @@ func (s *injection) randomPlacement() []string {
 	if s.rng.IntN(3) == 0 {
 		return []string{"DEFAULT", []string{"primary", "spread"}[s.rng.IntN(2)]}
 	}
-	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9)), appends.Prefix}[s.rng.IntN(3)] // "w1" covers the keys of a few rounds
+	prefix := []string{"w", fmt.Sprint("w", 1+s.rng.IntN(9)), appendworkload.Prefix}[s.rng.IntN(3)] // "w1" covers the keys of a few rounds
 	return []string{"PREFIX", prefix, where[s.rng.IntN(len(where))]}
 }
 

@@ -14,7 +14,7 @@ import (
 	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -163,10 +163,10 @@ func (s *injection) toggleEverywhere(ctx context.Context) error {
 	// Each step has the error that a retry gets if an earlier attempt with an unknown outcome took effect.
 	steps := []struct{ where, rejection string }{{"home", "are not read in every region"}, {"everywhere", "are read in every region already"}}
 	for _, step := range slices.Repeat(steps, 1+s.rng.IntN(3)) {
-		s.logf("PLACE PREFIX %s %s", appends.Everywhere, step.where)
+		s.logf("PLACE PREFIX %s %s", appendworkload.Everywhere, step.where)
 		placing, cancel := context.WithTimeout(ctx, restoredWithin)
 		err := proctest.Until(placing, func() error {
-			_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appends.Everywhere, step.where)
+			_, err := s.operator(nil)("PHONON.PLACE", "PREFIX", appendworkload.Everywhere, step.where)
 			if err != nil && strings.Contains(err.Error(), step.rejection) {
 				return nil
 			}

@@ -9,7 +9,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -433,10 +433,10 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 		}
 		if r.plan.orderOnly || rng.IntN(4) == 0 {
 			changes = [][]string{
-				{"PREFIX", appends.Prefix, where}, {"PREFIX", appends.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appends.Everywhere, where},
+				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
 				{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
-				{"PREFIX", appends.Everywhere, placement.Everywhere}, {"PREFIX", appends.Everywhere, placement.Everywhere}, {"PREFIX", appends.Everywhere, "home"},
-				{"PREFIX", appends.Ordinary, placement.Everywhere}, {"PREFIX", appends.Ordinary, "home"},
+				{"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, placement.Everywhere}, {"PREFIX", appendworkload.Everywhere, "home"},
+				{"PREFIX", appendworkload.Ordinary, placement.Everywhere}, {"PREFIX", appendworkload.Ordinary, "home"},
 			}
 		}
 		_, err := r.operator(r.anyNode(rng))(append([]string{"PHONON.PLACE"}, changes[rng.IntN(len(changes))]...)...)

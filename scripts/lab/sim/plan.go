@@ -12,7 +12,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/harness/simdisk"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -84,7 +84,7 @@ func makePlan(o Options) (plan, error) {
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{suite.FreshPrefix, appends.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
+	p.everywhere = append([]string{suite.FreshPrefix, appendworkload.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
 	if suite.Rand(o.Seed, "restored everywhere").IntN(2) == 0 {
 		p.everywhere = append(p.everywhere, savedPrefix)
 	}

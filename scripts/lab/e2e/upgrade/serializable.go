@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 )
 
 const (
@@ -41,7 +41,7 @@ type serializable struct {
 	began   time.Time
 
 	histories int
-	total     appends.Report // totals over the histories recorded while some node ran the old release
+	total     appendworkload.Report // totals over the histories recorded while some node ran the old release
 }
 
 func (s *serializable) now() time.Duration { return time.Since(s.began) }
@@ -59,7 +59,7 @@ func (s *serializable) place(ctx context.Context) error {
 			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
 			return nil
 		}
-		if _, err := n.Call("PHONON.PLACE", "PREFIX", appends.Everywhere, "everywhere"); err != nil {
+		if _, err := n.Call("PHONON.PLACE", "PREFIX", appendworkload.Everywhere, "everywhere"); err != nil {
 			return err
 		}
 		s.placed = true
@@ -78,7 +78,7 @@ func (s *serializable) awaitLocalReads(ctx context.Context) error {
 	}
 	err = proctest.Until(ctx, func() error {
 		for _, n := range nodes {
-			if _, err := n.Call("GET", appends.Everywhere+"probe"); err != nil {
+			if _, err := n.Call("GET", appendworkload.Everywhere+"probe"); err != nil {
 				return err
 			}
 		}
@@ -120,9 +120,9 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 	}
 	s.histories++
 	var answered atomic.Int64
-	w := appends.New(appends.Options{
+	w := appendworkload.New(appendworkload.Options{
 		Name: fmt.Sprint("u", s.histories), Seed: rand.Uint64(), Now: s.now, Nodes: ids, Interval: scenarioInterval, Staleness: maxStaleness,
-		Dial: func(node string) (appends.Conn, error) {
+		Dial: func(node string) (appendworkload.Conn, error) {
 			conn, err := s.cluster.Node(node).Dial()
 			return countingConn{conn, &answered}, err
 		},
@@ -159,7 +159,7 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 		return err
 	}
 
-	report := w.Check(appends.CheckOptions{SkipReads: func(node string, call, ret time.Duration) bool {
+	report := w.Check(appendworkload.CheckOptions{SkipReads: func(node string, call, ret time.Duration) bool {
 		return wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt
 	}})
 	if len(report.Violations) > 0 {

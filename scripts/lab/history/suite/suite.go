@@ -17,7 +17,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history"
-	"phonond/scripts/lab/history/appends"
+	"phonond/scripts/lab/history/appendworkload"
 )
 
 const (
@@ -32,7 +32,7 @@ const (
 
 // Conn is a client connection that never retries a command.
 type Conn interface {
-	appends.Conn
+	appendworkload.Conn
 	// HangUp closes the sending side. A reply that is already in flight can still be read.
 	HangUp()
 }
@@ -85,7 +85,7 @@ type Suite struct {
 	Recorder  *history.Recorder
 	KVClients []*history.KVClient
 	Actors    []Actor // the clients other than KVClients; their roles depend only on the client counts in Options
-	Appends   *appends.Workload
+	Appends   *appendworkload.Workload
 
 	o      Options
 	caches *history.CacheWorkload
@@ -104,9 +104,9 @@ func New(o Options) *Suite {
 	}
 	s := &Suite{
 		o: o, Recorder: history.NewRecorder(o.Now),
-		Appends: appends.New(appends.Options{
+		Appends: appendworkload.New(appendworkload.Options{
 			Name: cmp.Or(o.Name, "all"), Seed: o.Seed, Now: o.Now, Nodes: o.Nodes, Interval: o.AppendInterval, Staleness: stalenessBound,
-			Dial: func(node string) (appends.Conn, error) { return o.Dial(node) },
+			Dial: func(node string) (appendworkload.Conn, error) { return o.Dial(node) },
 		}),
 		caches: history.NewCacheWorkload(prefix+"cached", o.Now),
 		stale:  history.NewStaleReadWorkload(prefix+"near", o.Now, stalenessBound),
@@ -245,7 +245,7 @@ func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r 
 	for _, recovery := range recoveries {
 		ops, o.Recovered = recovery.Adjust(ops), append(o.Recovered, recovery.Partitioned)
 	}
-	h, a := history.Check(ops, o), s.Appends.Check(appends.CheckOptions{Recoveries: recoveries})
+	h, a := history.Check(ops, o), s.Appends.Check(appendworkload.CheckOptions{Recoveries: recoveries})
 	for _, v := range h.Violations {
 		r.Violations = append(r.Violations, v.String())
 	}
@@ -257,7 +257,7 @@ func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r 
 	return r
 }
 
-// Totals counts what the checkers have covered. See [history.Report] and [appends.Report].
+// Totals counts what the checkers have covered. See [history.Report] and [appendworkload.Report].
 type Totals struct {
 	Ops, Unknown, Rejected, Elements, LostToDisconnect, Events int
 	Searches                                                   history.Searches

@@ -1,4 +1,4 @@
-package appends
+package appendworkload
 
 import (
 	"maps"

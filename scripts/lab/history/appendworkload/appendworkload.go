@@ -1,4 +1,4 @@
-// Package appends is a list-append workload over ordinary keys and everywhere keys. Package serial checks its
+// Package appendworkload is a list-append workload over ordinary keys and everywhere keys. Package serial checks its
 // history for strict serializability. The simulation, the chaos test and the upgrade test run it; it never
 // injects faults.
 //
@@ -20,7 +20,7 @@
 //
 // Fail on report.Violations. The workload cannot see which replica served a read, so also fail if the metric
 // phonond_everywhere_reads_total has not increased.
-package appends
+package appendworkload
 
 import (
 	"context"
