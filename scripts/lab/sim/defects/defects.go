@@ -1,6 +1,6 @@
 // Package defects lists bugs that are deliberately planted in the product, to verify that the simulation and
 // the chaos test detect them (mutation testing). Its test checks that the edits still apply and type-check; the
-// test in package planted builds and runs them. It never modifies a source file.
+// test in package mutationtest builds and runs them. It never modifies a source file.
 package defects
 
 import (

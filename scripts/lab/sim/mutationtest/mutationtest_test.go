@@ -1,6 +1,6 @@
-// Package planted_test builds the product with each defect of package defects, and verifies that the defect is
+// Package mutationtest_test builds the product with each defect of package defects, and verifies that the defect is
 // detected.
-package planted_test
+package mutationtest_test
 
 import (
 	"encoding/json"
