@@ -27,7 +27,7 @@ export PHONOND_VECTORS
 # "make test" runs all other packages except PLANTED and PUBLISHED, which have their own targets.
 PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands ./scripts/lab/e2e/kubernetes ./docs/examples/worker
 PLANTED = ./scripts/lab/sim/mutationtest
-PUBLISHED = ./scripts/module/published
+PUBLISHED = ./scripts/module/installtest
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/redismirror ./fsm ./cluster/group

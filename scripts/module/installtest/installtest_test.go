@@ -1,5 +1,5 @@
-// Package published tests that the published module can be installed and imported. "make published" runs it.
-package published
+// Package installtest tests that the published module can be installed and imported. "make published" runs it.
+package installtest
 
 import (
 	"context"
