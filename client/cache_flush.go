@@ -31,14 +31,14 @@ type failures []failure
 
 func (all failures) Error() string {
 	const shown = 5
-	var connPool []string
+	var lines []string
 	for _, f := range all[:min(len(all), shown)] {
-		connPool = append(connPool, f.name+": "+f.err.Error())
+		lines = append(lines, f.name+": "+f.err.Error())
 	}
 	if len(all) > shown {
-		connPool = append(connPool, fmt.Sprintf("and %d more", len(all)-shown))
+		lines = append(lines, fmt.Sprintf("and %d more", len(all)-shown))
 	}
-	return strings.Join(connPool, "\n")
+	return strings.Join(lines, "\n")
 }
 
 func (all failures) Unwrap() []error {

@@ -114,11 +114,11 @@ func (n *Node) drain(ctx context.Context) {
 			n.mux.Close()
 		}
 	})
-	var canDrainSessions sync.WaitGroup
+	var drains sync.WaitGroup
 	for _, g := range n.replicas.Groups() {
-		canDrainSessions.Go(g.Drain)
+		drains.Go(g.Drain)
 	}
-	canDrainSessions.Wait()
+	drains.Wait()
 	if !inTime() {
 		<-closed
 	}

@@ -25,14 +25,14 @@ func (w logWriter) Write(line []byte) (int, error) {
 func parseLogLine(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	line = strings.TrimSpace(line)
-	if tag, awaitShutdown, ok := strings.Cut(line, "] "); ok && strings.HasPrefix(tag, "[") {
+	if tag, rest, ok := strings.Cut(line, "] "); ok && strings.HasPrefix(tag, "[") {
 		switch tag[1:] {
 		case "DEBUG":
 			level = slog.LevelDebug
 		case "WARN", "ERR", "ERROR":
 			level = slog.LevelWarn
 		}
-		line = awaitShutdown
+		line = rest
 	}
 	text := strings.TrimPrefix(line, "memberlist: ")
 	if strings.HasPrefix(text, "Got ping for unexpected node") || strings.HasPrefix(text, "Failed fallback TCP ping") {

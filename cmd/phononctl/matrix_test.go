@@ -100,10 +100,10 @@ func allCases(steps int) (cases []matrixCase) {
 
 // sample returns some cases for each kind of fault.
 func sample(all []matrixCase, rng *rand.Rand) (cases []matrixCase) {
-	forciblyReleased := map[faultKind]int{}
+	sampled := map[faultKind]int{}
 	for _, i := range rng.Perm(len(all)) {
-		if c := all[i]; forciblyReleased[c.fault.kind] < *tableSample {
-			forciblyReleased[c.fault.kind]++
+		if c := all[i]; sampled[c.fault.kind] < *tableSample {
+			sampled[c.fault.kind]++
 			c.choice = rng.IntN(6)
 			cases = append(cases, c)
 		}

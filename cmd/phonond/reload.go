@@ -25,9 +25,9 @@ type reloader struct {
 // run reloads the configuration on SIGHUP, and whenever a certificate or secret file changes, until ctx is
 // done. Of the other settings, only log.level takes effect.
 func (r reloader) run(ctx context.Context, conf *config.Config) {
-	closeSockets := make(chan os.Signal, 1)
-	signal.Notify(closeSockets, syscall.SIGHUP)
-	defer signal.Stop(closeSockets)
+	sighup := make(chan os.Signal, 1)
+	signal.Notify(sighup, syscall.SIGHUP)
+	defer signal.Stop(sighup)
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	used, failure := fingerprint(conf), ""
@@ -35,7 +35,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-closeSockets:
+		case <-sighup:
 		case <-tick.C:
 			now := fingerprint(conf)
 			stable := now == last // wait until the files stop changing: during a replacement, a certificate may not match its key

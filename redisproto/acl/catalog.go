@@ -71,8 +71,8 @@ func (c *Catalog) named(name string) (set, bool) {
 			known = true
 		}
 	}
-	isLeaf, _, _ := strings.Cut(name, "|")
-	return members, known || c.absent(isLeaf)
+	parent, _, _ := strings.Cut(name, "|")
+	return members, known || c.absent(parent)
 }
 
 func (c *Catalog) none() set { return make(set, (len(c.commands)+63)/64) }

@@ -146,7 +146,7 @@ func (s *selector) allow(c *Catalog, rule string) error {
 	}
 	members, ok := c.named(rule[1:])
 	if !ok {
-		if isLeaf, _, part := strings.Cut(rule[1:], "|"); part && rule[0] == '+' && c.isLeaf(isLeaf) {
+		if parent, _, part := strings.Cut(rule[1:], "|"); part && rule[0] == '+' && c.isLeaf(parent) {
 			return errFirstArg
 		}
 		return errUnknown
