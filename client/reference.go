@@ -15,12 +15,12 @@ import (
 // Those clients remove references that have been unused for half an hour. If they share the resource, call
 // [Reference.TimesModified] periodically to keep a reference longer.
 type Reference struct {
-	p            *Process
-	resource     string
-	owner        string
-	generation   uint64
-	unregister   func() // releases the owner name; see [Process.registerOwner]
-	parseRelease atomic.Bool
+	p          *Process
+	resource   string
+	owner      string
+	generation uint64
+	unregister func() // releases the owner name; see [Process.registerOwner]
+	released   atomic.Bool
 }
 
 // Reference acquires a reference to a resource. The key named resource may hold its payload, the data that the
@@ -104,7 +104,7 @@ func (r *Reference) touch(v any, err error) (int64, error) {
 // gets a new reference first, the payload carries over to the new generation instead. A second Release does
 // nothing.
 func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, err error) {
-	if r.parseRelease.Swap(true) {
+	if r.released.Swap(true) {
 		return false, nil
 	}
 	defer r.unregister()
@@ -156,7 +156,7 @@ func (p *Process) dereference(ctx context.Context, resource, owner string, optio
 	return parseRelease(resource, reply)
 }
 
-// parseRelease parses the reply to REF.RELEASE. last reports whether the last reference was released.
+// released parses the reply to REF.RELEASE. last reports whether the last reference was released.
 func parseRelease(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {

@@ -167,8 +167,8 @@ func (c *copier) replicaAge() (age time.Duration, reason string) {
 // outage deduplicates log lines while the target is failing. The copier retries every few seconds, but logs
 // each distinct error once.
 type outage struct {
-	logBuffer map[string]bool
-	last      time.Time // the time of the last error
+	logged map[string]bool
+	last   time.Time // the time of the last error
 }
 
 const (
@@ -188,22 +188,22 @@ func (o *outage) isNew(err error) bool {
 		}
 		return r
 	}, err.Error())
-	if o.logBuffer[reason] || len(o.logBuffer) == maxLogged {
+	if o.logged[reason] || len(o.logged) == maxLogged {
 		return false
 	}
-	if o.logBuffer == nil {
-		o.logBuffer = map[string]bool{}
+	if o.logged == nil {
+		o.logged = map[string]bool{}
 	}
-	o.logBuffer[reason] = true
+	o.logged[reason] = true
 	return true
 }
 
 // ended reports whether the outage is over. It returns true only once per outage.
 func (o *outage) ended() bool {
-	if o.logBuffer == nil || time.Since(o.last) < recoveredAfter {
+	if o.logged == nil || time.Since(o.last) < recoveredAfter {
 		return false
 	}
-	o.logBuffer = nil
+	o.logged = nil
 	return true
 }
 

@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// logBuffer is a log buffer that is safe for concurrent use.
+// logged is a log buffer that is safe for concurrent use.
 type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer

@@ -27,7 +27,7 @@ const (
 // workers are clients that increment counters or contend for a lock. Each stops at its first violation.
 type workers struct {
 	moving, staying stats
-	counterClient   []*counterClient
+	counters        []*counterClient
 	stop            atomic.Bool
 	running         sync.WaitGroup
 
@@ -51,7 +51,7 @@ func (t *stats) note(took time.Duration) {
 
 func (t *stats) pause() time.Duration { return time.Duration(t.worst.Load()).Round(time.Millisecond) }
 
-// counterClient is a client with private counters.
+// counters is a client with private counters.
 type counterClient struct {
 	name    string
 	values  [counters]int64 // last acknowledged value of each counter
@@ -108,7 +108,7 @@ func (w *workers) reset() {
 // count returns a function that increments the next counter.
 func (w *workers) count(name string, t *stats, thinkTime time.Duration) func(c *proctest.Conn) error {
 	of, n := &counterClient{name: name}, 0
-	w.counterClient = append(w.counterClient, of)
+	w.counters = append(w.counters, of)
 	return func(c *proctest.Conn) error {
 		time.Sleep(thinkTime)
 		i := n % counters
@@ -163,7 +163,7 @@ func (w *workers) end() error {
 
 // check verifies all counters against the replies, and returns how many exist.
 func (w *workers) check(conn *proctest.Conn) (n int, err error) {
-	for _, c := range w.counterClient {
+	for _, c := range w.counters {
 		var commands [][]string
 		for i := range counters {
 			commands = append(commands, []string{"GET", c.key(i)})
