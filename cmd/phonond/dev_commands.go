@@ -23,6 +23,9 @@ const devCommands = `  kill NODE    crash a node; the groups that it leads elect
 
 // execute runs one command line from standard input.
 func (d *devCluster) execute(ctx context.Context, line string) error {
+	if len(line) >= maxDevLine-1 { // truncation can also drop a final carriage return
+		return fmt.Errorf("line too long: %s", devBanner)
+	}
 	args := strings.Fields(line)
 	if len(args) == 0 {
 		return nil
@@ -98,26 +101,34 @@ func (d *devCluster) printNodes() {
 // foregroundPoll is how often a background job checks whether it may read its terminal again.
 const foregroundPoll = 200 * time.Millisecond
 
-// readLines returns a channel with the lines of r. It is never closed: at EOF the cluster keeps running.
+// maxDevLine is the length in bytes from which an input line is rejected.
+const maxDevLine = 256
+
+// readLines returns a channel with the lines of r, truncated to maxDevLine. It is never closed: at EOF the cluster
+// keeps running.
 func readLines(ctx context.Context, r io.Reader) <-chan string {
 	// SIGTTIN would suspend a background job that reads its terminal. With the signal ignored, the read fails with EIO
 	// until the job is in the foreground.
 	signal.Ignore(syscall.SIGTTIN)
 	lines := make(chan string)
 	go func() {
-		for ctx.Err() == nil {
-			scanner := bufio.NewScanner(r)
-			for scanner.Scan() {
+		for in := bufio.NewReaderSize(r, maxDevLine); ctx.Err() == nil; {
+			start, more, err := in.ReadLine()
+			line := string(start)
+			for more && err == nil {
+				_, more, err = in.ReadLine()
+			}
+			if line != "" {
 				select {
-				case lines <- scanner.Text():
+				case lines <- line:
 				case <-ctx.Done():
-					return
 				}
 			}
-			if err := scanner.Err(); !errors.Is(err, syscall.EIO) && !errors.Is(err, bufio.ErrTooLong) {
+			if errors.Is(err, syscall.EIO) {
+				time.Sleep(foregroundPoll)
+			} else if err != nil {
 				return
 			}
-			time.Sleep(foregroundPoll)
 		}
 	}()
 	return lines

@@ -164,6 +164,8 @@ func TestDevClusterSurvivesInvalidCommandsAndClosedStdin(t *testing.T) {
 	} {
 		d.send(command, want)
 	}
+	d.send(strings.Repeat("x", 1<<16)+" kill a-1", "line too long")
+	d.send("start a-1", "already running")
 	d.stdin.Close()
 	d.retry("SET", "k", "v")
 }
