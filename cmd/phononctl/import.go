@@ -27,7 +27,7 @@ import (
 const redisPassword = "PHONONCTL_REDIS_PASSWORD"
 
 // errRedisPassword is returned when the Redis password is missing or wrong.
-var errRedisPassword = errors.New("Redis authentication failed")
+var errRedisPassword = errors.New("authentication to Redis failed")
 
 // errRedisDenied is returned when the Redis denies a command that the copy needs.
 var errRedisDenied = errors.New("the Redis denied a command")

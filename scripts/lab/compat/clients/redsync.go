@@ -80,10 +80,10 @@ func (s *syncs) expired(ctx context.Context) error {
 		return fmt.Errorf("locking an expired mutex: %w", err)
 	}
 	if ok, err := slow.ExtendContext(ctx); ok || err == nil {
-		return fmt.Errorf("Extend succeeded although another client holds the lock: %v, %v", ok, err)
+		return fmt.Errorf("mutex.Extend succeeded although another client holds the lock: %v, %v", ok, err)
 	}
 	if ok, err := slow.UnlockContext(ctx); ok || err == nil {
-		return fmt.Errorf("Unlock succeeded although another client holds the lock: %v, %v", ok, err)
+		return fmt.Errorf("mutex.Unlock succeeded although another client holds the lock: %v, %v", ok, err)
 	}
 	if ok, err := next.UnlockContext(ctx); !ok || err != nil {
 		return fmt.Errorf("unlock: %v, %w", ok, err)
