@@ -1,4 +1,4 @@
-"""Runs the code examples in docs/python.md."""
+"""Runs the code examples in the README and docs/python.md."""
 
 import ast
 import asyncio
@@ -13,6 +13,12 @@ from .harness import CHECKOUT, Case, nodes
 
 
 class DocsTest(Case):
+    def test_example_in_the_readme_runs(self):
+        [block] = re.findall("```python\n(.*?)```", (CHECKOUT / "README.md").read_text(), re.DOTALL)
+        printed = []
+        exec(block, {"__name__": "readme", "print": lambda *words: printed.append(words)})
+        self.assertEqual(printed, [("store", "ann", 1)])
+
     def test_examples_in_the_manual_run(self):
         page = (CHECKOUT / "docs" / "python.md").read_text()
         blocks = re.findall("```python\n(.*?)```", page, re.DOTALL)
