@@ -267,7 +267,7 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if len(args) > 2 {
 		named = string(args[2])
 	}
-	switch phase := parseGated(id).restorePhase; {
+	switch phase := parseGated(id).phase; {
 	case inPlace != "" && named == "":
 		return c.cancelInPlace(inPlace)
 	case named != "" && (parseRestoreID(named) == inPlace || wasCommitted(s.Settings, parseRestoreID(named))):

@@ -11,7 +11,7 @@ import (
 // While it is not "", every node rejects data commands: see [Gate].
 const RestoreSetting = "restore"
 
-// restorePhase is the progress of a restore that shuts clients out ([gatedRestore]).
+// phase is the progress of a restore that shuts clients out ([gatedRestore]).
 type restorePhase int
 
 const (
@@ -25,8 +25,8 @@ const (
 
 // gatedRestore is a restore that shuts clients out of the whole cluster.
 type gatedRestore struct {
-	restorePhase restorePhase
-	prefix       string
+	phase  restorePhase
+	prefix string
 }
 
 // parseGated decodes the value of [RestoreSetting]. In phaseLoading, the value is just the restore id.
@@ -37,7 +37,7 @@ func parseGated(text string) gatedRestore {
 	case text == "":
 		return gatedRestore{}
 	case phase == phaseNone || len(words) != 3:
-		return gatedRestore{restorePhase: phaseLoading}
+		return gatedRestore{phase: phaseLoading}
 	}
 	prefix, _ := strconv.Unquote(words[2]) // ignore the error: nodes write only valid prefixes, and "" (all keys) is a safe fallback
 	return gatedRestore{phase, prefix}
@@ -51,7 +51,7 @@ func Restoring(settings map[string]string) bool {
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
 // are safe only when restoring into an empty cluster.
 func checkNoInPlace(settings map[string]string) error {
-	if p := parseGated(settings[RestoreSetting]).restorePhase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
+	if p := parseGated(settings[RestoreSetting]).phase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
 		return errors.New(RestoreAdvice(settings))
 	}
 	return nil
@@ -67,11 +67,11 @@ func RestoreAdvice(settings map[string]string) string {
 	switch s := parseGated(settings[RestoreSetting]); {
 	case settings[inPlaceSetting] != "":
 		return inPlaceOf(settings).advice()
-	case s.restorePhase == phaseNone:
+	case s.phase == phaseNone:
 		return ""
-	case s.restorePhase == phaseReplacing && s.prefix != "":
+	case s.phase == phaseReplacing && s.prefix != "":
 		return closed + fmt.Sprintf("phononctl restore --replace again, with the prefix %q", s.prefix)
-	case s.restorePhase == phaseReplacing:
+	case s.phase == phaseReplacing:
 		return closed + "phononctl restore --replace again, without a prefix"
 	}
 	return closed + `it again, or "phononctl restore --cancel"`

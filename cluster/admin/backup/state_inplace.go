@@ -88,9 +88,9 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 		return nil
 	case now.Step == stepCommitted:
 		return errors.New("an earlier restore is still replacing keys: see phononctl status")
-	case closed.restorePhase == phaseLoading:
+	case closed.phase == phaseLoading:
 		return errors.New(`a backup is being restored into this previously empty cluster: wait, or cancel it with "phononctl restore --cancel"`)
-	case closed.restorePhase == phaseReplacing && !strings.HasPrefix(closed.prefix, r.Prefix):
+	case closed.phase == phaseReplacing && !strings.HasPrefix(closed.prefix, r.Prefix):
 		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first", closed.prefix)
 	}
 	r.Step = stepStaging
@@ -144,7 +144,7 @@ func clearInPlace(settings map[string]string, recovery uint64) {
 	if r.Step == stepCommitted && r.Outdated(recovery) {
 		settings[doubtfulSetting] = r.ID
 	}
-	if r.Step == stepCommitted || parseGated(settings[RestoreSetting]).restorePhase == phaseHeld {
+	if r.Step == stepCommitted || parseGated(settings[RestoreSetting]).phase == phaseHeld {
 		delete(settings, RestoreSetting)
 	}
 	delete(settings, inPlaceSetting)
