@@ -230,7 +230,7 @@ func multiSession(d *generator) (steps []step) {
 		case n < 25 && in[conn]:
 			control(conn, d.one("EXEC", "EXEC", "EXEC", "DISCARD"))
 			in[conn] = false
-		case n < 33: // send EXISTS before WATCH: a missing watched key is a known difference (package redisdiff)
+		case n < 33: // send EXISTS before WATCH: a missing watched key is a known difference (package knowndiffs)
 			keys := d.expand(nil, watched)
 			control(conn, append([]string{"EXISTS"}, keys...)...)
 			control(conn, append([]string{"WATCH"}, keys...)...)
