@@ -30,7 +30,7 @@ PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/module/installtest
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
-LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/redismirror ./fsm ./cluster/group
+LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/mirrortoredis ./fsm ./cluster/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
@@ -39,7 +39,7 @@ GENERATE = ./cluster/config ./docs
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
-RACE_SHORT = ./cluster/redismirror ./client/... ./redisproto/... ./cluster/membership
+RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/session
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)

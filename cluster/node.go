@@ -30,9 +30,9 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
-	"phonond/cluster/redismirror"
 	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
@@ -128,8 +128,8 @@ type Node struct {
 	router       atomic.Pointer[route.Router] // nil until the node has joined its cluster and opened its replicas
 	fencing      metrics.FencingRejects
 	localReads   *followerread.Reads
-	portsOpen    atomic.Bool         // set once the cluster port is open
-	mirrorTarget *redismirror.Target // the Redis that mirrors keys in this region; nil without a mirror
+	portsOpen    atomic.Bool           // set once the cluster port is open
+	mirrorTarget *mirrortoredis.Target // the Redis that mirrors keys in this region; nil without a mirror
 	broker       *pubsub.Broker
 	scripts      scripting.Scripts
 	libraries    scripting.Commands

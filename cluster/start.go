@@ -13,7 +13,7 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/membership"
 	"phonond/cluster/metrics"
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
 	"phonond/cluster/scripting"
@@ -97,7 +97,7 @@ func (n *Node) loadMirrorTarget() error {
 	if m == nil || err != nil {
 		return err
 	}
-	n.mirrorTarget = &redismirror.Target{
+	n.mirrorTarget = &mirrortoredis.Target{
 		Addresses: m.Addresses, Username: m.Username, Password: string(m.Password), TLS: tls,
 		Databases: m.Databases, Include: m.Include, Exclude: m.Exclude, Prefix: m.Prefix, RateLimit: m.RateLimit,
 	}

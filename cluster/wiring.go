@@ -15,10 +15,10 @@ import (
 	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/metrics"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/placement"
 	"phonond/cluster/pubsub"
 	"phonond/cluster/rebalance"
-	"phonond/cluster/redismirror"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/session"
@@ -97,7 +97,7 @@ func (n *Node) wireServices() {
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Leader: n.leader,
 		Membership: n.membership, Router: n.router.Load, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
-		Mirror:    func() *redismirror.Mirror { return n.replicas.Mirror },
+		Mirror:    func() *mirrortoredis.Mirror { return n.replicas.Mirror },
 		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
 	}
@@ -139,7 +139,7 @@ func (n *Node) metricsSource() metrics.Source {
 		Restoring: func() bool { s := n.state.Load(); return s != nil && backup.Restoring(s.Settings) },
 		Server:    func() *redisproto.Server { return n.resp },
 		Groups:    n.localGroups,
-		Mirrors: func() []redismirror.Status {
+		Mirrors: func() []mirrortoredis.Status {
 			if n.isRunning() && n.replicas.Mirror != nil {
 				return n.replicas.Mirror.Status()
 			}

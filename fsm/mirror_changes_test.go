@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// copier replicates one machine's changes to another, as package cluster/redismirror does to Redis. It works in
+// copier replicates one machine's changes to another, as package cluster/mirrortoredis does to Redis. It works in
 // steps, between which the source may change.
 type copier struct {
 	t       *testing.T

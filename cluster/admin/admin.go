@@ -15,8 +15,8 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/rebalance"
-	"phonond/cluster/redismirror"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/wallclock"
@@ -46,7 +46,7 @@ type Commands struct {
 	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
 	EverywhereReads func() int64
-	Mirror          func() *redismirror.Mirror // nil if this region has no mirror
+	Mirror          func() *mirrortoredis.Mirror // nil if this region has no mirror
 
 	HasMirror metadata.HasMirror
 	Gossip    func() []gossip.Member // the nodes as seen by gossip

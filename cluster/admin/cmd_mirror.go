@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -25,9 +25,9 @@ type mirrorRequest struct {
 
 // mirrorReply is the reply of the "mirror" RPC.
 type mirrorReply struct {
-	Mirror   bool                     `json:"mirror"` // whether the node has a mirror configured
-	Copies   []redismirror.Status     `json:"copies"`
-	Compared []redismirror.Comparison `json:"compared"`
+	Mirror   bool                       `json:"mirror"` // whether the node has a mirror configured
+	Copies   []mirrortoredis.Status     `json:"copies"`
+	Compared []mirrortoredis.Comparison `json:"compared"`
 }
 
 func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
@@ -189,7 +189,7 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	done := map[string]bool{}
 	for _, node := range c.State.Load().Nodes {
 		for _, s := range replies[node.ID].Copies {
-			if s.Role == redismirror.Writer || s.Writer == "" {
+			if s.Role == mirrortoredis.Writer || s.Writer == "" {
 				done[node.Region+" "+s.Group] = true
 			}
 		}
@@ -240,13 +240,13 @@ func (c *Commands) comparisons(region, group string, replies map[string]mirrorRe
 const maxMirrorLag = time.Minute
 
 // urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
-func urgency(s redismirror.Status) int {
+func urgency(s mirrortoredis.Status) int {
 	switch {
-	case s.State == redismirror.Refused:
+	case s.State == mirrortoredis.Refused:
 		return 3
 	case s.LagMs > maxMirrorLag.Milliseconds():
 		return 2
-	case s.State != redismirror.OK && s.State != redismirror.Resync:
+	case s.State != mirrortoredis.OK && s.State != mirrortoredis.Resync:
 		return 1
 	}
 	return 0
@@ -258,7 +258,7 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		if len(replies[id].Copies) == 0 {
 			continue
 		}
-		worst := slices.MaxFunc(replies[id].Copies, func(a, b redismirror.Status) int {
+		worst := slices.MaxFunc(replies[id].Copies, func(a, b mirrortoredis.Status) int {
 			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.LagMs, b.LagMs))
 		})
 		text := ""
@@ -272,7 +272,7 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		default:
 			continue
 		}
-		if worst.State != redismirror.OK && worst.State != redismirror.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
+		if worst.State != mirrortoredis.OK && worst.State != mirrortoredis.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
 			text += ": " + worst.Error
 		}
 		list = append(list, text)

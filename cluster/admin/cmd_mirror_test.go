@@ -4,19 +4,19 @@ import (
 	"slices"
 	"testing"
 
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 )
 
 func TestMirrorWarningsReportWorstProblemPerNode(t *testing.T) {
-	says := func(copies ...redismirror.Status) mirrorReply { return mirrorReply{Mirror: true, Copies: copies} }
+	says := func(copies ...mirrortoredis.Status) mirrorReply { return mirrorReply{Mirror: true, Copies: copies} }
 	got := mirrorWarnings(map[string]mirrorReply{
 		"none": {},
-		"well": says(redismirror.Status{State: redismirror.OK, LagMs: 59_000, Error: "an old one"}),
-		"gone": says(redismirror.Status{State: redismirror.OK}, redismirror.Status{State: redismirror.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
-		"late": says(redismirror.Status{State: redismirror.Unreachable, LagMs: 61_000, Error: "EOF"}, redismirror.Status{State: redismirror.OK, LagMs: 3000}),
-		"slow": says(redismirror.Status{State: redismirror.OK, LagMs: 90_000, Error: "an old one"}),
-		"sent": says(redismirror.Status{State: redismirror.Resync, LagMs: 70_000, Error: "an old one"}),
-		"shut": says(redismirror.Status{State: redismirror.Unreachable, LagMs: 90_000}, redismirror.Status{State: redismirror.Refused, Error: "it is a replica"}, redismirror.Status{State: redismirror.Full, LagMs: 70_000}),
+		"well": says(mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 59_000, Error: "an old one"}),
+		"gone": says(mirrortoredis.Status{State: mirrortoredis.OK}, mirrortoredis.Status{State: mirrortoredis.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
+		"late": says(mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 61_000, Error: "EOF"}, mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 3000}),
+		"slow": says(mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 90_000, Error: "an old one"}),
+		"sent": says(mirrortoredis.Status{State: mirrortoredis.Resync, LagMs: 70_000, Error: "an old one"}),
+		"shut": says(mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 90_000}, mirrortoredis.Status{State: mirrortoredis.Refused, Error: "it is a replica"}, mirrortoredis.Status{State: mirrortoredis.Full, LagMs: 70_000}),
 	})
 	want := []string{
 		"node gone: the mirror is in state unreachable: EOF",

@@ -13,7 +13,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/metadata"
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/fsm"
@@ -247,10 +247,10 @@ func (c *InfoCommands) infoMirror() []redisproto.Field {
 		return nil
 	}
 	var groups []redisproto.Field
-	last, state := redismirror.Status{ErrorMs: -1}, redismirror.OK
+	last, state := mirrortoredis.Status{ErrorMs: -1}, mirrortoredis.OK
 	for _, s := range list {
 		last.LagMs, last.Waiting = max(last.LagMs, s.LagMs), last.Waiting+s.Waiting
-		if state == redismirror.OK || state == redismirror.Resync && s.State != redismirror.OK {
+		if state == mirrortoredis.OK || state == mirrortoredis.Resync && s.State != mirrortoredis.OK {
 			state = s.State
 		}
 		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {

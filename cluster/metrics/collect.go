@@ -7,7 +7,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/health"
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 )
@@ -44,7 +44,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for _, m := range c.Mirrors() {
 		out.set(mirrorLag, float64(m.LagMs)/1000, m.Group)
 		out.set(mirrorWaiting, float64(m.Waiting), m.Group)
-		out.set(mirrorOK, boolValue(m.State == redismirror.OK), m.Group)
+		out.set(mirrorOK, boolValue(m.State == mirrortoredis.OK), m.Group)
 	}
 	space, watched := c.Disk()
 	out.set(diskSlow, boolValue(space.Slow))

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"phonond/cluster/group"
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
 	"phonond/cluster/wallclock"
 	"phonond/redisproto"
@@ -31,7 +31,7 @@ type Source struct {
 	Server       func() *redisproto.Server // returns nil until the client port is open
 	Groups       func() map[string]*group.Group
 	Restoring    func() bool
-	Mirrors      func() []redismirror.Status
+	Mirrors      func() []mirrortoredis.Status
 	Disk         func() (space storage.Space, watched bool)
 	Memory       func() (used, limit int64)
 	MemoryFull   func() bool

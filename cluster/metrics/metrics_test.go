@@ -13,7 +13,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"phonond/cluster/group"
-	"phonond/cluster/redismirror"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
 	"phonond/cluster/wallclock"
 	"phonond/redisproto"
@@ -29,8 +29,8 @@ func source() Source {
 		Restoring: func() bool { return true },
 		Server:    func() *redisproto.Server { return nil },
 		Groups:    func() map[string]*group.Group { return nil },
-		Mirrors: func() []redismirror.Status {
-			return []redismirror.Status{{Group: "a", State: redismirror.OK, LagMs: 1500, Waiting: 3}}
+		Mirrors: func() []mirrortoredis.Status {
+			return []mirrortoredis.Status{{Group: "a", State: mirrortoredis.OK, LagMs: 1500, Waiting: 3}}
 		},
 		Disk: func() (storage.Space, bool) {
 			return storage.Space{Free: 5, Level: storage.SpaceFull, Slow: true}, true

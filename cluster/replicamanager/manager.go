@@ -18,8 +18,8 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/membership"
 	"phonond/cluster/metadata"
+	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/placement"
-	"phonond/cluster/redismirror"
 	"phonond/cluster/route"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
@@ -49,7 +49,7 @@ type Config struct {
 type Manager struct {
 	Config
 	// Mirror copies the data groups to the region's Redis. It is set by [Manager.Open], and is nil without a mirror.
-	Mirror *redismirror.Mirror
+	Mirror *mirrortoredis.Mirror
 
 	node       string
 	priorGrant time.Duration // longest leader lease that this node may have granted before its restart
@@ -90,9 +90,9 @@ func (m *Manager) update(change func(next *replicaSet)) {
 
 // Open opens the mirror, if target is not nil, and then the node's replicas: those it joined the cluster with and those
 // it was assigned later. After an error, [Manager.Close] closes whatever was opened.
-func (m *Manager) Open(g *membership.Genesis, target *redismirror.Target, table *atomic.Pointer[route.Table]) (err error) {
+func (m *Manager) Open(g *membership.Genesis, target *mirrortoredis.Target, table *atomic.Pointer[route.Table]) (err error) {
 	if target != nil {
-		m.Mirror, err = redismirror.New(redismirror.Config{Cluster: m.State.Load().ID, Node: m.node, Target: *target, Layout: mirrorLayout{m.State, table}, Log: m.Log})
+		m.Mirror, err = mirrortoredis.New(mirrortoredis.Config{Cluster: m.State.Load().ID, Node: m.node, Target: *target, Layout: mirrorLayout{m.State, table}, Log: m.Log})
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,392 @@
+package mirrortoredis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"phonond/fsm"
+	"phonond/redisproto/externalredis"
+	"phonond/redisproto/glob"
+)
+
+// Timeouts for the target. The copier reconnects after a timeout.
+const (
+	dialTimeout  = 2 * time.Second
+	replyTimeout = 10 * time.Second
+	// othersTimeout is how long dial waits for the remaining addresses once it has found a master.
+	othersTimeout = time.Second
+)
+
+// Transaction errors. They indicate whether the transaction was executed:
+//
+//   - errPartial: executed, but some commands failed. It may wrap errFull or errRefused as the cause.
+//   - errCursorChanged, errFull or errRefused without errPartial: not executed. However, if another client
+//     changes the cursor right after the transaction, errCursorChanged or errRefused is possible even though
+//     it was executed.
+//   - any other error: the outcome is unknown, and the connection must be closed.
+var (
+	// errPartial is returned when a command of the transaction failed; the others were executed, and
+	// the cursor was updated.
+	errPartial = errors.New("some commands in a transaction failed")
+	// errCursorChanged is returned when another client has changed the cursor.
+	errCursorChanged = errors.New("another node has written to the target")
+	// errFull is returned when the target is out of memory.
+	errFull = errors.New("the target is out of memory")
+	// errRefused is returned when the target rejects writes or is unsafe to write to. Retrying helps only after
+	// an operator has changed the target or the configuration.
+	errRefused = errors.New("the mirror cannot write to this Redis")
+)
+
+// connection is a connection to the target Redis. Every write on it is guarded by WATCH: it takes effect only
+// if the cursor (the mirror's progress hash) is unchanged since this connection last read it.
+type connection struct {
+	client     *redis.Client
+	redis      *redis.Conn
+	addr       string
+	key        string // key of the cursor, the hash that records the mirror's progress
+	cursorDB   int    // the database that holds the cursor; it is selected between transactions
+	cursor     cursor // the cursor as last read from the target
+	missingDBs []int  // configured databases that the target does not have
+	selection  string // checksum of the settings that choose which keys to copy: see [Target.selection]
+	stop       func() bool
+}
+
+// dial connects to the address that responds as a master. If several do, it picks the one with the newest
+// cursor, or the first on a tie: after a failover, the old master may come back as a master with stale data.
+func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
+	type answer struct {
+		at   int
+		conn *connection
+		err  error
+	}
+	answers := make(chan answer, len(t.Addresses))
+	for i, addr := range t.Addresses {
+		go func() {
+			conn, err := t.dialTo(ctx, addr, key)
+			answers <- answer{i, conn, err}
+		}()
+	}
+	var best answer
+	var late <-chan time.Time
+	errs := make([]error, len(t.Addresses))
+	for left := len(t.Addresses); left > 0; left-- {
+		select {
+		case a := <-answers:
+			if a.err != nil {
+				errs[a.at] = fmt.Errorf("%s: %w", t.Addresses[a.at], a.err)
+				continue
+			}
+			if best.conn == nil {
+				late = time.After(othersTimeout)
+			} else if order := a.conn.cursor.compare(best.conn.cursor); order < 0 || order == 0 && a.at > best.at {
+				a.conn.close()
+				continue
+			} else {
+				best.conn.close()
+			}
+			best = a
+		case <-late:
+			go func() {
+				for range left {
+					if a := <-answers; a.err == nil {
+						a.conn.close()
+					}
+				}
+			}()
+			return best.conn, nil
+		}
+	}
+	if best.conn != nil {
+		return best.conn, nil
+	}
+	return nil, errors.Join(errs...)
+}
+
+func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, error) {
+	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB()}
+	o := &redis.Options{
+		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.cursorDB,
+		Protocol: 2, DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		// Disable retries: a command without a reply may have been executed. The copier resolves that by
+		// reading the cursor.
+		MaxRetries: -1, DialerRetries: 1, DialTimeout: dialTimeout,
+		ReadTimeout: replyTimeout, WriteTimeout: replyTimeout, ContextTimeoutEnabled: true, PoolSize: 1,
+	}
+	o.Dialer = externalredis.WithCloseReason(redis.NewDialer(o))
+	conn.client = redis.NewClient(o)
+	conn.redis = conn.client.Conn()
+	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
+	// this node can still give up the writer role in the target.
+	conn.stop = context.AfterFunc(ctx, func() { time.AfterFunc(resignTimeout, func() { _ = conn.client.Close() }) })
+	err := conn.checkServer(ctx)
+	if err == nil {
+		err = conn.checkTransactions(ctx)
+	}
+	if err == nil {
+		err = conn.findDatabases(ctx, t)
+	}
+	if err == nil {
+		err = conn.watch(ctx)
+	}
+	if err != nil {
+		conn.close()
+		return nil, t.explain(err)
+	}
+	return conn, nil
+}
+
+// explain adds a hint to a connection error that may be caused by wrong TLS settings.
+func (t *Target) explain(err error) error {
+	var op *net.OpError
+	var why *externalredis.Error
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	switch {
+	case errors.As(err, &why):
+	case errors.As(err, &op) && op.Op == "dial":
+	case t.TLS == nil && closed:
+		return fmt.Errorf("%w: if this port accepts only TLS, set tls.enabled of the mirror", err)
+	case t.TLS != nil && errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("%w: if this port does not use TLS, unset tls.enabled of the mirror", err)
+	case t.TLS != nil && closed && t.TLS.Certificates == nil:
+		return fmt.Errorf("%w: if this port requires a client certificate, set tls.cert and tls.key of the mirror", err)
+	}
+	return err
+}
+
+func (conn *connection) close() {
+	conn.stop()
+	_ = conn.redis.Close()
+	_ = conn.client.Close()
+}
+
+// checkServer returns an error if the server cannot be a target.
+func (conn *connection) checkServer(ctx context.Context) error {
+	text, err := conn.redis.Info(ctx).Result()
+	if err != nil && redis.HasErrorPrefix(err, "NOPERM") {
+		return nil // not an error: the target's ACL may allow writes but forbid INFO
+	}
+	if err != nil {
+		return classify(err)
+	}
+	info := externalredis.Info(text)
+	switch {
+	case info["phonond_version"] != "":
+		return fmt.Errorf("%w: it is a phonond node", errRefused)
+	case info["redis_mode"] == "cluster":
+		return fmt.Errorf("%w: it is part of a Redis Cluster, whose transactions cannot span two slots", errRefused)
+	case info["role"] == "slave":
+		return fmt.Errorf("%w: it is a replica of %s", errRefused, info["master_host"])
+	}
+	return nil
+}
+
+// checkTransactions returns an error if the server rejects MULTI. The commands after a rejected MULTI would
+// execute immediately, even if another node has become the writer.
+func (conn *connection) checkTransactions(ctx context.Context) error {
+	p := conn.redis.Pipeline()
+	p.Do(ctx, "MULTI")
+	p.Do(ctx, "EXEC")
+	_, err := p.Exec(ctx)
+	return classify(err)
+}
+
+// watch WATCHes and reads the cursor, so that the next transaction fails if the cursor changes.
+func (conn *connection) watch(ctx context.Context) error {
+	p := conn.redis.Pipeline()
+	noteCursor := conn.addWatch(ctx, p)
+	_, _ = p.Exec(ctx)
+	return noteCursor()
+}
+
+// addWatch queues the commands of watch on a pipeline. Call noteCursor after executing the pipeline to store
+// the cursor.
+func (conn *connection) addWatch(ctx context.Context, p redis.Pipeliner) (noteCursor func() error) {
+	p.Do(ctx, "UNWATCH") // otherwise an earlier cursor change would abort the next transaction
+	watch := p.Do(ctx, "WATCH", conn.key)
+	at := p.Do(ctx, readCursor(conn.key)...)
+	return func() error {
+		if err := cmp.Or(watch.Err(), at.Err()); err != nil {
+			return classify(err)
+		}
+		next, err := parseCursor(at.Val())
+		if err != nil {
+			return fmt.Errorf("%w: the key %s of database %d %w: delete it if nothing else uses it", errRefused, conn.key, conn.cursorDB, err)
+		}
+		conn.cursor = next
+		return nil
+	}
+}
+
+// commit executes a transaction that also updates the cursor, and then rereads the cursor. The transaction may
+// have been executed despite an error: see errPartial.
+//
+// A hung target may execute the transaction much later. If it does so after until (Unix ms, 0 for no limit),
+// the transaction deletes the cursor, which forces a full resync.
+func (conn *connection) commit(ctx context.Context, commands [][]any, next cursor, until int64) error {
+	p := conn.redis.Pipeline()
+	p.Do(ctx, "MULTI")
+	for _, c := range commands {
+		p.Do(ctx, c...)
+	}
+	p.Do(ctx, "SELECT", conn.cursorDB)
+	p.Do(ctx, next.write(conn.key)...)
+	if until != 0 {
+		p.Do(ctx, "PEXPIREAT", conn.key, until)
+		p.Do(ctx, "PERSIST", conn.key)
+	}
+	return conn.exec(ctx, p, next)
+}
+
+// deleteByScript deletes keys from one database and updates the cursor. It replaces commit when the target is
+// out of memory: Redis then rejects any transaction that may allocate, but lets a script write once it has
+// called DEL.
+func (conn *connection) deleteByScript(ctx context.Context, db int, keys []any, next cursor) error {
+	args := []any{"EVAL", deleteScript, 1, conn.key, db, conn.cursorDB, len(cursorFields)}
+	for i, v := range conn.cursor.values() {
+		if !conn.cursor.exists() {
+			v = ""
+		}
+		args = append(args, cursorFields[i], v, next.values()[i])
+	}
+	p := conn.redis.Pipeline()
+	done := p.Do(ctx, append(args, keys...)...)
+	noteCursor := conn.addWatch(ctx, p)
+	_, _ = p.Exec(ctx)
+	if err := noteCursor(); err != nil {
+		return err
+	}
+	return conn.outcome(done.Err(), next)
+}
+
+// outcome returns errCursorChanged if another node has written to the target: either WATCH aborted the
+// transaction, or the cursor read afterwards differs from the one just written.
+func (conn *connection) outcome(err error, next cursor) error {
+	if errors.Is(err, redis.Nil) || err == nil && conn.cursor != next {
+		return errCursorChanged
+	}
+	return classify(err)
+}
+
+// deleteScript deletes keys from database ARGV[1] and updates the cursor (KEYS[1] in database ARGV[2]),
+// provided that the cursor has the expected value. ARGV[3] is the number of cursor fields. A name, expected
+// value and new value follow for each field, and then the keys to delete.
+const deleteScript = `
+local n, move = tonumber(ARGV[3]), {}
+for i = 1, n do
+  local name, old, new = ARGV[3*i+1], ARGV[3*i+2], ARGV[3*i+3]
+  if (redis.call('HGET', KEYS[1], name) or '') ~= old then return false end
+  move[2*i-1], move[2*i] = name, new
+end
+redis.call('SELECT', ARGV[1])
+redis.call('DEL', KEYS[1] .. ':part')
+for i = 3*n+4, #ARGV do redis.call('DEL', ARGV[i]) end
+redis.call('SELECT', ARGV[2])
+return redis.call('HMSET', KEYS[1], unpack(move))`
+
+// exec executes a transaction that changes the cursor to next.
+func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor) error {
+	done := p.Do(ctx, "EXEC")
+	noteCursor := conn.addWatch(ctx, p)
+	commands, first := p.Exec(ctx)
+	if err := noteCursor(); err != nil {
+		return err
+	}
+	if err := done.Err(); err != nil && !errors.Is(err, redis.Nil) {
+		return classify(first) // the first error is more specific than EXECABORT
+	}
+	replies, _ := done.Val().([]any)
+	for i, r := range replies {
+		if errReply, ok := r.(error); ok {
+			return fmt.Errorf("%w: %s: %w", errPartial, commands[i+1].Name(), classify(errReply))
+		}
+	}
+	return conn.outcome(done.Err(), next)
+}
+
+// findDatabases records which databases the target does not have. If a SELECT failed inside a transaction, the
+// following commands would modify the wrong database.
+func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
+	p := conn.redis.Pipeline()
+	found := map[int]*redis.Cmd{}
+	for db := range fsm.Databases {
+		if to, ok := t.database(db); ok && found[to] == nil {
+			found[to] = p.Do(ctx, "SELECT", to)
+		}
+	}
+	back := p.Do(ctx, "SELECT", conn.cursorDB)
+	if _, err := p.Exec(ctx); back.Err() != nil {
+		return classify(err)
+	}
+	for to, reply := range found {
+		if reply.Err() != nil {
+			conn.missingDBs = append(conn.missingDBs, to)
+		}
+	}
+	slices.Sort(conn.missingDBs)
+	conn.selection = t.selection(conn.missingDBs)
+	return nil
+}
+
+// do executes one command in a database.
+func (conn *connection) do(ctx context.Context, db int, args ...any) (reply *redis.Cmd, err error) {
+	p := conn.redis.Pipeline()
+	p.Do(ctx, "SELECT", db)
+	reply = p.Do(ctx, args...)
+	p.Do(ctx, "SELECT", conn.cursorDB)
+	_, err = p.Exec(ctx)
+	return reply, classify(err)
+}
+
+// length returns a key's element count, or its size in bytes for a string.
+func (conn *connection) length(ctx context.Context, db int, key, kind string) (int, error) {
+	n, err := conn.do(ctx, db, externalredis.Types[kind].Length, key)
+	if err != nil {
+		return 0, err
+	}
+	return n.Int()
+}
+
+// scan returns one page of a database's keys with the prefix. from and next are SCAN cursors; next is "0" at
+// the end.
+func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (keys []string, next string, err error) {
+	found, err := conn.do(ctx, db, "SCAN", from, "MATCH", glob.Quote(prefix)+"*", "COUNT", scanCount)
+	if err != nil {
+		return nil, "", err
+	}
+	reply, _ := found.Val().([]any)
+	if len(reply) != 2 {
+		return nil, "", errors.New("invalid SCAN reply from the target")
+	}
+	next, _ = reply[0].(string)
+	return externalredis.Texts(nil, reply[1]), next, nil
+}
+
+// scanCount is the COUNT argument of SCAN.
+const scanCount = 1000
+
+// classify wraps an error reply in errFull or errRefused where one applies.
+func classify(err error) error {
+	if err == nil || !externalredis.IsReply(err) {
+		return err
+	}
+	text := err.Error()
+	switch word, _, _ := strings.Cut(text, " "); {
+	case strings.Contains(text, "OOM "):
+		return fmt.Errorf("%w: %s", errFull, text)
+	case word == "READONLY", word == "NOAUTH", word == "WRONGPASS", word == "NOPERM", word == "MISCONF", word == "DENIED", word == "MOVED",
+		word == "CROSSSLOT", strings.Contains(text, "invalid password"), strings.Contains(text, "without any password"):
+		return fmt.Errorf("%w: %s", errRefused, text)
+	}
+	return err
+}

@@ -1,0 +1,102 @@
+package mirrortoredis
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+)
+
+// cursor records the progress of a group's copy and its current writer. It is stored in the target: see the
+// package comment.
+type cursor struct {
+	cluster   string // the cluster's id
+	epoch     uint64 // the group's epoch
+	version   uint64 // all changes up to this version of the group's state are in the target
+	index     uint64 // the log index of the entry that produced version
+	seen      uint64 // the state version of the writer's replica at its last transaction; may be ahead of the copy
+	offset    int64  // Unix time minus cluster clock, in ms, as used for the expiry times in the target
+	writer    string // the writer's node id, "" for none
+	heartbeat uint64 // heartbeat counter, incremented by every update
+	selection string // checksum of the settings that choose which keys to copy: see [Target.selection]
+
+	// The fields below are "" in cursors written by release b77a793 or older. See ownership.go.
+
+	generation string // identifies the last disaster recovery that the writer's replica has seen, in decimal
+	ownership  string // the keys that the group owns, according to the writer
+	changed    string // the value of heartbeat when the two fields above last changed, "" if never
+	basis      string // checksum of all groups' key ownership when the last full resync started
+}
+
+// firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
+const firstGeneration = "0"
+
+// cursorKey goes between the target's prefix and the group name in a cursor's key.
+const cursorKey = "phonond:mirror:"
+
+var cursorFields = []string{"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice", "life", "ownership", "changed", "basis"}
+
+// errCursor is returned for a hash that is not a valid cursor.
+var errCursor = errors.New("is not a mirror cursor")
+
+// exists reports whether the target has a cursor.
+func (c cursor) exists() bool { return c.cluster != "" }
+
+// compare orders the cursors found at two addresses, like [cmp.Compare]. It returns 1 if c's server was written
+// to more recently.
+func (c cursor) compare(o cursor) int {
+	return cmp.Or(cmp.Compare(c.epoch, o.epoch), cmp.Compare(c.seen, o.seen), cmp.Compare(c.heartbeat, o.heartbeat))
+}
+
+// values returns the values in the order of cursorFields.
+func (c cursor) values() []any {
+	return []any{c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection, c.generation, c.ownership, c.changed, c.basis}
+}
+
+// write returns the command that stores the cursor.
+func (c cursor) write(key string) []any {
+	args := []any{"HMSET", key}
+	for i, v := range c.values() {
+		args = append(args, cursorFields[i], v)
+	}
+	return args
+}
+
+// readCursor returns the command that reads a cursor, for [parseCursor].
+func readCursor(key string) []any {
+	args := []any{"HMGET", key}
+	for _, f := range cursorFields {
+		args = append(args, f)
+	}
+	return args
+}
+
+func parseCursor(reply any) (c cursor, err error) {
+	list, _ := reply.([]any)
+	if len(list) != len(cursorFields) {
+		return c, errCursor
+	}
+	text := make([]string, len(list))
+	none := 0
+	for i, v := range list {
+		s, ok := v.(string)
+		if !ok {
+			none++
+		}
+		text[i] = s
+	}
+	if none == len(list) {
+		return c, nil
+	}
+	c.cluster, c.writer, c.selection = text[0], text[6], text[8]
+	c.generation, c.ownership, c.changed, c.basis = text[9], text[10], text[11], text[12]
+	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
+		if *p, err = strconv.ParseUint(text[i], 10, 64); err != nil {
+			return cursor{}, fmt.Errorf("%w: its %s is %q", errCursor, cursorFields[i], text[i])
+		}
+	}
+	if c.offset, err = strconv.ParseInt(text[5], 10, 64); err != nil || c.cluster == "" {
+		return cursor{}, errCursor
+	}
+	return c, nil
+}

@@ -1,0 +1,45 @@
+package mirrortoredis
+
+import (
+	"strings"
+	"testing"
+
+	"phonond/scripts/harness/proctest"
+)
+
+// If the target is missing a database, only that database's keys are skipped. They are copied once it exists.
+func TestMirrorSkipsDatabaseMissingFromTarget(t *testing.T) {
+	t.Parallel()
+	kept := []string{"--appendonly", "yes", "--appendfsync", "always"}
+	target, err := proctest.StartRedis(t.Context(), t.TempDir(), append(kept, "--databases", "2")...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { target.Kill() }()
+	c := newCluster(t)
+	c.do(0, "SET", "n.1", "1")
+	c.do(5, "SET", "old.1", "1")
+	m, r := c.start("a", Target{Addresses: []string{target.Addr}})
+	for _, command := range []string{"SET new.1 1", "SET gone.1 1", "DEL gone.1"} {
+		c.do(5, strings.Fields(command)...)
+		r.follow(0)
+	}
+	c.do(1, "SET", "n.1", "2")
+	r.follow(0)
+	await(t, "the other databases to be copied", func() bool { s := m.Status()[0]; return s.State == Incomplete && s.LagEntries == 0 })
+	if s := m.Status()[0]; !strings.Contains(s.Error, "database 5") {
+		t.Errorf("status error = %q, want it to name database 5", s.Error)
+	}
+	if v, err := proctest.Call(target.Addr, "DBSIZE"); err != nil || v.Int != 2 { // the copied key, and the hash that records the mirror's progress
+		t.Errorf("DBSIZE = %v, %v; want 2", v, err)
+	}
+
+	if err := target.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if err := target.Start(t.Context(), kept...); err != nil {
+		t.Fatal(err)
+	}
+	expectEqual(t, r, target.Addr, "")
+	await(t, "the state ok", func() bool { return m.Status()[0].State == OK })
+}

@@ -1,0 +1,63 @@
+package mirrortoredis
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"phonond/fsm"
+	"phonond/redisproto/glob"
+)
+
+// DefaultInclude is the default for Target.Include. It matches the keys in which the phonon library stores
+// application data, such as phonon_Update.user.1, User.123 and Session.1.imps, which all contain a dot.
+var DefaultInclude = []string{"*.*"}
+
+// filter selects the keys to copy by name.
+type filter struct{ include, exclude []string }
+
+// copies reports whether keys with this name are copied.
+func (f filter) copies(key string) bool {
+	return matchesAny(f.include, key) && !matchesAny(f.exclude, key) && !bookkeeping(key)
+}
+
+func matchesAny(patterns []string, key string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, key) })
+}
+
+// copiesValue reports whether a key that passes the name filter is copied.
+//
+// Locks and other held keys are skipped, and so are strings stored by SET NX with a TTL. The latter include the
+// markers (receipts) with which clients deduplicate merges when REF.MERGE is unavailable. Their names do not
+// identify them: phonon_Update.receipt.1 may be the data of a collection called "receipt".
+func copiesValue(key string, i fsm.Image) bool {
+	return !i.Held() && (i.Type() == "string" || !processKey.MatchString(key))
+}
+
+// bookkeeping reports whether key is one of phonon's internal locks, counters or lists. These are never copied,
+// regardless of the patterns: a client that read a stale copy could believe that it holds a lock.
+//
+// The mirror's cursors count too. They exist only in the target, so a sweep would otherwise delete them.
+func bookkeeping(key string) bool {
+	if strings.HasSuffix(key, ".lock") || key == "phonon_heartbeat" || key == "phonon.heartbeat" || strings.HasPrefix(key, cursorKey) {
+		return true
+	}
+	dot := strings.LastIndexByte(key, '.')
+	if dot < 0 || !strings.HasPrefix(key, "phonon_") {
+		return false
+	}
+	switch key[dot:] {
+	case ".nodelist", ".refcount", ".times_modified", ".reflist", ".completions", ".registry":
+		return true
+	}
+	return false
+}
+
+// processKey matches the key under which a phonon process lists the resources that it uses. A string with such
+// a name is application data instead, stored by a Go cache with the default prefix and UUID names.
+var processKey = regexp.MustCompile(`^phonon_[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// mayMatchProcessKey reports whether pattern could match a name without a dot, as processKey's names are.
+func mayMatchProcessKey(pattern string) bool {
+	return !strings.Contains(pattern, ".") || strings.Contains(pattern, "[")
+}

@@ -1,0 +1,55 @@
+package mirrortoredis
+
+import (
+	"strconv"
+
+	"phonond/fsm"
+)
+
+// compareReplica compares the local replica with the writer's replica as of its last update of the target. If
+// the local replica is behind, this node must not write. If it is ahead, it has entries that the writer did not
+// have.
+//
+// It also drops the changes that the target already has from the change list.
+func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
+	if at.exists() {
+		last := c.known
+		c.known = at
+		if c.later(last, at) { // the target lost its last writes, for example in a failover
+			c.known.generation, c.known.epoch, c.known.seen = last.generation, last.epoch, last.seen
+		}
+	}
+	mine := cursor{generation: c.replicaGeneration()}
+	for more := true; more; {
+		c.source.View(func(m *fsm.Machine) {
+			mine.epoch, mine.seen = m.Epoch(), m.StateVersion()
+			behind, ahead = c.later(c.known, mine), c.later(mine, at)
+			if !sameGeneration(c.known.generation, mine.generation) {
+				// A recovery generation that this node has not heard of is newer than its own. After a
+				// recovery, a replica is empty until its first snapshot.
+				behind = !c.later(mine, c.known) || m.Index() == 0
+			}
+			more = sameGeneration(at.generation, mine.generation) && at.epoch == m.Epoch() && c.changes.Done(at.version)
+		})
+	}
+	return behind, ahead
+}
+
+// later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot
+// order states from two different recoveries: both sides of a partition may have advanced from the same state.
+func (c *copier) later(a, b cursor) bool {
+	if !sameGeneration(a.generation, b.generation) {
+		return c.outdated(b.generation) && !c.outdated(a.generation)
+	}
+	return a.epoch > b.epoch || a.epoch == b.epoch && a.seen > b.seen
+}
+
+// sameGeneration reports whether a and b name the same disaster recovery of a group, or either is unknown.
+func sameGeneration(a, b string) bool { return a == b || a == "" || b == "" }
+
+func (c *copier) replicaGeneration() string { return strconv.FormatUint(c.source.Generation(), 10) }
+
+func (c *copier) outdated(generation string) bool {
+	n, err := strconv.ParseUint(generation, 10, 64)
+	return err != nil || c.source.Outdated(n)
+}
