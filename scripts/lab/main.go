@@ -24,7 +24,7 @@ import (
 	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
 	"phonond/scripts/lab/e2e/lifecycle"
-	"phonond/scripts/lab/e2e/redismirror"
+	"phonond/scripts/lab/e2e/mirrortoredis"
 	"phonond/scripts/lab/e2e/stress"
 	"phonond/scripts/lab/e2e/upgrade"
 )
@@ -35,7 +35,7 @@ var subcommands = []struct {
 	run        func(ctx context.Context, args []string) error
 }{
 	{"torture", "injects faults into a cluster, and checks the clients' histories", chaos.Run},
-	{"mirror", "injects faults into clusters and their Redis mirrors, and compares the two", redismirror.Run},
+	{"mirror", "injects faults into clusters and their Redis mirrors, and compares the two", mirrortoredis.Run},
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
 	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},

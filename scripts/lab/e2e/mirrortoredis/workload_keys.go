@@ -1,4 +1,4 @@
-package redismirror
+package mirrortoredis
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-// Package redismirror checks that a cluster keeps each region's Redis mirror (the target) in sync while real nodes
+// Package mirrortoredis checks that a cluster keeps each region's Redis mirror (the target) in sync while real nodes
 // and redis-servers fail. "make mirror" runs it, with the scenarios as arguments:
 //
 //   - chaos: random writes while writers are killed and targets fail, then a full comparison
@@ -8,7 +8,7 @@
 //   - regions: partitions, migrations, recoveries and a restore in three regions; needs root and Prometheus
 //
 // Package cluster/mirrortoredis explains cursors, writers and takeovers.
-package redismirror
+package mirrortoredis
 
 import (
 	"context"
