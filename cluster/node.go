@@ -20,6 +20,7 @@ import (
 
 	"phonond/cluster/admin"
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/followerread"
 	"phonond/cluster/gossip"
@@ -40,7 +41,6 @@ import (
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
-	"phonond/cluster/wallclock"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -104,7 +104,7 @@ type Node struct {
 	incarnation atomic.Uint64
 	started     time.Time
 
-	clock *wallclock.Monitor
+	clock *clocksync.Monitor
 
 	book       *gossip.AddressBook
 	mux        *transport.Mux

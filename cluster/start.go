@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/admin/backup"
+	"phonond/cluster/clocksync"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
 	"phonond/cluster/membership"
@@ -19,7 +20,6 @@ import (
 	"phonond/cluster/scripting"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
-	"phonond/cluster/wallclock"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -37,7 +37,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Wall = time.Now
 	}
 	if cfg.Uptime == nil {
-		cfg.Uptime = wallclock.Uptime
+		cfg.Uptime = clocksync.Uptime
 	}
 	if cfg.Settle == 0 {
 		cfg.Settle = 30 * time.Second
@@ -139,8 +139,8 @@ func (n *Node) openData() error {
 }
 
 func (n *Node) openMembership(id membership.Identity) error {
-	n.clock = &wallclock.Monitor{
-		Clocks: wallclock.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
+	n.clock = &clocksync.Monitor{
+		Clocks: clocksync.New(n.self.ID, n.cfg.Uptime), Tasks: &n.tasks, Log: n.log, Wall: n.cfg.Wall, Uptime: n.cfg.Uptime,
 		GroupTimes: n.groupTimes, SetTime: n.setTime, CanSetTime: func() error { return n.survey.CheckCommand(fsm.SetTime) },
 		Greet: func(ctx context.Context, node string) {
 			if addr, ok := n.book.Addr(node); ok {

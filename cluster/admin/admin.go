@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/health"
@@ -19,7 +20,6 @@ import (
 	"phonond/cluster/rebalance"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
-	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -36,7 +36,7 @@ type Commands struct {
 	Table      *atomic.Pointer[route.Table]
 	Peers      *rpc.Peers
 	Survey     *health.Survey
-	Clock      *wallclock.Monitor
+	Clock      *clocksync.Monitor
 	Migrator   *rebalance.Migrator
 	History    *metrics.Recorder
 	Leader     *rebalance.Leader

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
-	"phonond/cluster/wallclock"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -51,7 +51,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 }
 
 // correctTime sets a group's wall time. With dry, it only reports the effect.
-func (c *Commands) correctTime(g wallclock.Group, dry bool) resp.Value {
+func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
 	expires, by := c.expiring(g.Name), -g.Ahead
 	if expires.IsError() {
 		return expires
@@ -61,7 +61,7 @@ func (c *Commands) correctTime(g wallclock.Group, dry bool) resp.Value {
 		if by, err = c.Clock.SetTime(g.Name); err != nil {
 			return route.ErrorReply(err)
 		}
-		if (by + g.Ahead).Abs() > wallclock.MaxSkew {
+		if (by + g.Ahead).Abs() > clocksync.MaxSkew {
 			return resp.Err(fmt.Sprintf("ERR the leader of group %s has just changed, or its time was just set: check phononctl clock again", g.Name))
 		}
 		c.Log.Info("an operator set the cluster wall time", "group", g.Name, "by", by)
@@ -70,7 +70,7 @@ func (c *Commands) correctTime(g wallclock.Group, dry bool) resp.Value {
 }
 
 // checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
-func (c *Commands) checkSetTime(f *wallclock.Comparison) error {
+func (c *Commands) checkSetTime(f *clocksync.Comparison) error {
 	if err := c.Survey.CheckCommand(fsm.SetTime); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (c *Commands) expiring(group string) resp.Value {
 	return resp.Int64(total)
 }
 
-func (c *Commands) listClocks(f *wallclock.Comparison) resp.Value {
+func (c *Commands) listClocks(f *clocksync.Comparison) resp.Value {
 	var nodes, groups []resp.Value
 	for _, c := range f.Clocks {
 		nodes = append(nodes, resp.Fields("node", c.Node, "known", c.Known, "ahead_ms", c.Ahead.Milliseconds(), "error_ms", c.Error.Milliseconds(), "wrong", c.Wrong))

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/metadata"
-	"phonond/cluster/wallclock"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -50,7 +50,7 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
 	}
 	// Writes may be lost from the last entry's time on, less the possible skew of its leader's clock.
-	since := max(0, list[0].Wall-wallclock.MaxSkew.Milliseconds())
+	since := max(0, list[0].Wall-clocksync.MaxSkew.Milliseconds())
 	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(unreachable...), "first", first,
 		"shortage", c.shortage(name, list[0].Replica, unreachable))
 }

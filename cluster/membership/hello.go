@@ -11,8 +11,8 @@ import (
 	"net"
 	"time"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/transport"
-	"phonond/cluster/wallclock"
 	"phonond/fsm/system"
 )
 
@@ -35,7 +35,7 @@ type hello struct {
 	// Positions holds the last known Raft log positions and votes of each node, by member identity.
 	Positions map[string]nodePosition `json:"positions,omitempty"`
 	// Clock is the replying node's clock reading, set only in replies. Older releases do not send it.
-	Clock *wallclock.Report `json:"clock,omitempty"`
+	Clock *clocksync.Report `json:"clock,omitempty"`
 	// Genesis is the cluster's bootstrap record, set only in a reply to a member.
 	Genesis *Genesis `json:"genesis,omitempty"`
 	// Rejected is set in a reply to a node that cannot be a member, and gives the reason.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/config"
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
@@ -20,7 +21,6 @@ import (
 	"phonond/cluster/rpc"
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
-	"phonond/cluster/wallclock"
 	"phonond/fsm/system"
 )
 
@@ -38,7 +38,7 @@ type Membership struct {
 	Tasks     *tasks.Tasks
 	Mux       *transport.Mux
 	Book      *gossip.AddressBook
-	Clocks    *wallclock.Clocks
+	Clocks    *clocksync.Clocks
 	Positions *Positions
 	State     *metadata.State
 	Peers     *rpc.Peers
@@ -47,7 +47,7 @@ type Membership struct {
 	Self     func() system.Node             // returns this node's current record
 	Running  func() bool                    // reports whether this node has opened its replicas
 	Groups   func() map[string]*group.Group // returns the local replicas by group name
-	Clock    func() wallclock.Report        // reads this node's clock
+	Clock    func() clocksync.Report        // reads this node's clock
 	DiskFull func() bool
 
 	// Waits holds the reasons why the cluster has not admitted this node yet. Rejections holds, by address, the

@@ -5,10 +5,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
 	"phonond/cluster/mirrortoredis"
-	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 )
 
@@ -189,7 +189,7 @@ func (s sink) health(g health.Group) {
 	}
 }
 
-func (s sink) clocks(node string, f *wallclock.Comparison) {
+func (s sink) clocks(node string, f *clocksync.Comparison) {
 	for _, c := range f.Clocks {
 		if c.Node == node {
 			s.set(clockAhead, c.Ahead.Seconds())

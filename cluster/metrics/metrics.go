@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
-	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 )
 
@@ -37,7 +37,7 @@ type Source struct {
 	MemoryFull   func() bool
 	Certificates func() map[string]time.Time // expiry times of the certificates, by use
 	Backup       func() time.Time            // time of the last backup; zero if there is none
-	Clocks       func() *wallclock.Comparison
+	Clocks       func() *clocksync.Comparison
 
 	// Counters since the process started.
 	FencingRejects, MessagesLost, EventsDropped, EverywhereReads func() int64

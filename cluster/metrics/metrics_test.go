@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	dto "github.com/prometheus/client_model/go"
 
+	"phonond/cluster/clocksync"
 	"phonond/cluster/group"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/storage"
-	"phonond/cluster/wallclock"
 	"phonond/redisproto"
 )
 
@@ -40,11 +40,11 @@ func source() Source {
 			return map[string]time.Time{"clients": time.UnixMilli(1_800_000_000_500)}
 		},
 		Backup: func() time.Time { return time.Time{} },
-		Clocks: func() *wallclock.Comparison {
-			return &wallclock.Comparison{
+		Clocks: func() *clocksync.Comparison {
+			return &clocksync.Comparison{
 				Agreed: true,
-				Clocks: []wallclock.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
-				Groups: []wallclock.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
+				Clocks: []clocksync.Clock{{Node: "a-1", Ahead: -1500 * time.Millisecond}, {Node: "a-2", Ahead: time.Hour}},
+				Groups: []clocksync.Group{{Name: "a", Leader: "a-1", Ahead: time.Minute}, {Name: "b", Leader: "a-2"}},
 			}
 		},
 		LocalReads: func() (int64, time.Duration) { return 1, time.Second }, EverywhereReads: func() int64 { return 1 },

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package wallclock
+package clocksync
 
 import "time"
 

@@ -1,7 +1,7 @@
-// Package wallclock determines the cluster wall time. It trusts no single node's clock: a time is accepted only if
+// Package clocksync determines the cluster wall time. It trusts no single node's clock: a time is accepted only if
 // a majority of the reporting nodes agree on it. Group leaders record that time in their entries, and the admin
 // commands report clock skew. The package never sets a machine's clock, and TTLs never depend on it.
-package wallclock
+package clocksync
 
 import (
 	"maps"
