@@ -40,7 +40,7 @@ GENERATE = ./cluster/config ./docs
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
-RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/session
+RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2

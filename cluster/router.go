@@ -7,7 +7,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
-	"phonond/cluster/session"
+	"phonond/cluster/sessionlease"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -31,7 +31,7 @@ func (n *Node) newRouter() *route.Router {
 		MayWait: n.localReads.WaitsForIntent, Timeout: n.cfg.Config.RequestTimeout,
 	})
 	n.state.Run = r.Run
-	r.Sessions = session.New(session.Config{
+	r.Sessions = sessionlease.New(sessionlease.Config{
 		Home: n.homeGroup(), Groups: n.regionNames, Run: r.Run, Owner: r.Owner, Commands: dataCommands,
 		ErrorReply: route.ErrorReply, Timeout: n.cfg.Config.RequestTimeout,
 		Detached: r.Detached(), Log: n.log, CanDrain: n.canDrainSessions,

@@ -21,7 +21,7 @@ import (
 	"phonond/cluster/rebalance"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
-	"phonond/cluster/session"
+	"phonond/cluster/sessionlease"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
 	"phonond/fsm/system"
@@ -32,7 +32,7 @@ import (
 
 // commands returns the commands that the node handles itself instead of routing them to a group.
 func (n *Node) commands() []redisproto.Command {
-	sessions := session.Commands(func() *session.Sessions { return n.router.Load().Sessions })
+	sessions := sessionlease.Commands(func() *sessionlease.Sessions { return n.router.Load().Sessions })
 	return n.requireRunning(slices.Concat(sessions, n.admin.All(), n.backup.All(), n.info.All(), []redisproto.Command{n.libraries.Command()}))
 }
 

@@ -102,7 +102,7 @@ func commands(t *testing.T) string {
 			add(c.Spec)
 		}
 	}
-	for _, r := range rows(t, "../cluster/session/commands.go", []string{"row"}, 6) {
+	for _, r := range rows(t, "../cluster/sessionlease/commands.go", []string{"row"}, 6) {
 		add(command.Spec{Name: "session." + r[0], Group: "session", Complexity: r[2], Syntax: r[3], Summary: r[4]})
 	}
 	for container, group := range containers { // the server adds HELP to containers that lack it

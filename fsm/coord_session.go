@@ -14,7 +14,7 @@ import (
 // had none for its TTL.
 //
 // A session lives in its home group. In each other group where it holds keys, it has a sub-session with the
-// same id, which needs its own keep-alives. See package cluster/session.
+// same id, which needs its own keep-alives. See package cluster/sessionlease.
 type sessionState struct {
 	id     string // "name@homegroup"; name is the ID option of SESSION.OPEN, or random
 	ttl    int64  // time in ms without a keep-alive after which the session expires

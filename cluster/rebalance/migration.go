@@ -10,7 +10,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/metadata"
-	"phonond/cluster/session"
+	"phonond/cluster/sessionlease"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
@@ -278,7 +278,7 @@ func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error
 	}
 	for _, id := range state.Sessions(keys) { // create the owning sessions in the destination after their keys, so that even a full group accepts them
 		errReply := m.Router().Sessions.Extend(m.Tasks.Ctx, id, to)
-		if session.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
+		if sessionlease.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
 			ctx, cancel := context.WithTimeout(m.Tasks.Ctx, stepTimeout)
 			errReply = m.Router().Sessions.CloseSubsession(ctx, id, to, "its session has ended")
 			cancel()

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"phonond/cluster/rpc"
-	"phonond/cluster/session"
+	"phonond/cluster/sessionlease"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -271,7 +271,7 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 // lostSubsession reports whether a call failed because its session is not open in the key's group, although
 // this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
 func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
-	return session.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
+	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.Sessions.Forget(c)
 }
 
 // handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls

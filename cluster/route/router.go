@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"phonond/cluster/rpc"
-	"phonond/cluster/session"
+	"phonond/cluster/sessionlease"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -48,7 +48,7 @@ type Config struct {
 // Router routes the commands of one node.
 type Router struct {
 	// Sessions manages the sessions of this node's clients. It must be set before clients are served.
-	Sessions *session.Sessions
+	Sessions *sessionlease.Sessions
 
 	cfg      Config
 	peers    *rpc.Peers

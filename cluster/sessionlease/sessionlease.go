@@ -1,8 +1,8 @@
-// Package session implements the SESSION commands for a node's clients. A session lives in its home group, and
+// Package sessionlease implements the SESSION commands for a node's clients. A session lives in its home group, and
 // has a sub-session in every other group where it holds a grant. This package opens the sub-sessions, which
 // package route requests before it sends a call, and keeps connection-bound sessions alive. It never decides
 // when a session expires or what that releases; the groups do.
-package session
+package sessionlease
 
 import (
 	"context"
