@@ -25,7 +25,7 @@ export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" runs all other packages except PLANTED and PUBLISHED, which have their own targets.
-PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands ./scripts/lab/e2e/kubernetes ./docs/examples/worker
+PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands ./scripts/lab/e2e/kubernetes ./docs/examples/aggregator
 PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/module/installtest
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
