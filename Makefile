@@ -14,7 +14,7 @@ FIND_VERSION = GOOS= GOARCH= $(GO) run ./scripts/version
 # go build embeds the git commit, and fails if git cannot read the checkout.
 GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
 export GOFLAGS
-# The go command for the main module, scripts/lab and scripts/module together. The pattern "work"
+# The go command for the main module, scripts/lab and scripts/publishmodule together. The pattern "work"
 # matches the packages of all three.
 GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
 
@@ -27,7 +27,7 @@ export PHONOND_VECTORS
 # "make test" runs all other packages except PLANTED and PUBLISHED, which have their own targets.
 PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands ./scripts/lab/e2e/kubernetes ./docs/examples/aggregator
 PLANTED = ./scripts/lab/sim/mutationtest
-PUBLISHED = ./scripts/module/installtest
+PUBLISHED = ./scripts/publishmodule/installtest
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/mirrortoredis ./fsm ./cluster/group

@@ -178,7 +178,7 @@ try-packages: build packages ## Installs and upgrades the packages on a clean De
 
 .PHONY: module
 module: ## Creates a branch for publishing, on which the Go module is named MODULE.
-	@$(GO) run -C scripts/module . "$$MODULE"
+	@$(GO) run -C scripts/publishmodule . "$$MODULE"
 
 .PHONY: published
 published: ## Publishes the last commit to a local repository, and runs "go install" from there.

@@ -1,4 +1,4 @@
-module phonond/scripts/module
+module phonond/scripts/publishmodule
 
 go 1.26.0
 
