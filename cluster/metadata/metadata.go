@@ -1,7 +1,7 @@
 // Package metadata manages the cluster metadata, which is the state of the system group: nodes, regions,
 // groups, key placement, users, settings and the feature level. [State] caches it on each node and changes it
 // by compare-and-swap through the system group's leader. The other functions are pure: they plan a change on a
-// [system.State]. Packages admin, membership, rebalance and replica call it. It never moves a replica or a key
+// [system.State]. Packages admin, membership, rebalance and replicamanager call it. It never moves a replica or a key
 // itself.
 package metadata
 

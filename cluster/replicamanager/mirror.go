@@ -20,7 +20,7 @@ func (m *Manager) stopMirroring(g *group.Group) {
 	}
 }
 
-// mirrorLayout implements [mirror.Layout].
+// mirrorLayout implements [mirrortoredis.Layout].
 type mirrorLayout struct {
 	state *metadata.State
 	table *atomic.Pointer[route.Table]
@@ -30,7 +30,7 @@ func (l mirrorLayout) Groups() []string        { return l.state.Load().RegionNam
 func (l mirrorLayout) Owner(key []byte) string { return l.table.Load().Region(key) }
 func (l mirrorLayout) Moving() bool            { return l.table.Load().Migrating() }
 
-// mirrorSource implements [mirror.Source].
+// mirrorSource implements [mirrortoredis.Source].
 type mirrorSource struct {
 	*group.Group
 	manager *Manager

@@ -1,4 +1,4 @@
-// Command module creates a branch on which phonond's Go module is renamed for publishing: the go command finds
+// Command publishmodule creates a branch on which phonond's Go module is renamed for publishing: the go command finds
 // a module by its name, which must therefore be the address of a repository. "make module" runs it.
 //
 // It works in a temporary worktree, never changes the checkout or its branch, and only ever appends commits to

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Command worker adds up the amounts of each user in a stream of events. Processes on many machines share the work:
+// Command aggregator adds up the amounts of each user in a stream of events. Processes on many machines share the work:
 // each reads a part of the stream and collects its sums in a [client.Cache], which merges them with those of the other
 // processes. Each event counts exactly once, even if processes die at any moment.
 //

@@ -4,7 +4,7 @@
 // clients, fsm's transcripts, a third-party table of cases, and a seeded random generator, with several
 // connections where that matters.
 //
-// Package redisdiff lists the accepted differences. Any other one fails the run, and is printed with a shrunk
+// Package knowndiffs lists the accepted differences. Any other one fails the run, and is printed with a shrunk
 // sequence of commands that reproduces it. "make compat" runs it.
 package commands
 

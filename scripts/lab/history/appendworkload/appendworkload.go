@@ -13,10 +13,10 @@
 // Give the cluster the placement rule [Everywhere]=everywhere. Keys under [Prefix] may migrate at any time, but
 // must not be flushed or restored. The workload sets notify-keyspace-events.
 //
-//	w := appends.New(appends.Options{Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound})
+//	w := appendworkload.New(appendworkload.Options{Name: "w1", Seed: seed, Now: now, Nodes: nodes, Dial: dial, Interval: 50 * time.Millisecond, Staleness: bound})
 //	w.Run(ctx)               // during the faults; returns when ctx is done and no request is in flight
 //	err := w.ReadAll(node)   // when the cluster has healed
-//	report := w.Check(appends.CheckOptions{Recoveries: recoveries, SkipReads: ranOldRelease})
+//	report := w.Check(appendworkload.CheckOptions{Recoveries: recoveries, SkipReads: ranOldRelease})
 //
 // Fail on report.Violations. The workload cannot see which replica served a read, so also fail if the metric
 // phonond_everywhere_reads_total has not increased.

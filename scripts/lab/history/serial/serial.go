@@ -1,5 +1,5 @@
 // Package serial checks a history of transactions for strict serializability, by the list-append method of Elle (Kingsbury and
-// Alvaro, VLDB 2020). Package appends generates such histories.
+// Alvaro, VLDB 2020). Package appendworkload generates such histories.
 //
 // Every key holds a list, and every value is appended once. So the longest read of a key gives the order of its writes, and each
 // read shows which writes came before it. These dependencies, the order within a connection, and the order in real time are the

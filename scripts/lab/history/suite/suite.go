@@ -1,6 +1,6 @@
 // Package suite holds what the two fault-injection tests share: package sim, which runs a cluster
 // in virtual time, and package chaos, which runs real processes. It combines the workloads and
-// checkers of packages history and appends, checks Raft's safety invariants, and implements the
+// checkers of packages history and appendworkload, checks Raft's safety invariants, and implements the
 // operator procedures that both tests perform. It never starts a node or injects a fault.
 package suite
 
