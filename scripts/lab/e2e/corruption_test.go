@@ -18,7 +18,7 @@ const marker = "an-entry-to-be-damaged"
 // Advice that the error for a corrupt file must contain. Only nodes.json may simply be deleted.
 const (
 	advice            = "start the node with an empty data_dir"
-	addressBookAdvice = "remove it"
+	addressBookAdvice = "delete the file; the node will then find its peers"
 )
 
 // corruption is one way to corrupt a file.
