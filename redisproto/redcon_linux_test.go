@@ -87,14 +87,20 @@ func TestAllConnectionTypesUseRedcon(t *testing.T) {
 	if err := os.WriteFile(path, []byte(broken), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, dir, "go", "test", "-vet=off", "-count=1", "-modfile", filepath.Join(dir, "module", "go.mod"), "-run", "^TestWaysOfServing$", ".")
+	const test = "TestAllConnectionTypesServeCommands"
+	out := run(t, dir, "go", "test", "-v", "-vet=off", "-count=1", "-modfile", filepath.Join(dir, "module", "go.mod"), "-run", "^"+test+"$", ".")
+	if !strings.Contains(out, "--- PASS: "+test) {
+		t.Fatalf("%s did not run:\n%s", test, out)
+	}
 }
 
-func run(t *testing.T, dir, name string, args ...string) {
+func run(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	command := exec.Command(name, args...)
 	command.Env = append(os.Environ(), brokenRedcon+"=1", "DIR="+dir, "GOWORK=off") // go rejects -modfile in workspace mode
-	if out, err := command.CombinedOutput(); err != nil {
+	out, err := command.CombinedOutput()
+	if err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}
+	return string(out)
 }

@@ -121,7 +121,7 @@ var timingFields = regexp.MustCompile(`age=\d+ idle=\d+|oll=\d+ omem=\d+`)
 // FuzzStream checks that replies do not depend on how the input is split into reads, with and without a
 // password.
 func FuzzStream(f *testing.F) {
-	files, err := filepath.Glob("codec/testdata/commands/*.resp")
+	files, err := filepath.Glob("respcodec/testdata/commands/*.resp")
 	if err != nil || len(files) == 0 {
 		f.Fatalf("no corpus: %v", err)
 	}
