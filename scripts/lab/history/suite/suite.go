@@ -172,7 +172,7 @@ func (s *Suite) addStalenessActors() {
 			return cache.Step(node, do(conn), conn.Next)
 		})
 	}
-	for range s.o.StaleReaders {
+	for i := range s.o.StaleReaders {
 		var last Conn
 		var reader *history.StaleReader
 		id, connections, rng := s.nextID(), 0, Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
@@ -181,7 +181,9 @@ func (s *Suite) addStalenessActors() {
 				connections++
 				last, reader = conn, s.stale.Reader(fmt.Sprint(id, "-", connections))
 			}
-			return reader.Step(node, rng.IntN(8) == 0, do(conn))
+			// Every other reader never writes. A write during a partition sends the connection's later reads to the
+			// leader, so it would hardly ever read long enough from a stale replica to exceed the bound.
+			return reader.Step(node, i%2 == 1 && rng.IntN(8) == 0, do(conn))
 		})
 	}
 	for range freshReaders {
