@@ -548,13 +548,6 @@ var All = []Defect{
 		Workload: "order", MaxSeeds: 100,
 	},
 	{
-		Name: "everywhere-tracked", What: "reads of a tracking client are served locally",
-		Sign:     `stale cache`,
-		File:     "redisproto/conn_localread.go",
-		Edits:    []Edit{{"	case c.tracked != nil:\n", "	case c.tracked != nil && c.localReads.reader != nil:\n"}},
-		MaxSeeds: 200,
-	},
-	{
 		Name: "everywhere-no-margin", What: "leases have a negative margin for clock drift",
 		Sign:   staleOrAnomaly,
 		File:   "cluster/followerread/everywhere/lease.go",
