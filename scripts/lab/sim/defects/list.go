@@ -3,7 +3,7 @@ package defects
 // Regular expressions for classes of violations.
 const (
 	// anomaly matches violations in which clients got replies that no correct cluster gives.
-	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
+	anomaly      = `not linearizable|not strictly serializable|non-monotonic read|staleness bound exceeded|` + queueAnomaly
 	queueAnomaly = `queue anomalies`
 	// mergeAnomaly matches violations in which a REF.MERGE was lost, duplicated or wrongly applied.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
