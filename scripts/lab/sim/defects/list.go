@@ -119,7 +119,7 @@ var All = []Defect{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failOp(what, err)\n	}\n	return err\n",
 			"	_ = w.tryWrite(what, f)\n	return nil\n",
 		}},
-		MaxSeeds: 100,
+		Faults: "disk-fail", MaxSeeds: 100,
 	},
 	{
 		Name: "leader-not-waited-for", What: "a leader replies before the entry is on its own disk",
