@@ -3,7 +3,7 @@ package defects
 // Regular expressions for classes of violations.
 const (
 	// anomaly matches violations in which clients got replies that no correct cluster gives.
-	anomaly      = `not linearizable|not strictly serializable|non-monotonic read|staleness bound exceeded|` + queueAnomaly
+	anomaly      = `not linearizable|not strictly serializable|` + queueAnomaly
 	queueAnomaly = `queue anomalies`
 	// mergeAnomaly matches violations in which a REF.MERGE was lost, duplicated or wrongly applied.
 	mergeAnomaly = `event \S+ was (merged twice|reported as not merged|acknowledged)`
@@ -130,7 +130,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
-		Sign: anomaly,
+		Sign: anomaly + `|non-monotonic read|staleness bound exceeded`,
 		File: "cluster/group/leader.go",
 		Edits: []Edit{
 			{"beginningTerm.Store(false)\n\t\tif err := f.Error(); err != nil {", "beginningTerm.Store(false)\n\t\tif false {"},
