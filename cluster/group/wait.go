@@ -82,9 +82,9 @@ func (g *Group) submitWait(wait *Wait) {
 	}
 }
 
-// replyToEnded replies to a call whose client stopped waiting before it reached this leader. err is the result
-// of [Group.readIndex]. If a previous leader served the call, the client gets that reply. Otherwise the call is
-// tried once, as every call is, however short its timeout.
+// replyToEnded replies to a call whose client has stopped waiting, and which is not in the table. err is the
+// result of [Group.readIndex]. If a previous leader served the call, the client gets that reply. Otherwise the
+// call is tried once, as every call is, however short its timeout.
 func (g *Group) replyToEnded(w *waiter, err error) {
 	if err != nil {
 		w.wait.Reply(noReply, err)
@@ -183,11 +183,12 @@ func (g *Group) followUp(next followUp) {
 	switch {
 	case next.cancelled == nil:
 	case next.overtaken:
+		// The older waiter may get an error instead of the lock, so the call is tried again afterwards.
 		g.readThroughLog(func(err error) {
-			if !errors.Is(err, ErrNotLeader) {
+			if err != nil && !errors.Is(err, ErrNotLeader) {
 				err = ErrCancelled
 			}
-			next.cancelled.Reply(noReply, err)
+			g.replyToEnded(newWaiter(next.cancelled), err)
 		})
 	default:
 		next.cancelled.Reply(noReply, ErrCancelled)

@@ -136,6 +136,23 @@ func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
 	})
 }
 
+// A client times out behind a waiter whose session ends before its grant is committed. The lock is free
+// throughout, so the client must get it.
+func TestLockWaitDoesNotTimeOutBehindWaiterThatFails(t *testing.T) {
+	runWaitTest(t, func(r *harness, n *replica) {
+		session := n.openSession("s", "60000")
+		r.disks[n.name].setLatency(time.Microsecond)
+		n.submit(n.request(call("SESSION.END", session, "")))
+		synctest.Wait() // the entry that ends the session is in flight
+		doomed, late := n.lockWait(1, "doomed", "60000", "SESSION", session), n.lockWait(2, "late", "60000")
+		n.EndWait(late.Wait)
+		late.want(t, "60000")
+		if got := doomed.poll(); !strings.HasPrefix(got, "NOSESSION") {
+			t.Errorf("waiter of the closed session got %q, want NOSESSION", got)
+		}
+	})
+}
+
 // A client that waits for a lock in a series of short calls keeps its queue position, even if its node stops.
 func TestLockWaiterKeepsQueuePositionWithinGracePeriod(t *testing.T) {
 	for _, c := range []struct {

@@ -92,7 +92,7 @@ type followUp struct {
 	known     bool    // the waiter is in the table and will get a reply
 	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
 	cancelled *Wait   // the attempt to fail with ErrCancelled
-	overtaken bool    // the lock is free but goes to an older waiter; fail this call only once that grant is committed
+	overtaken bool    // the lock is free but goes to an older waiter; decide this call only once that grant is committed
 	propose   *waiter // the waiter to include in the next entry
 }
 
