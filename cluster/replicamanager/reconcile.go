@@ -38,21 +38,27 @@ func (m *Manager) Run() {
 		}
 		m.State.Follow(resp.Str(s.Encode())) // update the cached metadata first, so that it includes any group that this node may come to lead
 		for _, spec := range s.Groups {
-			m.reconcile(s, spec, removedAt)
+			m.reconcile(spec.Name, removedAt)
 		}
 	}
 }
 
-// reconcile takes one step towards hosting the replica that spec assigns to this node.
-func (m *Manager) reconcile(s *system.State, spec system.Group, removedAt map[string]time.Time) {
+// reconcile takes one step towards hosting the replica of a group that the metadata assigns to this node.
+func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// The metadata is loaded second, so that it includes the recovery that retired a replica in the set. Older
+	// metadata would not name that replica as the recovery's source, and it would be discarded.
 	set := m.set.Load()
+	assigned := m.State.Load().Group(groupName)
+	if assigned == nil {
+		return
+	}
+	spec := *assigned
 	wanted := slices.Contains(spec.Replicas(), m.node)
 	name := placement.ReplicaName(m.node, spec.Numbers[m.node])
 	old := set.retired[spec.Name]
 	switch local := set.active[spec.Name]; {
-	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()): // the metadata s predates the group's recovery; the next pass reads newer metadata
 	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
 		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
