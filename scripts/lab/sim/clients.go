@@ -216,3 +216,13 @@ func (r *run) finalLock() {
 		}
 	}
 }
+
+// finalPop pops an element that is already available, without a timeout. No later push could wake the consumer,
+// as it does in the queue workload.
+func (r *run) finalPop() {
+	node := r.cluster.Names()[0]
+	replies, err := r.replies(node, [][]string{{"RPUSH", "last-element", "e"}, {"BLPOP", "last-element", "0"}})
+	if err != nil || len(replies[1].Elems) != 2 {
+		r.monitor.violation("pop an available element through %s: %v, %v", node, replies, err)
+	}
+}

@@ -1,12 +1,14 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"syscall"
 	"time"
 
 	"phonond/cluster/placement"
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history/appendworkload"
@@ -29,6 +31,7 @@ var faults = []fault{
 	{"reset", resetStreams},
 	{"storm", degradeNetwork},
 	{"disk-stall", stallDisk},
+	{"disk-stall-cut", stallDiskAndPartition},
 	{"disk-slow", slowDisk},
 	{"disk-fail", failDisk},
 	{"disk-full", fillDisk},
@@ -284,6 +287,34 @@ func (r *run) onDisks(names []string, why fatalReason, d time.Duration, begin, e
 
 func stallDisk(r *run, rng *rand.Rand) bool {
 	r.onDisks([]string{r.target(rng)}, diskHangs, outage(rng), (*simdisk.Disk).Stall, (*simdisk.Disk).Resume)
+	return true
+}
+
+// stallDiskAndPartition briefly partitions a node whose disk is stalled, and drops the messages in flight. The
+// node then exchanges RPCs again, but its replicas cannot catch up yet. It must not serve a stale value of a
+// read-everywhere key that was written meanwhile. The workloads rewrite their keys too often to show that.
+func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
+	victim := r.anyNode(rng)
+	others := r.others(victim)
+	key := fmt.Sprint(suite.FreshPrefix, "missed:", rng.Uint64())
+	r.onDisks([]string{victim}, diskHangs, 0, func(d *simdisk.Disk) {
+		d.Stall()
+		for _, o := range others {
+			r.cluster.Net.Cut(victim, o)
+		}
+		written, _ := r.reply(others[0], "SET", key, "v")
+		r.nemesis.pause(between(rng, 0, time.Second))
+		for _, o := range others {
+			r.cluster.Net.Reset(victim, o)
+			r.cluster.Net.Heal(victim, o)
+		}
+		for end := time.Now().Add(3 * time.Second); written.Str == "OK" && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+			if v, _ := r.reply(victim, "GET", key); v.Kind == resp.Nil {
+				r.monitor.violation("stale read: node %s does not have %s after its write was acknowledged", victim, key)
+				return
+			}
+		}
+	}, (*simdisk.Disk).Resume)
 	return true
 }
 

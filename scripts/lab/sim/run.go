@@ -168,6 +168,7 @@ func (r *run) simulate() {
 			r.monitor.violation("%v", err)
 		}
 		r.finalLock()
+		r.finalPop()
 		r.cluster.CheckDigests()
 	}
 	close(stopMonitor)

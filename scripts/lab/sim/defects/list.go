@@ -197,7 +197,7 @@ var All = []Defect{
 	},
 	{
 		Name: "not-offered", What: "a new waiter is not served an element that is already available",
-		Sign: queueAnomaly,
+		Sign: queueAnomaly + `|pop an available element`,
 		File: "cluster/group/wait.go",
 		Edits: []Edit{{
 			"	case ready:\n		g.queue.addReadyKeys(w.keys...)\n",
@@ -342,13 +342,13 @@ var All = []Defect{
 		Faults: "recover", MaxSeeds: 50,
 	},
 	{
-		Name: "empty-replica-wins", What: "cluster metadata from before a recovery makes a node discard a recovered replica",
+		Name: "empty-replica-wins", What: "a node discards the replica from which a group is to be recovered",
 		File: "cluster/replicamanager/reconcile.go",
 		Edits: []Edit{{
-			"	case old != nil && !metadata.ReplicaOutdated(s, spec.Name, old.Replica()):",
+			"	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:",
 			"	case false:",
 		}},
-		Faults: "recover", MaxSeeds: 200,
+		Faults: "recover", MaxSeeds: 50,
 	},
 	{
 		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
@@ -518,7 +518,7 @@ var All = []Defect{
 		Edits: []Edit{
 			{"\tcase a.Seq > l.last.Seq+1:", "\tcase false:"},
 		},
-		Faults: "region-cut,cut", Workload: "order", MaxSeeds: 100,
+		Faults: "disk-stall-cut", Workload: "order", MaxSeeds: 100,
 	},
 	{
 		Name: "everywhere-forgotten-holder", What: "a leader stops waiting for a lease holder before its lease expires",
