@@ -18,8 +18,8 @@ const progressChunk = 64 << 10
 // since its last write. Waiting for the start of a request or response never times out, so idle pooled
 // connections stay open.
 //
-// It suits strict request-response protocols, such as Raft without pipelining. It is needed because raft sets
-// no deadline while receiving a snapshot.
+// It suits request-response protocols such as Raft's, whose receiver sets no deadline for a snapshot. A write also
+// lifts the timeout of a read in progress, which may be waiting for the next pipelined message.
 //
 // The error is os.ErrDeadlineExceeded. Deadlines set by the caller also apply.
 func WithProgress(c net.Conn, limit time.Duration) net.Conn {
@@ -65,6 +65,10 @@ func (p *progress) Write(b []byte) (int, error) {
 		p.midway = false
 		p.writeIdle = time.Now().Add(p.limit)
 		err := p.Conn.SetWriteDeadline(earliest(p.writeBy, p.writeIdle))
+		if err == nil && !p.readIdle.IsZero() {
+			p.readIdle = time.Time{}
+			err = p.Conn.SetReadDeadline(p.readBy)
+		}
 		p.mu.Unlock()
 		if err != nil {
 			return written, err

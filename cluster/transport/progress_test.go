@@ -25,6 +25,12 @@ func TestStallTimeoutAppliesOnlyInTheMiddleOfAMessage(t *testing.T) {
 			_, err := c.Read(make([]byte, 1))
 			return err
 		}, 0},
+		"waiting for a request while responding to the last": {func(c net.Conn) error {
+			_, _ = c.Read(make([]byte, 1))
+			time.AfterFunc(time.Second, func() { _, _ = c.Write([]byte("answer")) })
+			_, err := c.Read(make([]byte, 1))
+			return err
+		}, 0},
 		"in the middle of a request": {func(c net.Conn) error {
 			_, err := io.ReadFull(c, make([]byte, 2))
 			return err

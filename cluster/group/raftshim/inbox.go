@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// inbox delivers incoming RPCs to raft, one at a time.
+// inbox delivers incoming RPCs to raft, one at a time. Pipelined entries that arrive during a disk write are
+// delivered as one request. Otherwise they would queue up behind a disk that is slower than the leader's pace.
 //
 // It trims entries that this replica has already applied. They are committed, so the leader has the same ones
 // and nothing is lost. Raft would compare them with its log, which may have been compacted. It would then
@@ -55,9 +56,7 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 			b.deliverNotice()
 		}
 		if len(b.waiting) > 0 {
-			next := b.waiting[0]
-			b.waiting = b.waiting[1:]
-			b.handle(next)
+			b.handleWaiting()
 			continue
 		}
 		select {
@@ -71,6 +70,49 @@ func (b *inbox) run(r *raft.Raft, header raft.RPCHeader) {
 			return
 		}
 	}
+}
+
+// handleWaiting handles the oldest waiting RPC, together with the following ones that continue its entries.
+func (b *inbox) handleWaiting() {
+	merged, n := mergeAppends(b.waiting)
+	batch := slices.Clone(b.waiting[:n])
+	b.waiting = slices.Delete(b.waiting, 0, n)
+	if n == 1 {
+		b.handle(batch[0])
+		return
+	}
+	result := make(chan raft.RPCResponse, 1)
+	b.handle(raft.RPC{Command: merged, RespChan: result})
+	response := <-result
+	for _, rpc := range batch {
+		rpc.RespChan <- response
+	}
+}
+
+// mergeAppends returns one request that is equivalent to the first n of rpcs, as the leader would have sent it
+// later. n is 1 if there is nothing to merge.
+func mergeAppends(rpcs []raft.RPC) (merged *raft.AppendEntriesRequest, n int) {
+	bytes := 0
+	for _, rpc := range rpcs {
+		next, ok := rpc.Command.(*raft.AppendEntriesRequest)
+		if !ok || len(next.Entries) == 0 || bytes >= MaxMessageBytes {
+			break
+		}
+		if merged == nil {
+			merged = new(*next)
+			merged.Entries = slices.Clip(merged.Entries)
+		} else if next.Term == merged.Term && next.PrevLogEntry == lastIndexOf(merged) { // a term has one leader, and so one log
+			merged.Entries = append(merged.Entries, next.Entries...)
+			merged.LeaderCommitIndex = max(merged.LeaderCommitIndex, next.LeaderCommitIndex)
+		} else {
+			break
+		}
+		for _, l := range next.Entries {
+			bytes += len(l.Data)
+		}
+		n++
+	}
+	return merged, max(n, 1)
 }
 
 // notifyCommitted queues a commit notice for raft, replacing any older one.

@@ -6,6 +6,31 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+func TestOnlyConsecutiveEntriesOfOneTermAreMerged(t *testing.T) {
+	entry := func(term, index uint64, bytes int) raft.RPC {
+		return raft.RPC{Command: &raft.AppendEntriesRequest{
+			Term: term, PrevLogEntry: index - 1, LeaderCommitIndex: index - 2, Entries: []*raft.Log{{Index: index, Data: make([]byte, bytes)}},
+		}}
+	}
+	vote := raft.RPC{Command: &raft.RequestVoteRequest{}}
+	for name, tc := range map[string]struct {
+		rpcs []raft.RPC
+		want int
+	}{
+		"consecutive": {[]raft.RPC{entry(1, 5, 1), entry(1, 6, 1), entry(1, 7, 1)}, 3},
+		"gap":         {[]raft.RPC{entry(1, 5, 1), entry(1, 6, 1), entry(1, 8, 1)}, 2},
+		"resent":      {[]raft.RPC{entry(1, 5, 1), entry(1, 5, 1)}, 1},
+		"new term":    {[]raft.RPC{entry(1, 5, 1), entry(2, 6, 1)}, 1},
+		"vote":        {[]raft.RPC{entry(1, 5, 1), vote, entry(1, 6, 1)}, 1},
+		"large":       {[]raft.RPC{entry(1, 5, 1), entry(1, 6, MaxMessageBytes), entry(1, 7, 1)}, 2},
+	} {
+		merged, n := mergeAppends(tc.rpcs)
+		if last := uint64(4 + n); n != tc.want || len(merged.Entries) != n || merged.PrevLogEntry != 4 || lastIndexOf(merged) != last || merged.LeaderCommitIndex != last-2 {
+			t.Errorf("%s: merged %d requests into %+v, want %d", name, n, merged, tc.want)
+		}
+	}
+}
+
 // Applied entries are trimmed from the leader's requests. Raft would look them up in its log, which may have
 // been compacted.
 func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {

@@ -65,13 +65,13 @@ func (p *leaseGrants) remaining() time.Duration {
 }
 
 // RequestVote asks another voter for its vote.
-func (t transport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.sendVoteRequest(func() error { return t.NetworkTransport.RequestVote(id, to, args, resp) })
+func (t transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.sendVoteRequest(func() error { return t.network.call(id, rpcRequestVote, args, resp, 0) })
 }
 
 // RequestPreVote asks another voter whether it would vote for this replica.
-func (t transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.sendVoteRequest(func() error { return t.NetworkTransport.RequestPreVote(id, to, args, resp) })
+func (t transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.sendVoteRequest(func() error { return t.network.call(id, rpcRequestPreVote, args, resp, 0) })
 }
 
 // sendVoteRequest sends a vote request unless a lease grant is in force, and retries if the connection turns
@@ -94,7 +94,7 @@ func isConnClosed(err error) bool {
 	if decoding, ok := errors.AsType[interface {
 		error
 		Cause() error
-	}](err); ok { // raft's decoder wraps errors without implementing Unwrap
+	}](err); ok { // the MessagePack decoder wraps errors without implementing Unwrap
 		err = decoding.Cause()
 	}
 	for _, closed := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {

@@ -46,12 +46,12 @@ func TestVoteRequestIsRetriedAfterConnectionReset(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	candidate := transport{
-		NetworkTransport: raft.NewNetworkTransport(&resettingStream{l, pooledConnections}, pooledConnections, time.Minute, io.Discard),
-		grants:           &leaseGrants{uptime: func() time.Duration { return time.Hour }},
+		network: newNetwork(&resettingStream{l, pooledConnections}, time.Minute, nil),
+		grants:  &leaseGrants{uptime: func() time.Duration { return time.Hour }},
 	}
 	defer candidate.Close()
 	var response raft.RequestPreVoteResponse
-	if err := candidate.RequestPreVote("v", voter.LocalAddr(), &raft.RequestPreVoteRequest{}, &response); err != nil || !response.Granted {
+	if err := candidate.RequestPreVote(raft.ServerID(voter.LocalAddr()), "", &raft.RequestPreVoteRequest{}, &response); err != nil || !response.Granted {
 		t.Errorf("RequestPreVote = %+v, %v; want granted", response, err)
 	}
 }

@@ -25,6 +25,7 @@ type retentionLog struct {
 
 	mu          sync.Mutex
 	end         uint64        // index of the last appended entry
+	lastCommand raft.Log      // the last appended command
 	appended    chan struct{} // closed on the next append; nil if no goroutine is waiting for one
 	followers   map[raft.ServerID]followerState
 	lastContact map[raft.ServerID]time.Time // time of each replica's last response
@@ -97,6 +98,11 @@ func (r *retentionLog) StoreLogs(logs []*raft.Log) error {
 	err := r.stubLog.StoreLogs(logs)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for _, l := range logs {
+		if err == nil && l.Type == raft.LogCommand {
+			r.lastCommand = *l
+		}
+	}
 	if r.end = logs[len(logs)-1].Index; r.appended != nil {
 		close(r.appended)
 		r.appended = nil
@@ -117,6 +123,16 @@ func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 		r.appended = nil
 	}
 	return more
+}
+
+func (r *retentionLog) indexOf(command []byte) (index uint64, appended <-chan struct{}) {
+	r.mu.Lock()
+	last, end := r.lastCommand, r.end
+	r.mu.Unlock()
+	if len(last.Data) > 0 && &last.Data[0] == &command[0] {
+		return last.Index, nil
+	}
+	return 0, r.appendedAfter(end)
 }
 
 // compactionLimit returns the last index that may be deleted when raft asks to compact up to the given index.

@@ -10,7 +10,7 @@
 //	asyncLog      writes the leader's entries concurrently with their replication
 //	guardedStore  detects failed and hung writes, and stores votes atomically
 //
-// Outgoing RPCs pass through [transport], incoming ones through [inbox].
+// Outgoing RPCs pass through [transport] and [pipeline], incoming ones through [inbox]. Both use [network].
 package raftshim
 
 import (
@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -59,7 +60,7 @@ type Raft struct {
 	*raft.Raft // the library's instance; nil until Start
 
 	cfg          Config
-	trans        *raft.NetworkTransport
+	trans        transport
 	header       raft.RPCHeader
 	inbox        *inbox
 	store        *guardedStore
@@ -87,35 +88,27 @@ func New(cfg Config) *Raft {
 // retries stop waiting, and connection errors are logged at debug level. The library panics on some
 // kinds of corrupt storage; Start returns such a panic as an error.
 func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err error) {
-	path := r.cfg.Storage.Path
+	path, logs, network := r.cfg.Storage.Path, r.retentionLog.stubLog, newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
+	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
+	r.trans = transport{
+		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
+		space: r.cfg.PeerSpace, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(),
+	}
 	defer func() {
 		if p := recover(); p != nil {
 			err = storage.Damaged(path, fmt.Errorf("%v", p))
 		}
-		if err != nil && r.trans != nil {
+		if err != nil {
 			r.trans.Close()
 		}
 	}()
 	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), maxAppendEntries
-	r.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: scaledDeadlines{hangupNotifier{r.cfg.Stream, r.hangups}}, MaxPool: pooledConnections, Timeout: r.cfg.RPCTimeout,
-		// One RPC in flight disables pipelining, with which a failed append can block a follower forever
-		// (hashicorp/raft#612).
-		MaxRPCsInFlight: 1, Logger: conf.Logger, ServerAddressProvider: idAsAddress{},
-	})
-	r.header = raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: r.trans.EncodePeer(conf.LocalID, r.trans.LocalAddr()),
-	}
-	logs := r.retentionLog.stubLog
-	r.inbox = newInbox(r.trans.Consumer(), r.store, logs, &r.grants)
+	r.header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: []byte(conf.LocalID)}
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)
 	}
 	if err == nil {
-		r.Raft, err = raft.NewRaft(conf, fsm, r.retentionLog, r.asyncLog, r.store.snapshots, transport{
-			NetworkTransport: r.trans, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
-			space: r.cfg.PeerSpace, grants: &r.grants, stopped: ctx.Done(),
-		})
+		r.Raft, err = raft.NewRaft(conf, fsm, r.retentionLog, r.asyncLog, r.store.snapshots, r.trans)
 	}
 	if err != nil {
 		if unread := r.store.unreadable; unread != nil {
@@ -211,6 +204,12 @@ func (r *Raft) AwaitDurable(index uint64) { r.asyncLog.awaitCommitted(index) }
 // GetLog reads an entry as the library sees it, so a large command is returned as a stub.
 func (r *Raft) GetLog(index uint64, l *raft.Log) error { return r.retentionLog.GetLog(index, l) }
 
+// IndexOf returns the index of a proposed command if it is the last entry that raft has appended, else 0. The
+// argument must be the very slice that was proposed. The returned channel is closed on the next append.
+func (r *Raft) IndexOf(command []byte) (index uint64, appended <-chan struct{}) {
+	return r.retentionLog.indexOf(command)
+}
+
 // Expand returns l with its data, which it reads from the log if l is a stub.
 func (r *Raft) Expand(l *raft.Log) (*raft.Log, error) { return r.retentionLog.expand(l) }
 
@@ -264,7 +263,7 @@ func (r *Raft) SendTimeoutNow(to raft.Server) error {
 // which must be of the given term.
 func (r *Raft) Probe(to raft.Server, term uint64, resp *raft.AppendEntriesResponse) error {
 	req := &raft.AppendEntriesRequest{RPCHeader: r.header, Term: term, PrevLogEntry: r.LastIndex(), PrevLogTerm: term}
-	return r.trans.AppendEntries(to.ID, to.Address, req, resp)
+	return r.trans.network.call(to.ID, rpcAppendEntries, req, resp, 0)
 }
 
 // Seed initializes empty storage with a snapshot at position end, whose only voter is the named replica.

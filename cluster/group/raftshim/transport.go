@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,7 +13,8 @@ import (
 	"phonond/cluster/storage"
 )
 
-// transport is raft's network transport with these changes:
+// transport is raft's transport. It differs from the library's in these rules, which hold for single requests and
+// in a [pipeline]:
 //   - Heartbeats go through raft's main loop. The library's fast path handles them concurrently, so it can
 //     change the term in the middle of the loop's work, and a deposed leader could write an entry with the
 //     new term (hashicorp/raft#695).
@@ -22,20 +24,25 @@ import (
 //   - The commit index sent to followers covers only entries that are on the leader's disk.
 //   - A voter does not campaign while its lease grant is in force: see [leaseGrants].
 //   - A voter learns of its demotion or removal only after the change is committed.
-//   - New entries do not wait for the response to an empty AppendEntries.
 //   - Message size is limited, so that a message arrives in time and fits into the follower's memory.
-//
-// It embeds the concrete type because raft detects pre-vote support with a type assertion.
 type transport struct {
-	*raft.NetworkTransport
-	inbox  *inbox
-	store  *asyncLog
-	log    *retentionLog // the log store that raft uses
-	space  func(node string) storage.Space
-	grants *leaseGrants
+	network *network
+	inbox   *inbox
+	store   *asyncLog
+	log     *retentionLog // the log store that raft uses
+	space   func(node string) storage.Space
+	grants  *leaseGrants
+	// failingWrites is the set of followers that could not store the last entries sent to them.
+	failingWrites *sync.Map
 	// stopped is closed when the group stops.
 	stopped <-chan struct{}
 }
+
+var (
+	_ raft.Transport   = transport{}
+	_ raft.WithPreVote = transport{}
+	_ raft.WithClose   = transport{}
+)
 
 // Raft puts up to maxAppendEntries entries into a request. The transport cuts the request after the entry that
 // reaches MaxMessageBytes, so it may exceed that size. The rest follows in the next request.
@@ -43,10 +50,6 @@ const (
 	maxAppendEntries = 512
 	MaxMessageBytes  = 4 << 20
 )
-
-// pooledConnections is the number of idle connections kept per peer: one each for heartbeats, entries and
-// commit index updates.
-const pooledConnections = 3
 
 // resendDelay is the pause before entries are resent to a follower that could not store them.
 const resendDelay = time.Second
@@ -57,28 +60,24 @@ const resendDelay = time.Second
 // log and finally send a needless snapshot. Returning an error would make raft back off for up to 10 s, too
 // long once space is freed. So after a pause, AppendEntries clears args.Entries and reports success, which
 // makes raft resend the same entries.
-func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
-	if len(args.Entries) == 0 && args.PrevLogEntry > 0 {
-		return t.sendCommitIndex(id, to, args, resp)
+func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	bytes, err := t.prepare(id, args)
+	if err == nil {
+		err = t.network.call(id, rpcAppendEntries, args, resp, bytes)
 	}
-	if err := t.expandEntries(args); err != nil {
-		return err
-	}
-	t.withholdDemotion(id, args)
-	if err := t.store.failure(); err != nil {
-		// args may contain the no-op placeholders that GetLog returns after a failure.
-		return fmt.Errorf("not replicating after a disk failure: %w", err)
-	}
-	if err := t.NetworkTransport.AppendEntries(id, to, args, resp); err != nil {
+	if err != nil {
 		return err
 	}
 	if t.noteResponse(id, args, resp); resp.Success {
+		if len(args.Entries) > 0 {
+			t.failingWrites.Delete(id)
+		}
 		return nil
 	}
 	if differs, newer := resp.NoRetryBackoff, resp.Term > args.Term; differs || newer {
 		return nil
 	}
+	t.failingWrites.Store(id, true)
 	pause := time.NewTimer(resendDelay)
 	defer pause.Stop()
 	select {
@@ -98,45 +97,36 @@ func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesReques
 	}
 }
 
-// sendCommitIndex sends an empty AppendEntries that only carries the commit index. Raft would hold back new
-// entries for a round trip until the response arrives, so sendCommitIndex reports success as soon as there are
-// any. Nothing is lost: the next response also reveals a log mismatch or a higher term.
-func (t transport) sendCommitIndex(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// prepare applies the rules for outgoing entries to a request, and returns the size of the entries that remain.
+// Every AppendEntries of raft passes through it.
+func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (bytes int, err error) {
+	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
+	t.withholdDemotion(id, args)
+	if bytes, err = t.expandEntries(args); err != nil {
+		return 0, err
+	}
 	if err := t.store.failure(); err != nil {
-		return fmt.Errorf("not replicating after a disk failure: %w", err)
+		// args may contain the no-op placeholders that GetLog returns after a failure.
+		return 0, fmt.Errorf("not replicating after a disk failure: %w", err)
 	}
-	more := t.log.appendedAfter(args.PrevLogEntry)
-	message, response, done := *args, new(raft.AppendEntriesResponse), make(chan error, 1)
-	go func() { done <- t.NetworkTransport.AppendEntries(id, to, &message, response) }()
-	select {
-	case err := <-done:
-		if *resp = *response; err == nil {
-			t.noteResponse(id, args, resp)
-		}
-		return err
-	case <-more:
-		*resp = raft.AppendEntriesResponse{RPCHeader: args.RPCHeader, Term: args.Term, LastLog: args.PrevLogEntry, Success: true}
-		return nil
-	}
+	return bytes, nil
 }
 
-// expandEntries replaces the stubs in a request with full entries, and cuts the request at [MaxMessageBytes].
-// Raft sends the remaining entries in the next request.
-func (t transport) expandEntries(args *raft.AppendEntriesRequest) error {
-	bytes := 0
-	for i, l := range args.Entries {
+// expandEntries replaces the stubs in a request with full entries, cuts the request at [MaxMessageBytes], and
+// returns its size. It leaves the original slice as it is, so that the data is freed with the message.
+func (t transport) expandEntries(args *raft.AppendEntriesRequest) (bytes int, err error) {
+	var expanded []*raft.Log
+	for _, l := range args.Entries {
 		if bytes >= MaxMessageBytes {
-			args.Entries = args.Entries[:i]
 			break
 		}
-		full, err := t.log.expand(l)
-		if err != nil {
-			return err
+		if l, err = t.log.expand(l); err != nil {
+			return 0, err
 		}
-		args.Entries[i] = full
-		bytes += len(full.Data)
+		expanded, bytes = append(expanded, l), bytes+len(l.Data)
 	}
-	return nil
+	args.Entries = expanded
+	return bytes, nil
 }
 
 // withholdDelay is how long the leader waits before it retries a withheld entry.
@@ -168,12 +158,12 @@ func isVoter(c raft.Configuration, id raft.ServerID) bool {
 }
 
 // InstallSnapshot sends a snapshot to a follower that needs one.
-func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.space(string(id)).Level == storage.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
 	}
 	t.log.noteSnapshotStart(id, args.LastLogIndex)
-	err := t.NetworkTransport.InstallSnapshot(id, to, args, resp, data)
+	err := t.network.sendSnapshot(id, args, data, resp)
 	if err == nil && resp.Success {
 		t.log.noteMatch(id, args.LastLogIndex)
 	} else {
@@ -185,17 +175,15 @@ func (t transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args
 // Consumer returns the channel from which raft gets the messages of other replicas.
 func (t transport) Consumer() <-chan raft.RPC { return t.inbox.out }
 
-func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
-
-var (
-	_ raft.WithPreVote = transport{}
-	_ raft.WithClose   = transport{}
-)
-
-// idAsAddress makes raft use a replica's ID as its address. The stream layer resolves the ID to a network
-// address when it dials.
-type idAsAddress struct{}
-
-func (idAsAddress) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	return raft.ServerAddress(id), nil
+// TimeoutNow asks another voter to start an election.
+func (t transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.network.call(id, rpcTimeoutNow, args, resp, 0)
 }
+
+func (transport) SetHeartbeatHandler(func(raft.RPC))                       {}
+func (transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
+func (transport) DecodePeer(id []byte) raft.ServerAddress                  { return raft.ServerAddress(id) }
+func (t transport) LocalAddr() raft.ServerAddress {
+	return raft.ServerAddress(t.network.stream.Addr().String())
+}
+func (t transport) Close() error { return t.network.Close() }

@@ -2,8 +2,8 @@ package raftshim
 
 import (
 	"errors"
-	"io"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +34,8 @@ func TestAppendEntriesIsCutAtMaxMessageBytes(t *testing.T) {
 			must(t, trans.log.GetLog(i, l))
 			req.Entries = append(req.Entries, l)
 		}
-		must(t, trans.expandEntries(req))
+		_, err := trans.expandEntries(req)
+		must(t, err)
 		bytes := 0
 		for _, l := range req.Entries {
 			if l.Index != next || l.Term != 7 || len(l.Data) != size {
@@ -112,7 +113,7 @@ func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.Appen
 	defer close(done)
 	go func() {
 		select {
-		case rpc := <-trans.NetworkTransport.Consumer():
+		case rpc := <-trans.network.rpcs:
 			rpc.Respond(&reply, nil)
 		case <-done:
 		}
@@ -123,9 +124,9 @@ func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.Appen
 
 func newLoopback(t *testing.T) transport {
 	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
-	trans := raft.NewNetworkTransport(make(pipeStream), 0, time.Second, io.Discard)
+	trans := transport{network: newNetwork(make(pipeStream), time.Second, nil), store: r.asyncLog, log: r.retentionLog, failingWrites: new(sync.Map)}
 	t.Cleanup(func() { trans.Close() })
-	return transport{NetworkTransport: trans, store: r.asyncLog, log: r.retentionLog}
+	return trans
 }
 
 // A follower that could not store entries must be sent the same entries again, not older ones.
@@ -163,15 +164,5 @@ func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
 		if _, err := exchange(trans, &raft.AppendEntriesRequest{Term: 7}, raft.AppendEntriesResponse{}); !errors.Is(err, errDisk) {
 			t.Errorf("AppendEntries after a disk failure = %v, want %v", err, errDisk)
 		}
-	})
-}
-
-func TestRaftHeartbeatFastPathIsDisabled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		trans := newLoopback(t)
-		trans.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(nil, errors.New("heartbeat bypassed raft's main loop")) })
-		heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("a")}, Term: 9}
-		_, err := exchange(trans, heartbeat, raft.AppendEntriesResponse{Term: 9, Success: true})
-		must(t, err)
 	})
 }
