@@ -20,6 +20,20 @@ func (m *Machine) Fork(stamp, wall int64) *Machine {
 	return f
 }
 
+// Preview returns a copy of the state on which a leader can apply entries before they are committed, with exactly
+// the results that m will have. That has no outside effect. Its cost does not depend on the number of keys. It
+// must not run concurrently with any other method.
+func (m *Machine) Preview() *Machine {
+	p := m.Snapshot().m
+	p.detach()
+	p.sum.sum, p.recent, p.speculative = m.sum.sum, make([]checkpoint, recentDigests), false
+	p.cfg.OnPanic, p.cfg.Events = nil, nil
+	for i := range p.partialRequests {
+		p.partialRequests[i].data = slices.Clip(p.partialRequests[i].data)
+	}
+	return p
+}
+
 // detach removes a clone's change hooks and gives it its own digest, so that its writes have no outside effect.
 func (m *Machine) detach() {
 	m.sum, m.cfg.Changed, m.cfg.Swapped, m.cfg.Replaced, m.cfg.SessionChanged, m.cfg.Changes = newDigest(), nil, nil, nil, nil, nil

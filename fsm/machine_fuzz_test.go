@@ -179,9 +179,10 @@ func follow(t *testing.T, who string, m *Machine, steps []fuzzStep) {
 	}
 }
 
-// FuzzMachines checks that the same log yields the same state and replies on four machines: one applies the
+// FuzzMachines checks that the same log yields the same state and replies on five machines: one applies the
 // whole log; one takes a snapshot midway, and writes it out while applying further entries and serving reads;
-// one is restored from that snapshot; and one lags and catches up from it.
+// one is a preview that runs ahead from there; one is restored from that snapshot; and one lags and catches up
+// from it.
 func FuzzMachines(f *testing.F) {
 	for i := range uint64(16) {
 		f.Add(randomTape(i, 600), uint8(3*i), uint8(i))
@@ -197,7 +198,8 @@ func FuzzMachines(f *testing.F) {
 
 		second := New(cfg)
 		follow(t, "second", second, w.steps[:taken])
-		s := second.Snapshot()
+		s, preview := second.Snapshot(), second.Preview()
+		follow(t, "preview", preview, w.steps[taken:])
 		for i := range w.steps[taken:writing] {
 			readOutsideLog(second, i)
 			follow(t, "second", second, w.steps[taken+i:taken+i+1])
@@ -227,7 +229,7 @@ func FuzzMachines(f *testing.F) {
 		}
 		checkInvariants(t, w.m)
 		first := snapshotBytes(t, w.m)
-		for who, m := range map[string]*Machine{"second": second, "third": third, "fourth": fourth} {
+		for who, m := range map[string]*Machine{"second": second, "preview": preview, "third": third, "fourth": fourth} {
 			if got := snapshotBytes(t, m); !bytes.Equal(got, first) {
 				t.Fatalf("state of the %s machine:\n%x\nwant\n%x", who, got, first)
 			}

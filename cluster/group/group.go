@@ -125,8 +125,7 @@ type Group struct {
 	changeBatch     changeBatch
 	reportedSpaces  reportedSpaces
 	logEnds         logEnds
-	inFlight        chan struct{} // semaphore with one slot per entry in flight
-	beginningTerm   atomic.Bool   // the first entry of a term is in flight
+	beginningTerm   atomic.Bool // the first entry of a term is in flight
 	changeBlocker   atomic.Pointer[string]
 	changingMembers atomic.Bool // a membership change is in flight
 	// membershipLock is held during a membership change and during a leadership transfer.
@@ -161,8 +160,8 @@ type Group struct {
 func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), inFlight: make(chan struct{}, maxInFlight), leader: newLeaderWatch(), membershipLock: make(chan struct{}, 1),
-		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{lastConfirmed: map[string]uint64{}},
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), leader: newLeaderWatch(), membershipLock: make(chan struct{}, 1),
+		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{pacer: pacer{minSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)

@@ -146,7 +146,8 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		var got []error
 		req := n.request(call("INCR", "k"))
 		calls := []*proposal{{Request: req.Append(nil), Done: func(_ []resp.Value, err error) { got = append(got, err) }}}
-		n.await(n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0), old, nil, calls, nil)
+		f := n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0)
+		n.complete(&proposed{lead: old, calls: calls, done: make(chan struct{})}, f, n.outcome(f, old))
 		if len(got) != 1 || !errors.Is(got[0], ErrNotLeader) {
 			t.Errorf("request outcomes = %v, want one ErrNotLeader", got)
 		}

@@ -58,12 +58,8 @@ func (g *Group) TransferLeadership(ctx context.Context, node string) error {
 	defer cancel()
 	defer context.AfterFunc(g.stopped, cancel)()
 
-	held, err := g.pauseProposals(ctx)
-	defer func() {
-		for range held {
-			<-g.inFlight
-		}
-	}()
+	resume, err := g.queue.pause(ctx)
+	defer resume()
 	if err != nil {
 		err = fmt.Errorf("wait for entries in flight: %w", err)
 	} else if err = g.catchUp(ctx, lead, target); err != nil {
@@ -98,19 +94,6 @@ func (g *Group) voter(node string) (raft.Server, error) {
 		}
 	}
 	return raft.Server{}, fmt.Errorf("node %s has no replica of group %s", node, g.cfg.Name)
-}
-
-// pauseProposals waits for the entries in flight and blocks new ones, by acquiring every slot of g.inFlight.
-// The caller must release held slots to resume, even after an error.
-func (g *Group) pauseProposals(ctx context.Context) (held int, err error) {
-	for ; held < cap(g.inFlight); held++ {
-		select {
-		case g.inFlight <- struct{}{}:
-		case <-ctx.Done():
-			return held, context.Cause(ctx)
-		}
-	}
-	return held, nil
 }
 
 // catchUp probes the target until it has the leader's last entry, which is always of the leader's own term.

@@ -12,10 +12,6 @@ import (
 )
 
 const (
-	// maxInFlight limits the entries in flight. A second entry is proposed only if enough requests are queued
-	// (see overlapBytes). Two entries keep the leader's and the followers' disks busy concurrently; more would
-	// only shrink the batches.
-	maxInFlight = 2
 	// minTickInterval is the minimum time between ticks: entries without requests that expire keys or log the
 	// clock.
 	minTickInterval = 100 * time.Millisecond
@@ -47,10 +43,9 @@ func (g *Group) submitProposal(c *proposal) {
 }
 
 // propose batches queued requests into entries while this replica is the leader, until the group stops. It
-// never waits for a batch to fill: an entry takes the requests that arrived while earlier entries were in
-// flight.
+// never waits for a batch to fill: an entry takes the requests that have arrived by its turn. See [queue.reserve].
 func (g *Group) propose() {
-	p := proposer{Group: g, timer: time.NewTimer(time.Hour)}
+	p := proposer{Group: g, timer: time.NewTimer(never)}
 	defer p.timer.Stop()
 	for p.step() {
 	}
@@ -59,15 +54,57 @@ func (g *Group) propose() {
 // proposer is the state of the loop in [Group.propose].
 type proposer struct {
 	*Group
-	timer  *time.Timer
-	sent   time.Time // when the last entry was proposed
-	ticked time.Time // when the last tick (an entry without requests) was proposed
-	leads  bool      // whether raft reports this replica as leader
+	timer    *time.Timer
+	deferred time.Duration // how long the next entry must wait for its turn, or 0
+	last     *proposed     // the last entry
+	preview  preview
+	sent     time.Time // when the last entry was proposed
+	ticked   time.Time // when the last tick (an entry without requests) was proposed
+	leads    bool      // whether raft reports this replica as leader
+	// manyWaiters is true if the last entry had so many blocked calls that a preview is cheaper than repeating
+	// those that are already served.
+	manyWaiters bool
+}
+
+// proposed is an entry that was handed to raft.
+type proposed struct {
+	data    []byte
+	lead    *leadership
+	intents fsm.Buckets
+	calls   []*proposal
+	reads   []func(error)
+	// done is closed once the requests and reads of this entry, and of all earlier ones, are complete. If the
+	// entry failed, the leadership has ended by then.
+	done chan struct{}
+}
+
+// finished reports whether e.done is closed. A nil entry is finished.
+func (e *proposed) finished() bool {
+	if e == nil {
+		return true
+	}
+	select {
+	case <-e.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // step waits for one event and handles it. It returns false when the group stops.
 func (p *proposer) step() bool {
-	p.timer.Reset(p.sleep())
+	timeout := p.deferred
+	if p.deferred = 0; timeout == 0 {
+		timeout = p.sleep()
+	}
+	if p.preview.Machine != nil {
+		if left := previewLifetime - time.Since(p.preview.created); left > 0 {
+			timeout = min(timeout, left)
+		} else {
+			p.preview = preview{}
+		}
+	}
+	p.timer.Reset(timeout)
 	due := false
 	select {
 	case <-p.stopped.Done():
@@ -87,15 +124,8 @@ func (p *proposer) step() bool {
 		}
 		return true
 	}
-	select {
-	case <-p.stopped.Done():
-		return false
-	case p.leads = <-p.raft.LeaderCh():
-		p.handleLeaderChange(p.leads)
-	case p.inFlight <- struct{}{}:
-		if !p.send(due) {
-			<-p.inFlight
-		}
+	if p.deferred = p.queue.reserve(); p.deferred == 0 && !p.send(due) {
+		p.queue.cancelReservation()
 	}
 	return true
 }
@@ -113,12 +143,15 @@ func (p *proposer) send(due bool) bool {
 		return false
 	}
 	var batch []*evaluation
-	if p.queue.scriptsWait() && p.slowScripts.Load() < maxSlowScripts {
-		switch {
-		case p.queue.nothingInFlight():
-			batch = p.queue.takeScripts()
-		case !due:
-			return false // let the entries in flight drain, so that the scripts can be evaluated
+	if p.slowScripts.Load() < maxSlowScripts {
+		batch = p.queue.takeScripts()
+	}
+	var state *fsm.Machine
+	if len(batch) > 0 || p.manyWaiters {
+		var err error
+		if state, err = p.previewState(lead); err != nil {
+			failScripts(batch, err)
+			batch = nil
 		}
 	}
 	calls, reads, readyKeys := p.queue.take()
@@ -127,7 +160,7 @@ func (p *proposer) send(due bool) bool {
 	p.mu.RLock()
 	wall := p.wallAt(timestamp)
 	p.mu.RUnlock()
-	first, readOnly := p.scripts(lead, batch, timestamp, wall)
+	first, readOnly := p.scripts(lead, state, batch, timestamp, wall)
 	if len(first) > 0 {
 		p.writeLeadingChunks(lead, timestamp, wall, first)
 	}
@@ -136,10 +169,10 @@ func (p *proposer) send(due bool) bool {
 	hasRequests := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
-	calls = slices.Concat(first, waiting, calls)
+	calls, p.manyWaiters = slices.Concat(first, waiting, calls), len(waiting) > maxWaitersPerKey
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range readOnly {
-			p.readIndex(t.clock, t.finishRead)
+			t.confirmRead()
 		}
 		return false
 	}
@@ -149,24 +182,29 @@ func (p *proposer) send(due bool) bool {
 	for _, t := range readOnly {
 		reads = append(reads, t.finishRead)
 	}
-	var intents fsm.Buckets
+	e := &proposed{lead: lead, calls: calls, reads: reads, done: make(chan struct{})}
 	if p.holder.guarded() { // older releases cannot decode an entry that declares write intents
-		intents = lead.ledger.Declare()
+		e.intents = lead.ledger.Declare()
 	}
-	if len(intents) > 0 {
-		calls = slices.Insert(calls, 0, p.declaration(intents))
+	if len(e.intents) > 0 {
+		e.calls = slices.Insert(e.calls, 0, p.declaration(e.intents))
 	}
-	sent := time.Now()
-	p.sent = sent
-	p.queue.entryProposed()
-	f := p.raft.ApplyLog(raft.Log{Data: p.entry(lead.term, timestamp, wall, calls)}, 0)
+	e.data = p.entry(lead.term, timestamp, wall, e.calls)
+	sent, previous := time.Now(), p.last
+	p.sent, p.last = sent, e
+	p.queue.entryProposed(len(e.data))
+	f := p.raft.ApplyLog(raft.Log{Data: e.data}, 0)
 	p.proposals.Go(func() {
-		p.await(f, lead, intents, calls, reads)
-		if f.Error() == nil {
+		err := p.outcome(f, lead)
+		if err == nil {
 			observe(p.cfg.Timers.Commit, sent)
+			p.queue.observeCommit(time.Since(sent))
 		}
-		<-p.inFlight
-		p.queue.entryDone()
+		if previous != nil {
+			<-previous.done // complete entries in log order, in which scripts publish their messages
+		}
+		p.complete(e, f, err)
+		p.queue.entryDone(len(e.data))
 	})
 	return true
 }
@@ -180,9 +218,9 @@ func (p *proposer) sleep() time.Duration {
 	case lead == nil && p.leads:
 		return beginTermRetry
 	case lead == nil, next == 0:
-		return time.Hour
+		return never
 	case p.spaceFull() != nil:
-		return time.Hour // updateAdmission wakes the proposer when space is freed
+		return never // updateAdmission wakes the proposer when space is freed
 	}
 	// Clamp first, because a distant deadline would overflow a time.Duration.
 	away := min(next+1-lead.now(), clockLogInterval.Milliseconds())
@@ -204,40 +242,52 @@ func (g *Group) entry(term uint64, timestamp, wall int64, calls []*proposal) []b
 	return appendChecksum(e.AppendEncoded(make([]byte, 0, bytes), requests...))
 }
 
-// await waits for the outcome of an entry, and then completes its requests and reads.
-func (g *Group) await(f raft.ApplyFuture, lead *leadership, intents fsm.Buckets, calls []*proposal, reads []func(error)) {
+// outcome waits until an entry is applied. If it is not, outcome ends the leadership and returns the error for the
+// entry's requests.
+func (g *Group) outcome(f raft.ApplyFuture, lead *leadership) error {
 	if err := raftError(f.Error()); err != nil {
 		g.endLeadership(lead)
+		return err
+	}
+	switch done, ok := f.Response().(applied); {
+	case !ok: // the replica has failed and does not apply entries
+		g.endLeadership(lead)
+		return ErrUncertain
+	case done.void:
+		g.endLeadership(lead)
+		return ErrNotLeader
+	}
+	return nil
+}
+
+// complete completes the requests and reads of an entry. err is the result of [Group.outcome].
+func (g *Group) complete(e *proposed, f raft.ApplyFuture, err error) {
+	defer close(e.done)
+	calls, reads := e.calls, e.reads
+	e.calls, e.reads = nil, nil // the proposer keeps the last entry
+	if err != nil {
 		finish(calls, reads, err)
 		return
 	}
-	done, ok := f.Response().(applied)
-	switch {
-	case !ok: // the replica has failed and does not apply entries
-		finish(calls, reads, ErrUncertain)
-	case done.void:
-		g.endLeadership(lead)
-		finish(calls, reads, ErrNotLeader)
-	default:
-		if len(intents) > 0 {
-			lead.ledger.Applied(intents, f.Index())
-		}
-		for i, c := range calls {
-			if c.complete != nil {
-				c = c.complete
-			}
-			switch out := &done.outcomes[i]; {
-			case out.Status != fsm.NoIntent:
-				c.Done(out.Replies, statusError(out.Status))
-			case c.once:
-				c.Done(nil, &noIntentError{out.Missing})
-			default:
-				g.submitAfter(lead, c, out.Missing)
-			}
-		}
-		finish(nil, reads, nil)
-		g.rearm()
+	if len(e.intents) > 0 {
+		e.lead.ledger.Applied(e.intents, f.Index())
 	}
+	outcomes := f.Response().(applied).outcomes
+	for i, c := range calls {
+		if c.complete != nil {
+			c = c.complete
+		}
+		switch out := &outcomes[i]; {
+		case out.Status != fsm.NoIntent:
+			c.Done(out.Replies, statusError(out.Status))
+		case c.once:
+			c.Done(nil, &noIntentError{out.Missing})
+		default:
+			g.submitAfter(e.lead, c, out.Missing)
+		}
+	}
+	finish(nil, reads, nil)
+	g.rearm()
 }
 
 // statusError returns the error for a request's status.

@@ -11,9 +11,9 @@ import (
 const (
 	maxEntryBytes    = 256 << 10
 	maxEntryRequests = 4096
-	// overlapBytes is how many bytes must be queued before an entry is proposed while another is in flight.
-	// Smaller batches wait and keep growing, which pays off because an entry's fixed cost on each replica
-	// equals that of about fifty small requests.
+	// overlapBytes is how many bytes must be queued before an entry is proposed out of turn. Smaller batches wait
+	// and keep growing, which pays off because an entry's fixed cost on each replica equals that of about fifty
+	// small requests.
 	overlapBytes = 16 << 10
 	// maxScriptQueue is how many requests with scripts may wait to be evaluated.
 	maxScriptQueue = 16 << 10
@@ -29,20 +29,22 @@ type queue struct {
 	chunkTarget atomic.Int64
 	canChunk    func() bool
 	reads       []func(error)
-	// scripts holds the requests with scripts, which are evaluated when no entry is in flight.
+	// scripts holds the requests with scripts, which are evaluated just before their entry is proposed.
 	scripts []*evaluation
 	// readyKeys holds the keys whose blocked calls may now succeed; the next entry includes those calls. The
 	// keys stay queued while the disks are full.
 	readyKeys map[dbKey]struct{}
 	bytes     int64
 	limit     int64
-	inFlight  int // number of proposed entries whose outcome is not known yet
+	flow      flow
 	closed    error
 	// wake is signalled when the proposer has work.
 	wake chan struct{}
 }
 
-func newQueue(limit int64) queue { return queue{limit: limit, wake: make(chan struct{}, 1)} }
+func newQueue(limit int64) queue {
+	return queue{limit: limit, flow: flow{pacer: pacer{minSpacing: minEntrySpacing}}, wake: make(chan struct{}, 1)}
+}
 
 func (q *queue) addProposal(c *proposal) error {
 	return q.addProposalIf(c, func() bool { return true })
@@ -119,7 +121,10 @@ func (q *queue) takeScripts() []*evaluation {
 		n++
 	}
 	batch := q.scripts[:n:n]
-	q.scripts = q.scripts[n:]
+	if q.scripts = q.scripts[n:]; len(q.scripts) > 0 {
+		q.flow.overflowed = true
+		signal(q.wake)
+	}
 	return batch
 }
 
@@ -130,22 +135,8 @@ func (q *queue) returnScripts(batch []*evaluation) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.scripts = append(batch, q.scripts...)
+	q.scripts, q.flow.overflowed = append(batch, q.scripts...), true
 	signal(q.wake)
-}
-
-// nothingInFlight reports whether no entry is in flight.
-func (q *queue) nothingInFlight() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.inFlight == 0
-}
-
-// scriptsWait reports whether any request with scripts is waiting to run.
-func (q *queue) scriptsWait() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return len(q.scripts) > 0
 }
 
 func (q *queue) addRead(done func(error)) error {
@@ -157,29 +148,6 @@ func (q *queue) addRead(done func(error)) error {
 	q.reads = append(q.reads, done)
 	q.signalIfWorthwhile()
 	return nil
-}
-
-// signalIfWorthwhile wakes the proposer if an entry should be proposed: see overlapBytes. q.mu must be held.
-func (q *queue) signalIfWorthwhile() {
-	if q.inFlight == 0 || q.bytes >= overlapBytes {
-		signal(q.wake)
-	}
-}
-
-// entryProposed and entryDone count the entries in flight.
-func (q *queue) entryProposed() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.inFlight++
-}
-
-func (q *queue) entryDone() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.inFlight--
-	if len(q.calls)+len(q.large)+len(q.reads)+len(q.scripts)+len(q.readyKeys) > 0 {
-		q.signalIfWorthwhile()
-	}
 }
 
 // wakeProposer wakes the proposer although nothing was added to the queue.
@@ -230,6 +198,10 @@ func (q *queue) fail(err error) {
 		calls = append(calls, l.proposal)
 	}
 	finish(calls, reads, err)
+	failScripts(scripts, err)
+}
+
+func failScripts(scripts []*evaluation, err error) {
 	for _, e := range scripts {
 		e.Done(nil, err)
 	}

@@ -36,11 +36,7 @@ func (g *Group) readIndex(clock bool, done func(error)) {
 		g.readThroughLog(done)
 		return
 	}
-	g.readRounds.mu.Lock()
-	g.readRounds.waiting = append(g.readRounds.waiting, done)
-	r := g.beginRound(lead)
-	g.readRounds.mu.Unlock()
-	g.sendRound(r)
+	g.nextRound(func(rs *readRounds) { rs.waiting = append(rs.waiting, done) })
 }
 
 // readThroughLog calls done once the next log entry is applied, or with an error.
@@ -54,15 +50,19 @@ func (g *Group) readThroughLog(done func(error)) {
 	}
 }
 
-// readRounds holds the current ReadIndex round and the reads waiting for the next one. A read cannot join a
-// round in progress, because a voter may have responded before the read began.
+// readRounds holds the reads that wait for the next ReadIndex round. A read cannot join a round in progress,
+// because a voter may have responded before the read began. So rounds overlap: see [pacer].
 type readRounds struct {
 	mu            sync.Mutex
+	pacer         pacer
 	waiting       []func(error)
-	current       *readRound
-	number        uint64            // sequence number of the current round
+	scheduled     bool              // a timer will start the next round
+	number        uint64            // sequence number of the latest round
 	lastConfirmed map[string]uint64 // by voter: the last ReadIndex round in which it was part of the quorum
 }
+
+// minRoundSpacing is the shortest time between two overlapping rounds.
+const minRoundSpacing = time.Millisecond
 
 // readRound is one poll of the voters' terms. It starts with just enough voters for a quorum, preferring those
 // that confirmed most recently, and polls the rest if it is still undecided after hedgeDelay.
@@ -76,7 +76,8 @@ type readRound struct {
 	need        int // confirmations still needed for a quorum
 	outstanding int // voters that have not responded yet
 	reads       []func(error)
-	end         time.Time // the round's deadline
+	began       time.Time
+	ended       bool
 	timer       *time.Timer
 }
 
@@ -86,12 +87,37 @@ const hedgeDelay = 5 * time.Millisecond
 // One ReadIndex round in fullRoundInterval polls all voters, to discover the fastest.
 const fullRoundInterval = 100
 
-// beginRound returns the next round, or nil if no read is waiting or a round is in progress. g.readRounds.mu
-// must be held; after releasing it, the caller passes the result to [Group.sendRound].
-func (g *Group) beginRound(lead *leadership) *readRound {
-	if g.readRounds.current != nil || len(g.readRounds.waiting) == 0 {
-		return nil
+// nextRound calls update with the lock held, and then starts a round if reads are waiting and it is their turn.
+func (g *Group) nextRound(update func(*readRounds)) {
+	rs := &g.readRounds
+	var r *readRound
+	var orphans []func(error)
+	rs.mu.Lock()
+	update(rs)
+	switch lead, delay := g.lead.Load(), rs.pacer.delay(); {
+	case len(rs.waiting) == 0:
+	case lead == nil:
+		orphans, rs.waiting = rs.waiting, nil
+	case delay == 0:
+		r = g.beginRound(lead)
+	case delay != never && !rs.scheduled:
+		rs.scheduled = true
+		time.AfterFunc(delay, func() { g.nextRound(func(rs *readRounds) { rs.scheduled = false }) })
 	}
+	rs.mu.Unlock()
+	finish(nil, orphans, ErrNotLeader)
+	switch {
+	case r == nil:
+	case len(r.voters) == 0:
+		g.endRound(r, true)
+	default:
+		g.askVoters(r, r.initial)
+	}
+}
+
+// beginRound returns a round for the waiting reads. g.readRounds.mu must be held.
+func (g *Group) beginRound(lead *leadership) *readRound {
+	g.readRounds.pacer.start()
 	g.readRounds.number++
 	r := &readRound{number: g.readRounds.number, lead: lead, index: g.raft.CommitIndex(), voters: g.otherVoters(), reads: g.readRounds.waiting}
 	r.need, r.outstanding = (len(r.voters)+1)/2, len(r.voters)
@@ -101,29 +127,17 @@ func (g *Group) beginRound(lead *leadership) *readRound {
 	slices.SortStableFunc(r.voters, func(a, b string) int {
 		return cmp.Compare(g.readRounds.lastConfirmed[b], g.readRounds.lastConfirmed[a])
 	})
-	r.end = time.Now().Add(g.roundTimeout())
+	r.began = time.Now()
 	r.timer = time.AfterFunc(hedgeDelay, func() { g.handleRoundTimer(r) })
-	g.readRounds.current, g.readRounds.waiting = r, nil
+	g.readRounds.waiting = nil
 	return r
-}
-
-// sendRound polls a round's initial voters. It does nothing if r is nil.
-func (g *Group) sendRound(r *readRound) {
-	if r == nil {
-		return
-	}
-	if len(r.voters) == 0 {
-		g.endRound(r, true)
-		return
-	}
-	g.askVoters(r, r.initial)
 }
 
 // askVoters polls those of a round's first n voters that have not been polled yet.
 func (g *Group) askVoters(r *readRound, n int) {
 	g.readRounds.mu.Lock()
 	var voters []string
-	if g.readRounds.current == r && n > r.asked {
+	if !r.ended && n > r.asked {
 		voters, r.asked = r.voters[r.asked:n], n
 	}
 	g.readRounds.mu.Unlock()
@@ -135,8 +149,8 @@ func (g *Group) askVoters(r *readRound, n int) {
 // handleRoundTimer polls the remaining voters, or fails the round if its deadline has passed.
 func (g *Group) handleRoundTimer(r *readRound) {
 	g.readRounds.mu.Lock()
-	left := time.Until(r.end)
-	if g.readRounds.current == r && left > 0 {
+	left := g.roundTimeout() - time.Since(r.began)
+	if !r.ended && left > 0 {
 		r.timer.Reset(left)
 	}
 	g.readRounds.mu.Unlock()
@@ -150,14 +164,14 @@ func (g *Group) handleRoundTimer(r *readRound) {
 // countResponse counts a voter's response. same is true if the voter is still in the leader's term.
 func (g *Group) countResponse(r *readRound, voter string, same bool) {
 	g.readRounds.mu.Lock()
-	if g.readRounds.current != r {
+	if r.ended {
 		g.readRounds.mu.Unlock()
 		return
 	}
 	r.outstanding--
 	if same {
 		r.need--
-		g.readRounds.lastConfirmed[voter] = r.number
+		g.readRounds.lastConfirmed[voter] = max(g.readRounds.lastConfirmed[voter], r.number)
 	}
 	confirmed, lost := r.need == 0, r.need > r.outstanding
 	g.readRounds.mu.Unlock()
@@ -172,21 +186,19 @@ func (g *Group) countResponse(r *readRound, voter string, same bool) {
 // endRound finishes a round. If a quorum confirmed the leader's term, the reads proceed once the round's commit
 // index is applied. Otherwise they go through the log.
 func (g *Group) endRound(r *readRound, confirmed bool) {
-	g.readRounds.mu.Lock()
-	if g.readRounds.current != r {
-		g.readRounds.mu.Unlock()
+	first := false
+	g.nextRound(func(rs *readRounds) {
+		if first, r.ended = !r.ended, true; first {
+			rs.pacer.inFlight--
+		}
+		if first && confirmed {
+			rs.pacer.observe(time.Since(r.began))
+		}
+	})
+	if !first {
 		return
 	}
-	g.readRounds.current = nil
-	var next *readRound
-	if lead := g.lead.Load(); lead != nil {
-		next = g.beginRound(lead)
-	}
-	orphans := g.readRounds.takeOrphans(next == nil)
-	g.readRounds.mu.Unlock()
 	r.timer.Stop()
-	g.sendRound(next)
-	finish(nil, orphans, ErrNotLeader)
 	if !confirmed || g.raft.CurrentTerm() != r.lead.term {
 		if g.spaceFull() != nil {
 			finish(nil, r.reads, ErrNotLeader) // the caller, package route, retries the reads
@@ -198,17 +210,6 @@ func (g *Group) endRound(r *readRound, confirmed bool) {
 		return
 	}
 	g.whenApplied(r.index, func(err error) { finish(nil, r.reads, err) })
-}
-
-// takeOrphans removes and returns the waiting reads if the leadership is lost, since no further round will
-// serve them. rs.mu must be held.
-func (rs *readRounds) takeOrphans(lost bool) []func(error) {
-	if !lost {
-		return nil
-	}
-	waiting := rs.waiting
-	rs.waiting = nil
-	return waiting
 }
 
 // progress tracks the last applied index and the callbacks waiting for a later one.

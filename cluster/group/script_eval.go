@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that takes longer
-	// counts as slow: it keeps running in the background, and its writes go into a later entry.
-	slowScriptThreshold = 2 * time.Millisecond
+	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that is still running
+	// then counts as slow: it continues in the background, and its writes go into a later entry.
+	slowScriptThreshold = 4 * time.Millisecond
+	// scriptBatchTime is how long a batch keeps starting scripts. The rest of the wait lets the last one finish.
+	scriptBatchTime = slowScriptThreshold / 2
 	// maxScriptBatch limits the script requests evaluated for one entry.
 	maxScriptBatch = 512
 	// An attempt conflicts if a key that the script read has changed in the meantime. After maxConflicts
@@ -31,9 +33,9 @@ var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 
 // evaluation is a request with scripts that is waiting to be evaluated.
 //
-// Scripts run while no entry is in flight, on a fork: a copy of the state as the next entry will find it. A
-// script's writes to the fork are its effects. They go first in the next entry, which therefore changes the
-// state as if it had run the scripts itself.
+// Scripts run on a fork: a copy of the state as the next entry will find it, after the entries in flight (see
+// [preview]). A script's writes to the fork are its effects. They go first in the next entry, which therefore
+// changes the state as if it had run the scripts itself.
 //
 // A slow script's effects go into a later entry, so they carry the versions of the keys that the script read.
 // If one of those has changed by then, the script is evaluated again.
@@ -98,6 +100,7 @@ type evaluated struct {
 	*evaluation
 	speculation
 	lead     *leadership     // the leadership during which the scripts ran
+	after    <-chan struct{} // if not nil, the scripts saw uncommitted entries, and it is closed when those are complete
 	redirect *fsm.WrongGroup // not nil if another group owns some of the keys
 	pristine bool            // no earlier script in the batch had changed the copy of the state
 	replayed bool            // an earlier attempt was applied, and replies holds its replies
@@ -183,16 +186,25 @@ func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 	return b.done, left
 }
 
-// fork prepares a batch of scripts to run on a copy of the state as of the given timestamp.
-func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int64) *scriptBatch {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	fork := g.machine.Fork(timestamp, wall)
+// fork prepares a batch of scripts to run on a copy of a state as of the given timestamp. state is the result of
+// [proposer.previewState].
+func (p *proposer) fork(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) *scriptBatch {
+	var after <-chan struct{}
+	if state != nil {
+		after = p.last.done
+	} else {
+		p.mu.RLock()
+		defer p.mu.RUnlock()
+		state = p.machine
+	}
+	fork := state.Fork(timestamp, wall)
+	// Only an entry can expire a key, and readIndex does not know the deadlines that are still in flight.
+	expired := after != nil && fork.StateVersion() != state.StateVersion()
 	b := &scriptBatch{finished: make(chan struct{})}
 	for _, e := range batch {
-		t := &evaluated{evaluation: e, lead: lead, speculation: speculation{g: g, fork: fork}}
+		t := &evaluated{evaluation: e, lead: lead, after: after, speculation: speculation{g: p.Group, fork: fork, clock: expired}}
 		if e.Retry {
-			t.replies, t.replayed = g.machine.CachedReplies(e.Request.ProposerID, e.Request.Seq)
+			t.replies, t.replayed = state.CachedReplies(e.Request.ProposerID, e.Request.Seq)
 		}
 		b.waiting = append(b.waiting, t)
 	}
@@ -202,7 +214,7 @@ func (g *Group) fork(lead *leadership, batch []*evaluation, timestamp, wall int6
 // run runs the script requests of a batch in order, until their writes fill a log entry.
 func (g *Group) run(b *scriptBatch) {
 	defer close(b.finished)
-	size, alone := 0, true
+	size, alone, began := 0, true, time.Now()
 	for t := b.next(); t != nil; t = b.next() {
 		t.pristine, t.stateVersion = alone, t.fork.StateVersion()
 		g.try(t)
@@ -212,9 +224,9 @@ func (g *Group) run(b *scriptBatch) {
 		}
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
 		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
-		// back or must announce its writes first), if the writes fill an entry, or if blocked calls must be
-		// served next.
-		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) {
+		// back or must announce its writes first), if the writes fill an entry, if blocked calls must be
+		// served next, or if its time is up.
+		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) || time.Since(began) >= scriptBatchTime {
 			return
 		}
 	}
@@ -222,8 +234,8 @@ func (g *Group) run(b *scriptBatch) {
 
 // evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
 // were not started.
-func (p *proposer) evaluate(lead *leadership, batch []*evaluation, timestamp, wall int64) []*evaluated {
-	b := p.fork(lead, batch, timestamp, wall)
+func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) []*evaluated {
+	b := p.fork(lead, state, batch, timestamp, wall)
 	unlimited := batch[0].tries >= maxConflicts // a script that keeps conflicting runs alone, without a time limit
 	p.loops.Go(func() { p.run(b) })
 	var over <-chan time.Time
@@ -249,7 +261,7 @@ func (g *Group) finishSlow(t *evaluated) {
 	if c := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)
 	} else if t.err == nil {
-		g.readIndex(t.clock, t.finishRead)
+		t.confirmRead()
 	}
 	g.slowScripts.Add(-1)
 	g.queue.wakeProposer() // other scripts may be waiting because maxSlowScripts was reached
@@ -310,8 +322,23 @@ func (g *Group) evaluateAfter(t *evaluated, more fsm.Buckets) {
 	e.intent.widen(t.lead, more, &e.Done, func() { g.submitScript(e) })
 }
 
-// finishRead replies to a script request that needs no log entry. err is the result of [Group.readIndex]; nil
-// means that the scripts saw a sufficiently recent state.
+// confirmRead replies to a script request that needs no log entry, once the state that it saw is known to be both
+// recent enough and committed.
+func (t *evaluated) confirmRead() {
+	t.g.readIndex(t.clock, func(err error) {
+		if t.after == nil || err != nil {
+			t.finishRead(err)
+			return
+		}
+		go func() {
+			<-t.after
+			t.finishRead(nil)
+		}()
+	})
+}
+
+// finishRead replies to a script request that needs no log entry. A nil err means that the scripts saw a
+// sufficiently recent state. That state is committed unless the leadership has ended.
 func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
@@ -333,11 +360,11 @@ func (g *Group) publish(messages []Message) {
 
 // scripts runs a batch of script requests. It returns proposals for those that wrote something, which go first
 // in the next entry, and the others, which are served like reads.
-func (p *proposer) scripts(lead *leadership, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
+func (p *proposer) scripts(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil
 	}
-	for _, t := range p.evaluate(lead, batch, timestamp, wall) {
+	for _, t := range p.evaluate(lead, state, batch, timestamp, wall) {
 		switch c := p.effects(t); {
 		case c != nil:
 			calls = append(calls, c)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"phonond/cluster/storage"
@@ -256,7 +257,7 @@ func TestProposerDoesNotSpinWhileScriptsWait(t *testing.T) {
 			}
 		}
 		write := n.submit(n.request(call("INCR", "k")))
-		r.wait("an entry in flight", func() bool { return !n.queue.nothingInFlight() })
+		synctest.Wait() // the write is in flight
 		script := n.evaluate(n.request(call("EVAL", "INCR KEYS[1]", "1", "k")))
 		time.Sleep(3 * clockLogInterval)
 		for _, d := range r.disks {

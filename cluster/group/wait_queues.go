@@ -175,11 +175,12 @@ func (t *waiterTable) awaited(calls []command.Call) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	needsEntry := func(w *waiter) bool { return !w.served && !w.call.Reads }
 	return slices.ContainsFunc(calls, func(c command.Call) bool {
 		keys, _ := c.Spec.Keys(nil, c.Args)
 		return slices.ContainsFunc(keys, func(key []byte) bool {
 			k := dbKey{c.DB, string(key)}
-			return t.pops[k] != nil || t.queued[k] != nil || slices.ContainsFunc(t.streams[k], func(w *waiter) bool { return w.call.Grouped })
+			return slices.ContainsFunc(t.pops[k], needsEntry) || slices.ContainsFunc(t.queued[k], needsEntry) || slices.ContainsFunc(t.streams[k], needsEntry)
 		})
 	})
 }

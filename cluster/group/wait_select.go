@@ -173,7 +173,7 @@ func (c *selection) add(queue []*waiter, n int) {
 		switch {
 		case n == 0, len(c.waiters) == maxWaitersPerEntry, c.bytes > maxEntryBytes:
 			return
-		case w.selectedIn == c.t.selections, w.wait.Ended:
+		case w.selectedIn == c.t.selections, w.wait.Ended, w.served:
 			continue
 		}
 		if w.state == stateWaiting {

@@ -32,6 +32,7 @@ type waiter struct {
 	entries       int                // how many entries in flight contain the call
 	selectedIn    uint64             // number of the last [selection] of waiters for an entry that included this one
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
+	served        bool               // an entry in flight serves the call, as a [preview] has shown
 	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
 	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
 	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [waiterTable.keepIntent]
@@ -188,6 +189,15 @@ func (t *waiterTable) waiterOf(wait *Wait) *waiter {
 		return nil
 	}
 	return w
+}
+
+// noteServed records that an entry in flight serves a call, so that later entries need not contain it.
+func (t *waiterTable) noteServed(id waitID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w := t.byID[id]; w != nil && w.entries > 0 {
+		w.served = true
+	}
 }
 
 // joinEntry records that one more entry in flight contains the waiter's call. The table's lock must be held.

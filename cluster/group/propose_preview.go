@@ -1,0 +1,84 @@
+package group
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/fsm"
+)
+
+// previewLifetime is how long a preview is reused. Each change makes it share less memory with the real state.
+const previewLifetime = time.Second
+
+// preview is a copy of the state on which the proposer applies the entries in flight ahead of their commit. Apply
+// is deterministic, so the copy is exactly what the next entry will find, provided that the earlier ones commit.
+// If they do not, that entry is lost or void as well.
+//
+// The entries come from the log, because some commands depend on their entry's index.
+type preview struct {
+	*fsm.Machine
+	lead    *leadership
+	created time.Time
+}
+
+// previewState returns the state after all proposed entries, or nil if that is the applied state.
+func (p *proposer) previewState(lead *leadership) (*fsm.Machine, error) {
+	last := p.lastIndex()
+	if last == 0 {
+		return nil, nil
+	}
+	p.mu.Lock()
+	applied := p.machine.Index()
+	if v := p.preview; applied < last && (v.lead != lead || v.Index() < applied) {
+		p.preview = preview{p.machine.Preview(), lead, time.Now()}
+	}
+	p.mu.Unlock()
+	if applied >= last {
+		return nil, nil
+	}
+	for index := p.preview.Index() + 1; index <= last; index++ {
+		if err := p.previewEntry(index); err != nil {
+			if errors.Is(err, fsm.ErrDiverged) {
+				p.log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond", "error", err)
+			}
+			p.preview = preview{}
+			return nil, ErrNotLeader // a new leader has truncated the log
+		}
+	}
+	return p.preview.Machine, nil
+}
+
+// lastIndex returns the index of the last proposed entry, or 0 if its outcome is known.
+func (p *proposer) lastIndex() uint64 {
+	for !p.last.finished() {
+		index, appended := p.raft.IndexOf(p.last.data)
+		if index != 0 {
+			return index
+		}
+		select {
+		case <-appended:
+		case <-p.last.done:
+		}
+	}
+	return 0
+}
+
+func (p *proposer) previewEntry(index uint64) error {
+	var l raft.Log
+	if err := p.raft.GetLog(index, &l); err != nil || l.Type != raft.LogCommand {
+		return err
+	}
+	e, _, err := p.decode(&l)
+	if err != nil {
+		return err
+	}
+	outcomes, err := p.preview.Apply(index, l.Term, e)
+	for i, out := range outcomes {
+		if r := &e.Requests[i]; r.Kind == fsm.Wait && out.Status == fsm.Applied {
+			p.waiters.noteServed(waitID{r.ProposerID, r.Seq})
+		}
+	}
+	return err
+}
