@@ -30,6 +30,7 @@ type result struct {
 	perSecond float64
 	p50, p99  time.Duration
 	cpu       time.Duration // CPU time of all servers per operation
+	link      time.Duration // median round trip between regions during the run
 	fairness  float64       // most acquisitions by any client, divided by the fewest
 }
 
@@ -54,7 +55,7 @@ func openAll(ctx context.Context, open opener, n int, name func(i int) string) (
 
 // contend makes clients contend for one lock. A handoff lasts from just before the release call until another
 // client holds the lock.
-func contend(ctx context.Context, open opener, pids []int, clients int, d time.Duration) (result, error) {
+func contend(ctx context.Context, open opener, pids []int, clients int, d time.Duration, holdFor func() time.Duration) (result, error) {
 	name := fmt.Sprint("bench:", time.Now().UnixNano())
 	all, closeAll, err := openAll(ctx, open, clients, func(int) string { return name })
 	if err != nil {
@@ -81,7 +82,7 @@ func contend(ctx context.Context, open opener, pids []int, clients int, d time.D
 				handoffs = append(handoffs, now.Sub(last))
 			}
 			counts[i]++
-			time.Sleep(hold)
+			time.Sleep(holdFor())
 			last, by = time.Now(), i
 			if err := l.unlock(ctx); err != nil {
 				return err
@@ -153,6 +154,7 @@ func median(rs []result) result {
 		p50:       time.Duration(of(func(r result) float64 { return float64(r.p50) })),
 		p99:       time.Duration(of(func(r result) float64 { return float64(r.p99) })),
 		cpu:       time.Duration(of(func(r result) float64 { return float64(r.cpu) })),
+		link:      time.Duration(of(func(r result) float64 { return float64(r.link) })),
 		fairness:  of(func(r result) float64 { return r.fairness }),
 	}
 }

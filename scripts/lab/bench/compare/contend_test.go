@@ -17,7 +17,7 @@ func TestContentionBenchmarkMeasuresLockHandoffs(t *testing.T) {
 		unlock := func(context.Context) error { mu.Unlock(); return nil }
 		return locker{lock, unlock, func() error { return nil }}, nil
 	}
-	r, err := contend(context.Background(), open, nil, 4, 200*time.Millisecond)
+	r, err := contend(context.Background(), open, nil, 4, 200*time.Millisecond, func() time.Duration { return hold })
 	if err != nil || r.perSecond == 0 || r.perSecond > float64(time.Second/hold) || r.fairness < 1 || r.p99 < r.p50 {
 		t.Errorf("%+v, %v", r, err)
 	}

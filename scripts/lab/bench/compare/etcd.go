@@ -30,14 +30,14 @@ type member struct {
 type members []member
 
 // memberCommand is the subcommand with which this binary runs an etcd member. Its arguments are the member's
-// name, data directory, peer address, client address, and etcd's initial-cluster value.
+// name, data directory, peer address, client address, etcd's initial-cluster value, and advertised peer address.
 const memberCommand = "etcd-member"
 
 func runMember(ctx context.Context, args []string) error {
 	peer, client := url.URL{Scheme: "http", Host: args[2]}, url.URL{Scheme: "http", Host: args[3]}
 	cfg := embed.NewConfig()
 	cfg.Name, cfg.Dir, cfg.InitialCluster = args[0], args[1], args[4]
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
+	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{{Scheme: "http", Host: args[5]}}
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
 	cfg.LogLevel, cfg.ZapLoggerBuilder = "error", embed.NewZapLoggerBuilder(zap.NewNop())
 	e, err := embed.StartEtcd(cfg)
@@ -49,29 +49,40 @@ func runMember(ctx context.Context, args []string) error {
 	return nil
 }
 
-func startEtcd(ctx context.Context, dir string) (m members, err error) {
+// startMembers starts a cluster without waiting for it. advertise returns the address at which its peers reach
+// member i, given the one on which it listens.
+func startMembers(dir string, number int, advertise func(i int, peer string) (string, error)) (m members, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	const number = 3
-	var peers, clients, initial []string
+	var peers, clients, advertised, initial []string
 	for i := range number {
 		p, err1 := proctest.FreeAddr()
 		c, err2 := proctest.FreeAddr()
-		if err := errors.Join(err1, err2); err != nil {
+		a, err3 := advertise(i, p)
+		if err := errors.Join(err1, err2, err3); err != nil {
 			return nil, err
 		}
-		peers, clients, initial = append(peers, p), append(clients, c), append(initial, fmt.Sprintf("m%d=http://%s", i, p))
+		peers, clients, advertised = append(peers, p), append(clients, c), append(advertised, a)
+		initial = append(initial, fmt.Sprintf("m%d=http://%s", i, a))
 	}
 	for i := range number {
-		cmd := exec.Command(self, memberCommand, fmt.Sprint("m", i), filepath.Join(dir, fmt.Sprint("etcd-", i)), peers[i], clients[i], strings.Join(initial, ","))
+		cmd := exec.Command(self, memberCommand, fmt.Sprint("m", i), filepath.Join(dir, fmt.Sprint("etcd-", i)), peers[i], clients[i], strings.Join(initial, ","), advertised[i])
 		cmd.Stderr = os.Stderr
 		p, err := proctest.StartProcess(cmd)
 		if err != nil {
 			return m, err
 		}
 		m = append(m, member{p, clients[i]})
+	}
+	return m, nil
+}
+
+func startEtcd(ctx context.Context, dir string) (members, error) {
+	m, err := startMembers(dir, 3, func(_ int, peer string) (string, error) { return peer, nil })
+	if err != nil {
+		return m, err
 	}
 	return m, proctest.Until(ctx, func() error {
 		l, err := m.opener(etcdWorkloads["get"])(ctx, 0, "")
@@ -83,6 +94,36 @@ func startEtcd(ctx context.Context, dir string) (m members, err error) {
 		defer cancel()
 		return l.lock(short)
 	})
+}
+
+// electFirst makes the first member the leader. It fails unless all members answer and one of them leads.
+func (m members) electFirst(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	var first uint64
+	var leader *clientv3.Client
+	for i, e := range m {
+		cli, err := clientv3.New(clientv3.Config{Endpoints: []string{e.client}, Logger: zap.NewNop()})
+		if err != nil {
+			return err
+		}
+		defer cli.Close()
+		status, err := cli.Status(ctx, e.client)
+		if err != nil {
+			return err
+		}
+		if i == 0 {
+			first = status.Header.MemberId
+		}
+		if status.Leader == status.Header.MemberId {
+			leader = cli
+		}
+	}
+	if leader == nil {
+		return errors.New("etcd has no leader")
+	}
+	_, err := leader.MoveLeader(ctx, first)
+	return err
 }
 
 func (m members) pids() (list []int) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // The workload in which clients contend for one lock, and how long each client keeps the lock.
@@ -23,12 +25,12 @@ const (
 func (s *servers) compareLocks(ctx context.Context, o options) error {
 	by := func(name string, open opener, pids ...int) worker {
 		return worker{name, func(ctx context.Context, clients int, d time.Duration) (result, error) {
-			return contend(ctx, open, pids, clients, d)
+			return contend(ctx, open, pids, clients, d, func() time.Duration { return hold })
 		}}
 	}
 	all := []worker{by("redis-server, polled every 10 ms", polled(s.redis.Addr), s.redis.Pid())}
 	for _, t := range s.clustersFor(contended) {
-		all = append(all, by(t.name+", polled", polled(t.leader.RESP), t.pids()...), by(t.name+", LOCK.ACQUIRE WAIT", t.native, t.pids()...))
+		all = append(all, by(t.name+", polled", polled(t.leader.RESP), t.pids()...), by(t.name+", LOCK.ACQUIRE WAIT", nativeLocks(proctest.Addrs(t.cluster.Nodes())...), t.pids()...))
 	}
 	all = append(all, by("etcd Mutex", s.etcd.opener(etcdMutex), s.etcd.pids()...))
 	results, err := interleave(ctx, o, all, contenders)
@@ -44,17 +46,18 @@ func (s *servers) compareLocks(ctx context.Context, o options) error {
 	return nil
 }
 
-// native returns client i's locker, which uses LOCK.ACQUIRE and LOCK.RELEASE on one of the nodes.
-func (t *testCluster) native(_ context.Context, i int, name string) (locker, error) {
-	nodes := t.cluster.Nodes()
-	rdb := redis.NewClient(&redis.Options{Addr: nodes[i%len(nodes)].RESP, PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute})
-	owner, grant := fmt.Sprint("client-", i), []int64(nil)
-	lock := func(ctx context.Context) (err error) {
-		grant, err = rdb.Do(ctx, "LOCK.ACQUIRE", name, owner, ttl.Milliseconds(), "WAIT", 0).Int64Slice()
-		return err
+// nativeLocks returns lockers that use LOCK.ACQUIRE and LOCK.RELEASE, spread over the given nodes.
+func nativeLocks(addrs ...string) opener {
+	return func(_ context.Context, i int, name string) (locker, error) {
+		rdb := redis.NewClient(&redis.Options{Addr: addrs[i%len(addrs)], PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute})
+		owner, grant := fmt.Sprint("client-", i), []int64(nil)
+		lock := func(ctx context.Context) (err error) {
+			grant, err = rdb.Do(ctx, "LOCK.ACQUIRE", name, owner, ttl.Milliseconds(), "WAIT", 0).Int64Slice()
+			return err
+		}
+		unlock := func(ctx context.Context) error { return rdb.Do(ctx, "LOCK.RELEASE", name, grant[0]).Err() }
+		return locker{lock, unlock, rdb.Close}, nil
 	}
-	unlock := func(ctx context.Context) error { return rdb.Do(ctx, "LOCK.RELEASE", name, grant[0]).Err() }
-	return locker{lock, unlock, rdb.Close}, nil
 }
 
 // polled returns lockers that poll one server with SET NX and release with a script, as Redis libraries do.

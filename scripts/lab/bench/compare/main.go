@@ -7,6 +7,10 @@
 // Streams and HyperLogLogs are measured only if -work names them, preferably with their baseline: -work
 // incr,xadd,xreadgroup,pfadd.
 //
+// So is replication across regions: -work wan compares phonond and etcd over links with the same delays, and
+// reports latencies in round trips. To measure one line: -work wan -rows write -topologies region -rtt 60ms
+// -clients 64.
+//
 // It is a module of its own, outside the workspace, so that nothing else depends on etcd.
 package main
 
@@ -29,6 +33,10 @@ func main() {
 		proctest.Main(memberCommand, os.Args[2:], runMember)
 		return
 	}
+	if len(os.Args) > 1 && os.Args[1] == relayCommand {
+		proctest.Main(relayCommand, os.Args[2:], runRelay)
+		return
+	}
 	proctest.Main("bench", os.Args[1:], run)
 }
 
@@ -41,6 +49,7 @@ type options struct {
 	each                     time.Duration
 	clients                  []int
 	workloads                []string
+	wan                      wanOptions
 }
 
 func parse(args []string) (o options, err error) {
@@ -53,14 +62,16 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.release, "release", "b77a793", "the `commit or directory` with whose clients and server the workload flush is compared")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "", "`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
-	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row")
+	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
-	clients := fs.String("clients", "1,64,256", "how many clients work at the same time")
+	clients := fs.String("clients", "1,64,256", "how many clients work at the same time; the rows of wan have their own numbers unless this is set")
 	work := fs.String("work", "pair,incr,get,cycle,lock,crowd,kill,regions,everywhere,flush,memory,snapshots", `comma-separated workloads: acquire and release private locks (pair),
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), store a million objects (memory),
-SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), and HyperLogLogs (pfadd)`)
+SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), HyperLogLogs (pfadd),
+and replication across regions (wan)`)
+	o.wan.register(fs)
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -74,11 +85,25 @@ SET during snapshots (snapshots); also SET (set), streams (xadd, xreadgroup), an
 		}
 		o.clients = append(o.clients, n)
 	}
+	fs.Visit(func(f *flag.Flag) {
+		switch f.Name {
+		case "clients":
+			o.wan.clients = o.clients
+		case "rounds":
+			o.wan.rounds = o.rounds
+		}
+	})
+	if o.wan.maxPause < 0 {
+		return o, fmt.Errorf("-pause must not be negative")
+	}
 	o.workloads = strings.Split(*work, ",")
 	for _, name := range o.workloads {
 		if workloads[name] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: unknown workload %q", name)
 		}
+	}
+	if len(o.workloads) > 1 && slices.Contains(o.workloads, wan) {
+		return o, fmt.Errorf("-work: %s must run alone, because the servers of other workloads would disturb it", wan)
 	}
 	if o.rounds < 1 || o.each <= 0 {
 		return o, fmt.Errorf("-rounds and -time must be above 0")

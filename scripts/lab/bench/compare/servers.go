@@ -45,7 +45,7 @@ func startServers(ctx context.Context, o options, dir string) (s *servers, err e
 			s.stop()
 		}
 	}()
-	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere }) {
+	if !slices.ContainsFunc(o.workloads, func(name string) bool { return name != regions && name != everywhere && name != wan }) {
 		return s, nil // the multi-region workloads start their own clusters
 	}
 	if s.redis, err = proctest.StartRedis(ctx, dir, "--appendonly", "yes", "--appendfsync", "always"); err != nil {
@@ -115,7 +115,9 @@ func (s *servers) addrs() []string {
 // release is the standard Redis lock release script, as libraries send it.
 const release = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 
-var releaseSHA = fmt.Sprintf("%x", sha1.Sum([]byte(release)))
+var releaseSHA = scriptSHA(release)
+
+func scriptSHA(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
 
 // load100k stores the script and the keys that the clients use.
 func load100k(ctx context.Context, addr string) error {
@@ -131,12 +133,19 @@ func (s *servers) stop() {
 		s.redis.Kill()
 	}
 	for _, t := range s.clusters {
-		for _, n := range t.cluster.Nodes() { // stop gracefully, so that CPU profiles are written
+		terminate(t.cluster)
+		t.cluster.Close()
+	}
+}
+
+// terminate stops the running nodes gracefully, so that they write their CPU profiles.
+func terminate(c *proctest.Cluster) {
+	for _, n := range c.Nodes() {
+		if n.Running() {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			_, _, _ = n.Terminate(ctx)
 			cancel()
 		}
-		t.cluster.Close()
 	}
 }
 
