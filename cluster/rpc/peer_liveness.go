@@ -34,6 +34,13 @@ func (l *Peer) LostFor(d time.Duration) bool {
 	return !l.silent.IsZero() && time.Since(l.silent) >= d && time.Since(l.failed) < failedRecently
 }
 
+// RedialDelay returns how much longer frames fail without a new dial, because the last one has just failed.
+func (l *Peer) RedialDelay() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(time.Until(l.failed.Add(redialInterval)), 0)
+}
+
 // Probe pings the peer in the background, unless it is [Peer.Alive].
 func (l *Peer) Probe() {
 	l.mu.Lock()
