@@ -170,6 +170,10 @@ func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []i
 	return b.n.broker.Publish(ctx, messages)
 }
 
+func (b backend) SetSubscribers(t redisproto.Topic, count int) { b.n.broker.SetSubscribers(t, count) }
+
+func (b backend) AnnounceSubscribers(ctx context.Context) { b.n.broker.Announce(ctx) }
+
 func (b backend) QueryNodes(ctx context.Context, args [][]byte) []resp.Value {
 	return b.n.broker.Query(ctx, args)
 }

@@ -68,7 +68,7 @@ func (n *Node) setElections(conf *group.Config) {
 
 // setScripts configures how a leader runs scripts and checks their commands.
 func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.Publish = n.scripts, n.broker.PublishFromScript
+	conf.Scripts, conf.Publish, conf.Subscribers = n.scripts, n.broker.PublishFromScript, n.broker.Subscribers
 	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().WrongGroup(conf.Name, c) }
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }

@@ -96,6 +96,7 @@ func (n *Node) setState(s *system.State) error {
 	n.restoreGate.Set(s.Settings[backup.RestoreSetting] != "")
 	n.membership.Positions.Forget(s.Revoked)
 	n.clock.Clocks.SetNodes(s.NodeIDs())
+	n.broker.SetNodes(s.NodeIDs())
 	n.state.Store(s)
 	n.table.Store(table)
 	for name, g := range n.localGroups() {

@@ -250,6 +250,7 @@ func (n *Node) run(r *route.Router) {
 	n.replicas.RetireOutdated(n.state.Load()) // stop using replicas left over from before their group was recovered from quorum loss
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
+	n.broker.Start()
 	for _, task := range []func(){
 		n.followSystem, n.clock.Run, n.probes.Run, n.replicas.Run, n.migrator.Run, n.backup.Run, n.localReads.SyncPrefixes, n.localReads.KeepRegistered,
 		n.membership.ReportPositions, n.membership.Rediscover, n.membership.CompleteChanges,

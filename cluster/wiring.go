@@ -122,7 +122,9 @@ func (n *Node) openPeers() {
 			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
 		},
 	})
-	n.broker = pubsub.New(pubsub.Config{Peers: n.peers, State: &n.state, Tasks: &n.tasks, Server: func() *redisproto.Server { return n.resp }})
+	n.broker = pubsub.New(pubsub.Config{
+		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Uptime: n.cfg.Uptime, Server: func() *redisproto.Server { return n.resp },
+	})
 	n.localReads = followerread.New(followerread.Node{
 		Region: n.self.Region, MaxAge: n.cfg.Config.MaxStaleness, Uptime: n.cfg.Uptime,
 		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Router: n.router.Load, Restoring: n.restoreGate.Load,

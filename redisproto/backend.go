@@ -53,9 +53,16 @@ type Backend interface {
 	Track(ctx context.Context) (errReply resp.Value)
 	// Replicas returns the minimum number of other nodes that have stored an acknowledged write.
 	Replicas() int
-	// Publish delivers messages in order by calling [Server.Deliver] on all nodes, and returns the number of
-	// receivers of each. Local delivery gets the same Message values and completes before Publish returns.
+	// Publish delivers messages in order by calling [Server.Deliver] on all nodes with subscribers, and returns
+	// the number of receivers of each. Local delivery gets the same Message values and completes before Publish
+	// returns.
 	Publish(ctx context.Context, messages []Message) []int
+	// SetSubscribers records how many of this node's clients subscribe to t. It must neither block nor call the
+	// server.
+	SetSubscribers(t Topic, count int)
+	// AnnounceSubscribers tells the other nodes what SetSubscribers has recorded, and waits until their Publish
+	// takes it into account. Cancelling ctx ends only the wait.
+	AnnounceSubscribers(ctx context.Context)
 	// QueryNodes calls [Server.HandleQuery] on every reachable node, including this one, and returns the
 	// replies.
 	QueryNodes(ctx context.Context, query [][]byte) []resp.Value
@@ -67,6 +74,12 @@ type BatchKey struct {
 	Kind  byte
 	// Local is set if [Config.ReadLatest] may be able to serve the calls from a local replica.
 	Local bool
+}
+
+// Topic is what a client subscribes to: a channel, unless Shard or Pattern is set.
+type Topic struct {
+	Shard, Pattern bool
+	Name           string
 }
 
 // Message is what PUBLISH sends to a channel, or SPUBLISH to a shard channel.

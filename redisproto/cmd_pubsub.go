@@ -139,15 +139,14 @@ func unsubscribe(kind topic, verb string) runFunc {
 	}
 }
 
-// leave removes a subscription after flushing the held messages.
+// leave removes a subscription after writing the held messages, which must precede the confirmation.
 func (c *Client) leave(kind topic, name string) {
 	if _, ok := c.subs.names[kind][name]; !ok {
 		return
 	}
 	c.srv.hub.leave(kind, name, c)
-	if c.box.held {
-		c.flush()
-		c.holdMessages()
+	if c.box.held && !c.executing {
+		c.writeHeld()
 	}
 	if c.redirects.Load() {
 		c.holdMessages() // a RESP2 client must get no invalidation after its last unsubscribe
@@ -163,6 +162,16 @@ func (c *Client) leaveAll() {
 		for name := range names {
 			c.leave(topic(kind), name)
 		}
+	}
+}
+
+// announce waits until the other nodes know of the client's subscription changes. It runs before replies are
+// sent and before data commands, which may publish on another node, so a pipeline of changes waits only once.
+// box.mu must not be held while there are changes, or the wait would block publishers.
+func (c *Client) announce() {
+	if c.subs.unannounced {
+		c.subs.unannounced = false
+		c.srv.backend.AnnounceSubscribers(c.ctx)
 	}
 }
 

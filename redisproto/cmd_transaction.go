@@ -189,6 +189,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 				c.tracked.note(call.Spec, call.Args, caching)
 			}
 		}
+		c.announce()
 		began := time.Now()
 		outcome := c.exec(calls)
 		took = time.Since(began) / time.Duration(max(len(calls), 1))

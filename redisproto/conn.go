@@ -123,6 +123,8 @@ type loopMember struct {
 type subscriptions struct {
 	names  [topics]map[string]struct{}
 	counts [topics]atomic.Int32 // number of subscriptions of each kind; any goroutine may read them
+	// unannounced is set while other nodes may not know of a change: see [Client.announce].
+	unannounced bool
 }
 
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {

@@ -273,6 +273,7 @@ func (c *Client) callBackend() []resp.Value {
 		}
 		return replies
 	}
+	c.announce()
 	c.lastCmd.Store(c.batch.calls[len(c.batch.calls)-1].Spec)
 	began := time.Now()
 	replies := c.do(c.batch.calls)
@@ -309,6 +310,10 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 func (c *Client) write(v resp.Value) {
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
+	if c.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.out.limit.Load()/2) {
+		c.out.buf, c.out.unsent = respcodec.AppendReply(c.output(), v, c.proto), behind
+		return
+	}
 	c.out.unsent, c.out.partial, c.out.overlong = max(c.out.unsent, size), false, size > c.wire.out.limit.Load()
 	c.out.buf = respcodec.AppendReplyParts(c.output(), v, c.proto, c)
 	switch {
@@ -323,6 +328,10 @@ func (c *Client) write(v resp.Value) {
 	}
 	c.out.unsent = behind
 }
+
+// maxUnannounced is how many bytes of replies are buffered after a subscription change, because sending them
+// costs a round trip to the other nodes.
+const maxUnannounced = 8 << 20
 
 // maxUnsent caps how much of a long reply's not yet encoded part counts towards a client's buffer usage. Those
 // values are shared with the state machine and take no extra memory.
@@ -346,6 +355,7 @@ func (c *Client) flush() {
 	if c.executing {
 		return
 	}
+	c.announce()
 	if c.box.held {
 		c.sendHeld()
 	} else {
@@ -369,6 +379,7 @@ func (c *Client) send() {
 	if len(c.out.buf) == 0 {
 		return
 	}
+	c.announce()
 	if _, err := c.wire.Write(c.out.buf); err != nil {
 		c.quit = true
 	}

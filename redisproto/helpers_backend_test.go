@@ -147,6 +147,10 @@ func (m *memBackend) Publish(_ context.Context, messages []Message) []int {
 	return counts
 }
 
+// Publish asks every server, so the backend needs no subscriber counts.
+func (*memBackend) SetSubscribers(Topic, int)           {}
+func (*memBackend) AnnounceSubscribers(context.Context) {}
+
 func (m *memBackend) QueryNodes(_ context.Context, query [][]byte) []resp.Value {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -40,6 +40,7 @@ func (h *hub) join(kind topic, name string, c *Client) {
 		h.members[kind][name] = map[*Client]struct{}{}
 	}
 	h.members[kind][name][c] = struct{}{}
+	h.report(kind, name, c)
 }
 
 // leave removes a subscription. No message is delivered for it after leave returns.
@@ -50,6 +51,14 @@ func (h *hub) leave(kind topic, name string, c *Client) {
 	if len(h.members[kind][name]) == 0 {
 		delete(h.members[kind], name)
 	}
+	h.report(kind, name, c)
+}
+
+// report passes a subscriber count that c has changed to the backend. h.mu must be held, so that counts arrive
+// in order.
+func (h *hub) report(kind topic, name string, c *Client) {
+	c.srv.backend.SetSubscribers(Topic{Shard: kind == shards, Pattern: kind == patterns, Name: name}, len(h.members[kind][name]))
+	c.subs.unannounced = true
 }
 
 // size returns how many channels, patterns or shard channels have subscribers on this node.

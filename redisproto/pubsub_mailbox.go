@@ -115,6 +115,16 @@ func (c *Client) release() {
 	c.box.queue, c.box.bytes, c.box.held = nil, 0, false
 }
 
+// writeHeld moves the held messages to the output buffer, and keeps holding later ones.
+func (c *Client) writeHeld() {
+	c.box.mu.Lock()
+	defer c.box.mu.Unlock()
+	for _, f := range c.box.queue {
+		c.out.buf = append(c.output(), f.in(c.proto)...)
+	}
+	c.box.queue, c.box.bytes = nil, 0
+}
+
 // listening reports whether the client is a subscriber or a monitor.
 func (c *Client) listening() bool { return c.monitoring || c.subscriptions() > 0 }
 

@@ -199,6 +199,7 @@ func (s *Server) removeClient(c *Client) {
 	c.cancel()
 	s.buffers.held.Add(-c.wire.held.Swap(0))
 	c.leaveAll()
+	c.announce() // does not wait, because c.ctx is cancelled
 	c.setMonitoring(false)
 	c.endTracking()
 	s.mu.Lock()

@@ -60,6 +60,9 @@ type Config struct {
 	// Publish, if not nil, is called with the messages that a script has published, in order, after
 	// the script's request has succeeded. Publish must not block.
 	Publish func([]Message)
+	// Subscribers, if not nil, returns how many clients would receive a message, which is the reply to a
+	// script's PUBLISH. It must not block.
+	Subscribers func(Message) int
 	// Space returns the free space on Storage's disk. It is called before every write and must be fast. If it
 	// is nil, space is unlimited.
 	Space func() storage.Space

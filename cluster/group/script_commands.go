@@ -23,8 +23,12 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 		if s.readOnly {
 			return errScriptReadOnly
 		}
-		s.messages = append(s.messages, Message{name == "spublish", string(args[1]), string(args[2])})
-		return resp.Int(0)
+		m := Message{name == "spublish", string(args[1]), string(args[2])}
+		s.messages = append(s.messages, m)
+		if s.g.cfg.Subscribers == nil {
+			return resp.Int(0)
+		}
+		return resp.Int(s.g.cfg.Subscribers(m))
 	case name == "select" && len(args) == 2:
 		return s.selectDB(args[1])
 	case slices.Contains([]string{"ping", "echo", "publish", "spublish", "select"}, name):

@@ -2,124 +2,135 @@ package pubsub
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"phonond/cluster/group"
 	"phonond/redisproto"
-	"phonond/redisproto/resp"
 )
 
-// publishTimeout is how long a publisher waits for the subscriber counts of other nodes.
-const publishTimeout = time.Second
+const (
+	// replyTimeout is how long a client waits for a silent node.
+	replyTimeout = time.Second
+	// window is how many bytes may be in flight to a node before publishers wait for their acknowledgements. It
+	// is well below the limit at which [rpc.Peers.Notify] drops messages. Each broadcast counts as its length plus
+	// broadcastCost.
+	window        = 1 << 20
+	broadcastCost = 128
+)
 
-// peer is the broadcast state of another node.
-type peer struct {
-	id string
-	// unresponsive is set if the node did not acknowledge the last broadcast. It still gets messages, but
-	// publishers do not wait for it.
-	unresponsive atomic.Bool
+// pendingAck is a broadcast whose acknowledgement the publisher must wait for.
+type pendingAck struct {
+	from    *peer
+	counts  chan []int // receives the subscribers per message, or nil after an error
+	counted bool       // the node's subscribers have been counted from its table
 }
 
-// others returns all other nodes, or none during startup.
-func (b *Broker) others() []*peer {
-	if !b.cfg.Peers.Started() {
-		return nil
-	}
-	state := b.cfg.State.Load()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	list := make([]*peer, 0, len(state.Nodes))
-	for i := range state.Nodes {
-		id := state.Nodes[i].ID
-		if id == b.cfg.Peers.Self {
+// send sends each other node the messages that it may have subscribers for, without blocking. It returns the
+// subscribers per message on the nodes with a current table, and the acknowledgements to wait for: those of the
+// remaining nodes, and of nodes whose window is full.
+func (b *Broker) send(messages []redisproto.Message) (total []int, pending []pendingAck) {
+	total = make([]int, len(messages))
+	var all []byte // the encoding of all messages, shared between nodes
+	for _, p := range b.others() {
+		wanted, counted := p.imported.route(messages, total, b.cfg.Uptime())
+		var body []byte
+		switch {
+		case len(wanted) == 0:
 			continue
+		case len(wanted) < len(messages):
+			body = appendMessages(nil, wanted)
+		case all == nil:
+			all = appendMessages(nil, messages)
+			fallthrough
+		default:
+			body = all
 		}
-		p := b.peers[id]
-		if p == nil {
-			p = &peer{id: id}
-			b.peers[id] = p
+		n, size := len(wanted), int64(len(body)+broadcastCost)
+		var ack chan []int
+		if full := p.inFlight.Add(size) > window; (full || !counted) && !p.unresponsive.Load() {
+			ack = make(chan []int, 1)
+			pending = append(pending, pendingAck{p, ack, counted})
 		}
-		list = append(list, p)
-	}
-	return list
-}
-
-// ack is a node's acknowledgement of a broadcast.
-type ack struct {
-	from   *peer
-	counts []int // subscribers per message; nil if the node did not reply
-}
-
-// send sends messages to one node without blocking. If done is non-nil, it is called once and must not block.
-func (b *Broker) send(p *peer, body []byte, messages int, done func(ack)) {
-	b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
-		var counts []int
-		if err == nil {
-			counts, err = decodeCounts(out, messages)
-		}
-		if err != nil {
-			b.Lost.Add(int64(messages))
-		}
-		p.unresponsive.Store(err != nil)
-		if done != nil {
-			done(ack{p, counts})
-		}
-	})
-}
-
-// Publish delivers messages to the subscribers on all nodes, at most once and in order per publisher. It
-// returns the number of subscribers per message, counting only nodes that reply in time.
-func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	others := b.others()
-	acks := make(chan ack, len(others))
-	awaited := map[*peer]bool{}
-	if len(others) > 0 {
-		body := appendMessages(nil, messages)
-		for _, p := range others {
-			var done func(ack)
-			if !p.unresponsive.Load() {
-				awaited[p] = true
-				done = func(c ack) { acks <- c }
+		b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
+			p.inFlight.Add(-size)
+			var counts []int
+			if err == nil {
+				counts, err = decodeCounts(out, n)
 			}
-			b.send(p, body, len(messages), done)
-		}
+			if err != nil {
+				counts = nil
+				b.Lost.Add(int64(n))
+			}
+			p.unresponsive.Store(err != nil)
+			if ack != nil {
+				ack <- counts
+			}
+		})
 	}
-	total := b.cfg.Server().Deliver(messages)
-	if len(awaited) == 0 {
+	return total, pending
+}
+
+// Publish delivers messages to the subscribers on all nodes, at most once and in order per publisher, and returns
+// the number of subscribers per message. It waits only for nodes that have no current table here, or that cannot
+// keep up.
+func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
+	total, pending := b.send(messages)
+	add(total, b.cfg.Server().Deliver(messages))
+	if len(pending) == 0 {
 		return total
 	}
-	timeout := time.NewTimer(publishTimeout)
-	defer timeout.Stop()
-	for len(awaited) > 0 {
-		select {
-		case c := <-acks:
-			delete(awaited, c.from)
-			for i, n := range c.counts {
-				total[i] += n
-			}
-		case <-timeout.C:
-			for p := range awaited {
-				p.unresponsive.Store(true)
-			}
-			return total
-		case <-ctx.Done():
-			return total
+	deadline := time.Now().Add(replyTimeout)
+	for _, a := range pending {
+		if counts := b.awaitAck(ctx, a, deadline); !a.counted {
+			add(total, counts)
 		}
 	}
 	return total
 }
 
-// broadcast is like Publish, but does not wait for subscriber counts.
-func (b *Broker) broadcast(messages []redisproto.Message) {
-	if others := b.others(); len(others) > 0 {
-		body := appendMessages(nil, messages)
-		for _, p := range others {
-			b.send(p, body, len(messages), nil)
-		}
+func add(total, counts []int) {
+	for i, n := range counts {
+		total[i] += n
 	}
+}
+
+// awaitAck returns the counts of an acknowledgement, or nil if there is none. It waits beyond the deadline while
+// the node keeps replying, since the broadcast is then only queued behind others.
+func (b *Broker) awaitAck(ctx context.Context, a pendingAck, deadline time.Time) []int {
+	timeout := time.NewTimer(time.Until(deadline))
+	defer timeout.Stop()
+	for {
+		select {
+		case counts := <-a.counts:
+			return counts
+		case <-ctx.Done():
+			return nil
+		case <-timeout.C:
+		}
+		if len(a.counts) == 0 && !b.cfg.Peers.Peer(a.from.id).Alive() {
+			a.from.unresponsive.Store(true)
+			return nil
+		}
+		timeout.Reset(replyTimeout)
+	}
+}
+
+// broadcast is like Publish, but never waits.
+func (b *Broker) broadcast(messages []redisproto.Message) {
+	b.send(messages)
 	b.cfg.Server().Deliver(messages)
+}
+
+// Subscribers returns how many clients would receive a script's message, according to the tables. It does not
+// block.
+func (b *Broker) Subscribers(m group.Message) int {
+	b.mu.RLock()
+	n := b.local.count(m.Shard, m.Channel)
+	b.mu.RUnlock()
+	for _, p := range b.others() {
+		n += p.imported.count(m.Shard, m.Channel)
+	}
+	return n
 }
 
 // PublishFromScript broadcasts the messages that a script has published. It does not block.
@@ -138,42 +149,4 @@ func (b *Broker) receive(in []byte) ([]byte, error) {
 		return nil, err
 	}
 	return appendCounts(nil, b.cfg.Server().Deliver(messages)), nil
-}
-
-// Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes. It returns the replies that arrive
-// in time, the local one first.
-func (b *Broker) Query(ctx context.Context, query [][]byte) []resp.Value {
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
-	defer cancel()
-	others := b.others()
-	values := make([]*resp.Value, len(others))
-	var all sync.WaitGroup
-	for i, p := range others {
-		all.Go(func() {
-			out, err := b.cfg.Peers.Call(ctx, p.id, "pubsub", appendQuery(nil, query))
-			if err != nil {
-				return
-			}
-			if v, rest, err := resp.DecodeBinary(out); err == nil && len(rest) == 0 {
-				values[i] = &v
-			}
-		})
-	}
-	answers := []resp.Value{b.cfg.Server().HandleQuery(query)}
-	all.Wait()
-	for _, v := range values {
-		if v != nil {
-			answers = append(answers, *v)
-		}
-	}
-	return answers
-}
-
-// serveQuery handles a [Broker.Query] from another node.
-func (b *Broker) serveQuery(in []byte) ([]byte, error) {
-	query, err := decodeQuery(in)
-	if err != nil {
-		return nil, err
-	}
-	return b.cfg.Server().HandleQuery(query).AppendBinary(nil), nil
 }

@@ -28,7 +28,7 @@ type Notifier struct {
 	mu     sync.Mutex
 	queued []fsm.Event
 	size   int
-	wake   chan struct{}
+	wake   signal
 }
 
 // Notifier returns the notifier for one group. channels returns the current notify-keyspace-events setting.
@@ -37,7 +37,7 @@ func (b *Broker) Notifier(channels func() fsm.EventClass) *Notifier {
 }
 
 func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *Notifier {
-	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: make(chan struct{}, 1)}
+	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: newSignal()}
 }
 
 // Add queues the events of one log entry. It does not block.
@@ -53,20 +53,12 @@ func (q *Notifier) Add(events []fsm.Event) {
 		q.size += size
 		q.queued = append(q.queued, e)
 	}
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	q.wake.send()
 }
 
 // Run publishes queued events until ctx is done.
 func (q *Notifier) Run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-q.wake:
-		}
+	for q.wake.wait(ctx, nil) {
 		q.mu.Lock()
 		events := q.queued
 		q.queued, q.size = nil, 0

@@ -51,3 +51,25 @@ func TestSubscriberCountsRoundTrip(t *testing.T) {
 		}
 	}
 }
+
+func TestSubscriberFormatsAreStable(t *testing.T) {
+	u := update{node: "n1", stream: 300, seq: 2, more: true, counts: []topicCount{
+		{redisproto.Topic{Name: "a"}, 1}, {redisproto.Topic{Shard: true, Name: "b"}, 0}, {redisproto.Topic{Pattern: true, Name: "c*"}, 128},
+	}}
+	const request = "\x02n1\xac\x02"
+	const golden = request + "\x02\x01" + "\x00\x01a\x01" + "\x01\x01b\x00" + "\x02\x02c*\x80\x01"
+	if got := appendUpdate(nil, u); string(got) != golden {
+		t.Errorf("appendUpdate = %q, want %q", got, golden)
+	}
+	if got, err := decodeUpdate([]byte(golden)); err != nil || !reflect.DeepEqual(got, u) {
+		t.Errorf("decodeUpdate = %+v, %v; want %+v", got, err, u)
+	}
+	if node, stream, err := decodeLeaseRequest([]byte(request)); node != "n1" || stream != 300 || err != nil {
+		t.Errorf("decodeLeaseRequest = %q, %d, %v; want n1, 300", node, stream, err)
+	}
+	for _, bad := range []string{"", request, golden[:len(golden)-1], golden + "\x03\x00\x00"} {
+		if got, err := decodeUpdate([]byte(bad)); err == nil {
+			t.Errorf("decodeUpdate(%q) = %+v, want an error", bad, got)
+		}
+	}
+}

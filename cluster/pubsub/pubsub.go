@@ -1,11 +1,17 @@
 // Package pubsub delivers to clients on all nodes what is not replicated state: Pub/Sub messages, keyspace
 // notifications, and the invalidations of CLIENT TRACKING. Package cluster calls it for the Redis server and the
 // groups. It never writes to a Raft log, so messages are delivered at most once.
+//
+// Each node exports its subscriber counts to every other node ([export]), which keeps a copy ([imported]). A
+// publisher counts receivers in these copies. It withholds a message from a node only under a lease from that
+// node, and the node confirms a subscription only once every copy contains it or has no lease. So a stale copy
+// can cause a wrong count, but no lost message.
 package pubsub
 
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"phonond/cluster/metadata"
 	"phonond/cluster/rpc"
@@ -18,6 +24,7 @@ type Config struct {
 	Peers  *rpc.Peers
 	State  *metadata.State
 	Tasks  *tasks.Tasks
+	Uptime func() time.Duration      // a monotonic clock that keeps running during machine suspend
 	Server func() *redisproto.Server // returns the server with this node's clients
 }
 
@@ -30,15 +37,26 @@ type Broker struct {
 
 	cfg         Config
 	invalidator invalidator
-	mu          sync.Mutex
-	peers       map[string]*peer
+	started     chan struct{} // closed by Start
+	// priorLeaseEnd is when any lease that an earlier run of this node granted has expired.
+	priorLeaseEnd time.Duration
+	peers         atomic.Pointer[[]*peer] // the other nodes; nil before SetNodes, and replaced under mu
+
+	mu      sync.RWMutex // also guards each peer's export
+	local   table        // the subscribers on this node
+	version uint64       // the number of changes to local
 }
 
 // New returns a broker and registers its RPC handlers.
 func New(cfg Config) *Broker {
-	b := &Broker{Feed: newFeed(), cfg: cfg, peers: map[string]*peer{}}
+	b := &Broker{Feed: newFeed(), cfg: cfg, started: make(chan struct{}), priorLeaseEnd: cfg.Uptime() + leaseDuration, local: newTable()}
 	b.invalidator.Config, b.invalidator.feed = cfg, b.Feed
 	cfg.Peers.OnNotify = b.receive
-	cfg.Peers.Register(map[string]rpc.Handler{"pubsub": b.serveQuery, "changes": b.invalidator.serveChanges})
+	cfg.Peers.Register(map[string]rpc.Handler{
+		"pubsub": b.serveQuery, "changes": b.invalidator.serveChanges, methodUpdate: b.serveUpdate, methodLease: b.serveLease,
+	})
 	return b
 }
+
+// Start starts the exchange of subscriber counts. The node must be serving RPCs.
+func (b *Broker) Start() { close(b.started) }

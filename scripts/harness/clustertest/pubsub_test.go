@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -51,15 +52,16 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 				t.Errorf("PUBLISH without subscribers = %+v, want 0", v)
 			}
 			client.Close()
+			for _, s := range append(slices.Collect(maps.Values(subscribers)), patterns) { // different publishers are not ordered
+				c.Wait("the messages through "+name, func() bool { return slices.Contains(s.Got(), want[name][99]) })
+			}
 		}
 		all := slices.Concat(want["east-1"], want["east-2"], want["west-1"], want["west-2"])
 		for name, s := range subscribers {
-			c.Wait("all messages at "+name, func() bool { return len(s.Got()) >= len(all) })
 			if got := s.Got(); !slices.Equal(got, all) {
 				t.Errorf("%s got %d messages: %q", name, len(got), got)
 			}
 		}
-		c.Wait("all messages for the pattern", func() bool { return len(patterns.Got()) >= len(all) })
 		if got := patterns.Got(); !slices.Equal(got, all) {
 			t.Errorf("the pattern subscriber got %d messages, want all in order", len(got))
 		}
@@ -113,9 +115,9 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 	}, twoByTwo...)
 }
 
-// TestOnlyFirstPublishWaitsForUnreachableNode checks that only one PUBLISH waits for an unreachable node, and that
-// the node receives messages again after the partition heals.
-func TestOnlyFirstPublishWaitsForUnreachableNode(t *testing.T) {
+// TestPublishDoesNotWaitForUnreachableNode also checks that the node's subscribers stop being counted, and receive
+// messages again after the partition heals.
+func TestPublishDoesNotWaitForUnreachableNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		far := c.Subscribe("west-2", "SUBSCRIBE", "news")
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")
@@ -128,20 +130,20 @@ func TestOnlyFirstPublishWaitsForUnreachableNode(t *testing.T) {
 		began := time.Now()
 		const n = 200
 		for i := range n {
-			if v := client.Do("PUBLISH", "news", fmt.Sprint(i)); v.Int != 1 {
+			if v := client.Do("PUBLISH", "news", fmt.Sprint(i)); v.Int != 1 && (v.Int != 2 || time.Since(began) > 3*time.Second) {
 				t.Errorf("PUBLISH %d during the partition = %+v, want 1", i, v)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		if held := time.Since(began) - n*50*time.Millisecond; held > 1100*time.Millisecond {
-			t.Errorf("%d messages were delayed by %v in total, want at most 1.1s", n, held)
+		if held := time.Since(began) - n*50*time.Millisecond; held > 100*time.Millisecond {
+			t.Errorf("%d messages were delayed by %v in total", n, held)
 		}
 		c.Wait("the reachable subscriber to get all messages", func() bool { return len(near.Got()) == n+1 })
 		c.Net.HealAll()
 		c.Wait("delivery to resume", func() bool {
 			v := client.Do("PUBLISH", "news", "after")
 			got := far.Got()
-			return v.Int == 2 && got[len(got)-1] == "news after"
+			return v.Int == 2 && slices.Contains(got, "news after")
 		})
 		last := -1 // messages that were in flight may arrive, but in order
 		for _, text := range far.Got() {

@@ -1,0 +1,41 @@
+package pubsub
+
+import (
+	"phonond/redisproto"
+	"phonond/redisproto/glob"
+)
+
+// table holds the subscriber counts of one node.
+type table struct {
+	channels, patterns map[redisproto.Topic]int // channels includes shard channels
+}
+
+func newTable() table { return table{map[redisproto.Topic]int{}, map[redisproto.Topic]int{}} }
+
+func (t table) set(topic redisproto.Topic, count int) {
+	m := t.channels
+	if topic.Pattern {
+		m = t.patterns
+	}
+	if count == 0 {
+		delete(m, topic)
+	} else {
+		m[topic] = count
+	}
+}
+
+func (t table) empty() bool { return len(t.channels)+len(t.patterns) == 0 }
+
+// count returns the number of receivers of a message, as [redisproto.Server.Deliver] would.
+func (t table) count(shard bool, channel string) int {
+	n := t.channels[redisproto.Topic{Shard: shard, Name: channel}]
+	if shard {
+		return n
+	}
+	for pattern, subscribers := range t.patterns {
+		if glob.Match(pattern.Name, channel) {
+			n += subscribers
+		}
+	}
+	return n
+}
