@@ -4,8 +4,8 @@ import "time"
 
 const (
 	// pipelineDepth is how many paced operations are in flight at most. A request waits for half of their spacing
-	// on average, which adds 1/64 to its latency.
-	pipelineDepth = 32
+	// on average, which adds 2 % to its latency.
+	pipelineDepth = 24
 	// latencyPeriod is how long a latency sample counts. It bounds how late a pacer notices that the quorum has
 	// moved to another region.
 	latencyPeriod = time.Second

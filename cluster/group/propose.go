@@ -45,7 +45,7 @@ func (g *Group) submitProposal(c *proposal) {
 // propose batches queued requests into entries while this replica is the leader, until the group stops. It
 // never waits for a batch to fill: an entry takes the requests that have arrived by its turn. See [queue.reserve].
 func (g *Group) propose() {
-	p := proposer{Group: g, timer: time.NewTimer(never)}
+	p := proposer{Group: g, timer: time.NewTimer(never), batches: make(chan *scriptBatch)}
 	defer p.timer.Stop()
 	for p.step() {
 	}
@@ -58,9 +58,10 @@ type proposer struct {
 	deferred time.Duration // how long the next entry must wait for its turn, or 0
 	last     *proposed     // the last entry
 	preview  preview
-	sent     time.Time // when the last entry was proposed
-	ticked   time.Time // when the last tick (an entry without requests) was proposed
-	leads    bool      // whether raft reports this replica as leader
+	batches  chan *scriptBatch // hands a batch of scripts to an idle worker
+	sent     time.Time         // when the last entry was proposed
+	ticked   time.Time         // when the last tick (an entry without requests) was proposed
+	leads    bool              // whether raft reports this replica as leader
 	// manyWaiters is true if the last entry had so many blocked calls that a preview is cheaper than repeating
 	// those that are already served.
 	manyWaiters bool

@@ -211,6 +211,26 @@ func (p *proposer) fork(lead *leadership, state *fsm.Machine, batch []*evaluatio
 	return b
 }
 
+// workerIdleTimeout is how long a worker waits for another batch of scripts.
+const workerIdleTimeout = time.Second
+
+// work runs batches of scripts until it is idle. Growing a new goroutine's stack costs more than a small script.
+func (p *proposer) work(b *scriptBatch) {
+	idle := time.NewTimer(workerIdleTimeout)
+	defer idle.Stop()
+	for {
+		p.run(b)
+		idle.Reset(workerIdleTimeout)
+		select {
+		case b = <-p.batches:
+		case <-idle.C:
+			return
+		case <-p.stopped.Done():
+			return
+		}
+	}
+}
+
 // run runs the script requests of a batch in order, until their writes fill a log entry.
 func (g *Group) run(b *scriptBatch) {
 	defer close(b.finished)
@@ -237,7 +257,11 @@ func (g *Group) run(b *scriptBatch) {
 func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) []*evaluated {
 	b := p.fork(lead, state, batch, timestamp, wall)
 	unlimited := batch[0].tries >= maxConflicts // a script that keeps conflicting runs alone, without a time limit
-	p.loops.Go(func() { p.run(b) })
+	select {
+	case p.batches <- b:
+	default: // every worker is busy
+		p.loops.Go(func() { p.work(b) })
+	}
 	var over <-chan time.Time
 	if !unlimited {
 		timer := time.NewTimer(slowScriptThreshold)
