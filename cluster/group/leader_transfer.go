@@ -15,7 +15,7 @@ import (
 const probeInterval = 10 * time.Millisecond
 
 // transferWrites is the number of average disk writes that a leadership transfer's timeout includes. A transfer
-// waits for four writes (two entries in flight, the new term and the vote), each counted twice.
+// waits for four writes (two batches of entries, the new term and the vote), each counted twice.
 const transferWrites = 8
 
 var (

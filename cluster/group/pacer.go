@@ -3,8 +3,8 @@ package group
 import "time"
 
 const (
-	// pipelineDepth is how many paced operations are in flight at most. A request waits for half of their spacing
-	// on average, which adds 2 % to its latency.
+	// pipelineDepth is how many paced operations start within one's latency, at most. A request waits for half of
+	// their spacing on average, which adds 2 % to its latency.
 	pipelineDepth = 24
 	// latencyPeriod is how long a latency sample counts. It bounds how late a pacer notices that the quorum has
 	// moved to another region.
@@ -16,7 +16,7 @@ const (
 // pacer spaces log entries or ReadIndex rounds evenly over their latency, so that a request does not wait for the
 // round trip of the one before.
 //
-// It goes by the lowest recent latency, which distance causes. Latency from overload fills the pipeline instead,
+// It goes by the lowest recent latency, which is mostly distance. Queueing beyond that fills the pipeline instead,
 // so that requests accumulate into larger, cheaper batches. Below minSpacing, one operation is in flight at a time.
 type pacer struct {
 	minSpacing time.Duration // limits the rate of operations, each of which has a fixed cost

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
 	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // farTrip is the round-trip time between the replicas of [runDistant].
@@ -176,28 +177,62 @@ func TestScriptSeesExactResultOfEntriesInFlight(t *testing.T) {
 }
 
 // The followers' disks hang, so a ReadIndex round succeeds although the write never commits.
-func TestReadOnlyScriptDoesNotRevealUncommittedWrite(t *testing.T) {
-	runScripted(t, func(r *harness) {
-		n := r.leader()
-		n.must("SET", "k", "old")
-		n.eval("GET KEYS[1]", "k") // the first run of a script is logged, to cache it
-		n.queue.flow.lowest, n.queue.flow.periodStart = [2]time.Duration{farTrip, farTrip}, time.Now()
-		for name, d := range r.disks {
-			if name != n.name {
-				d.stall()
+func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
+	for _, watched := range []bool{false, true} { // the write would show in the reply, or as a conflict
+		runScripted(t, func(r *harness) {
+			n := r.leader()
+			n.must("SET", "k", "old")
+			n.eval("GET KEYS[1]", "k") // the first run of a script is logged, to cache it
+			req := n.unacked("EVAL", "GET KEYS[1]", "1", "k")
+			if watched {
+				n.View(func(m *fsm.Machine) {
+					req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: m.Version(0, []byte("k"))}}
+				})
+			}
+			n.queue.mu.Lock()
+			n.queue.flow.lowest = [2]time.Duration{farTrip, farTrip}
+			n.queue.mu.Unlock()
+			for name, d := range r.disks {
+				if name != n.name {
+					d.stall()
+				}
+			}
+			n.submit(n.unacked("SET", "k", "new"))
+			time.Sleep(2 * minEntrySpacing)
+			script := n.evaluate(req)
+			if time.Sleep(time.Second); n.stats.scripts.Load() != 2 || len(script) > 0 {
+				t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.stats.scripts.Load(), len(script))
+			}
+			r.net.Isolate(n.name)
+			if out := <-script; !errors.Is(out.err, ErrNotLeader) {
+				t.Errorf("script = %+v, want ErrNotLeader", out)
+			}
+		})
+	}
+}
+
+// Raft hands the pipeline one batch per new entry, but no entry is proposed until the follower has caught up.
+func TestLaggingFollowerGetsItsBacklogAtOnceWhenQuorumNeedsIt(t *testing.T) {
+	runGroup(t, func(r *harness) {
+		r.openAll()
+		n, slow := r.leader(), r.follower()
+		n.must("SET", "n", "0")
+		r.awaitConvergence()
+		r.disks[slow.name].stall()
+		for range 2500 {
+			n.must("INCR", "n")
+		}
+		for name := range r.running {
+			if name != n.name && name != slow.name {
+				r.crash(name)
 			}
 		}
-		n.submit(n.unacked("SET", "k", "new"))
-		time.Sleep(2 * minEntrySpacing)
-		script := n.evaluate(n.unacked("EVAL", "GET KEYS[1]", "1", "k"))
-		if time.Sleep(time.Second); n.stats.scripts.Load() != 2 || len(script) > 0 {
-			t.Fatalf("%d scripts ran and %d replied, want 2 and 0", n.stats.scripts.Load(), len(script))
+		r.disks[slow.name].repair()
+		began := time.Now()
+		if n.must("INCR", "n"); time.Since(began) > 10*time.Millisecond {
+			t.Errorf("the write took %v", time.Since(began))
 		}
-		r.net.Isolate(n.name)
-		if out := <-script; !errors.Is(out.err, ErrNotLeader) {
-			t.Errorf("script = %+v, want ErrNotLeader", out)
-		}
-	})
+	}, "a", "b", "c")
 }
 
 // Each entry carries the blocked calls that it may serve. Without a preview, those include all that earlier entries

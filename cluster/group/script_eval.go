@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"runtime"
 	"slices"
@@ -282,9 +283,9 @@ func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evalu
 
 // finishSlow handles the result of a slow script.
 func (g *Group) finishSlow(t *evaluated) {
-	if c := g.effects(t); c != nil {
+	if c, read := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)
-	} else if t.err == nil {
+	} else if read {
 		t.confirmRead()
 	}
 	g.slowScripts.Add(-1)
@@ -303,18 +304,18 @@ func (g *Group) proposeUnder(c *proposal, lead *leadership) {
 
 // effects returns a proposal with the writes that a request's scripts made. It returns nil in three cases:
 //   - The writes must first be announced to replicas that read locally. The scripts then run again.
-//   - The request failed. Done has received the error.
-//   - The request can be served like a read. The caller must reply.
-func (g *Group) effects(t *evaluated) *proposal {
+//   - The request failed on committed state. Done has received the error.
+//   - The request's replies or error can be served like a read. read is true, and the caller must reply.
+func (g *Group) effects(t *evaluated) (c *proposal, read bool) {
 	switch {
 	case missingIntents(t.err) != nil:
 		g.evaluateAfter(t, missingIntents(t.err))
-		return nil
-	case t.err != nil:
+		return nil, false
+	case t.err != nil && t.after == nil && t.pristine:
 		t.Done(nil, t.err)
-		return nil
-	case t.replayed, len(t.speculation.effects) == 0 && !t.Retry && t.pristine:
-		return nil
+		return nil, false
+	case t.err != nil, t.replayed, len(t.speculation.effects) == 0 && !t.Retry && t.pristine:
+		return nil, true
 	}
 	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, once: true, Done: func(replies []resp.Value, err error) {
 		if missing := missingIntents(err); missing != nil {
@@ -335,7 +336,7 @@ func (g *Group) effects(t *evaluated) *proposal {
 		}
 		t.auditCalls(err)
 		t.Done(replies, err)
-	}}
+	}}, false
 }
 
 // evaluateAfter reruns a script request once replicas have stopped reading the given key buckets locally. The
@@ -367,7 +368,7 @@ func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
 	}
-	if err != nil {
+	if err = cmp.Or(err, t.err); err != nil {
 		t.Done(nil, err)
 		return
 	}
@@ -389,10 +390,10 @@ func (p *proposer) scripts(lead *leadership, state *fsm.Machine, batch []*evalua
 		return nil, nil
 	}
 	for _, t := range p.evaluate(lead, state, batch, timestamp, wall) {
-		switch c := p.effects(t); {
+		switch c, read := p.effects(t); {
 		case c != nil:
 			calls = append(calls, c)
-		case t.err == nil:
+		case read:
 			reads = append(reads, t)
 		}
 	}

@@ -72,23 +72,32 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 	return p, nil
 }
 
-// AppendEntries sends the entries of args, in several messages if they are large. Raft continues after the entries
-// that remain in args. It ignores the returned future.
+// AppendEntries sends the entries of args and any backlog after them, in as many messages as needed. Raft continues
+// after the last entry that is in args on return. It ignores the returned future.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(args.Entries) == 0 {
 		return nil, p.sendCommitIndex(args)
 	}
-	for rest := *args; len(rest.Entries) > 0; {
+	rest, end := *args, lastIndexOf(args)
+	if len(args.Entries) == maxAppendEntries {
+		// Raft would send the next batch only after a new entry or a timer. But entries stop when the follower is
+		// needed most: for the quorum, or as the next leader.
+		end = p.store.raft.Load().LastIndex()
+	}
+	for args.Entries = nil; len(rest.Entries) > 0; {
 		n, err := p.send(rest)
 		if err != nil {
 			return nil, err
 		}
 		if n == 0 { // the next entry is withheld
-			args.Entries = args.Entries[:len(args.Entries)-len(rest.Entries)]
 			break
 		}
 		last := rest.Entries[n-1]
+		args.Entries = rest.Entries[n-1 : n]
 		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[n:]
+		if len(rest.Entries) == 0 && last.Index < end {
+			p.readBacklog(&rest, end)
+		}
 	}
 	// A follower that has yet to acknowledge committed entries is not part of the quorum, so no client waits for
 	// it. Pausing lets entries accumulate, which saves a distant replica most of its messages and disk writes.
@@ -100,6 +109,24 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 		}
 		return true
 	})
+}
+
+// readBacklog fills a request with the entries after its PrevLogEntry, at most up to index end. It leaves the request
+// empty if they are compacted, which raft then finds out itself, or if this replica has been deposed.
+func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
+	var entries []*raft.Log
+	for i := request.PrevLogEntry + 1; i <= end && len(entries) < maxAppendEntries; i++ {
+		l := new(raft.Log)
+		if p.log.GetLog(i, l) != nil {
+			return
+		}
+		entries = append(entries, l)
+	}
+	// Raft changes the term before it accepts another leader's entries, so the term is checked last.
+	r := p.store.raft.Load()
+	if commit := r.CommitIndex(); r.CurrentTerm() == request.Term {
+		request.Entries, request.LeaderCommitIndex = entries, commit
+	}
 }
 
 // sendCommitIndex sends a request without entries once the pipeline is empty, unless new entries come first.

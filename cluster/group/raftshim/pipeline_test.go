@@ -110,8 +110,8 @@ func TestPipelineAppliesTheRulesOfAppendEntries(t *testing.T) {
 		}
 		time.Sleep(withholdDelay)
 		received(trans)
-		if must(t, <-done); len(args.Entries) != 3 {
-			t.Errorf("raft continues after %d entries, want the 3 before the withheld one", len(args.Entries))
+		if must(t, <-done); lastIndexOf(args) != 12 {
+			t.Errorf("raft continues after entry %d, want the one before the withheld entry 13", lastIndexOf(args))
 		}
 		trans.store.fail(errDisk)
 		if _, err := p.AppendEntries(entriesAfter(12, 1, 1), nil); !errors.Is(err, errDisk) {
