@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // need is a requirement of a fault that not every machine or topology meets.
@@ -68,8 +70,21 @@ func (n *nemesis) unmetRequirement(o options) string {
 		return "three nodes"
 	case (n.needs == twoRegions || n.needs == otherRegion) && len(o.topology) < 2:
 		return "two regions"
+	case n.name == "leave" && o.goal == "region" && !keepsFiveVoters(o.topology):
+		return "nodes for five voters after any one has left"
 	}
 	return ""
+}
+
+// keepsFiveVoters reports whether the goal "region", with at most two voters per region, can do without any one node.
+func keepsFiveVoters(topology []proctest.Region) bool {
+	voters, lost := 0, 0
+	for _, r := range topology {
+		if voters += min(r.Nodes, 2); r.Nodes <= 2 {
+			lost = 1
+		}
+	}
+	return voters-lost >= 5
 }
 
 // canTrace reports whether strace may attach to a process that it has not started.

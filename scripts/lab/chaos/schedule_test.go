@@ -81,6 +81,8 @@ func TestOnlyFaultsSupportedByTopologyAreSelected(t *testing.T) {
 		{"some", options{nemeses: []string{"kill-all", "disk-full"}}, 2},
 		{"unsupported with one node", options{topology: one, nemeses: []string{"one-way"}}, 0},
 		{"unsupported with one region", options{topology: three, nemeses: []string{"region-cut"}}, 0},
+		{"no voter to spare", options{topology: append(slices.Clone(four), one...), goal: "region", nemeses: []string{"leave"}}, 0},
+		{"a voter to spare", options{topology: append(slices.Clone(four), three...), goal: "region", nemeses: []string{"leave"}}, 1},
 		{"unknown name", options{nemeses: []string{"kill-all", "nothing"}}, 0},
 		{"twice", options{nemeses: []string{"kill-all", "kill-all"}}, 0},
 		{"unsupported on loopback", options{loopback: true, nemeses: []string{"halves"}}, 0},
