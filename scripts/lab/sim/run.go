@@ -169,6 +169,7 @@ func (r *run) simulate() {
 		}
 		r.finalLock()
 		r.finalPop()
+		r.finalHandoff()
 		r.cluster.CheckDigests()
 	}
 	close(stopMonitor)

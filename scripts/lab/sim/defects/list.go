@@ -391,8 +391,8 @@ var All = []Defect{
 		Faults: "upgrade-hold", MaxSeeds: 20,
 	},
 	{
-		Name: "expired-not-offered", What: "an expired lock is not granted to its waiters",
-		Sign: anomaly,
+		Name: "expired-not-offered", What: "a freed lock is not granted to waiters that missed its entry",
+		Sign: anomaly + `|wait for a released lock`,
 		File: "cluster/group/wait_queues.go",
 		Edits: []Edit{{
 			"t.pops[k] != nil || t.streams[k] != nil || t.queued[k] != nil {",
