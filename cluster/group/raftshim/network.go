@@ -142,10 +142,13 @@ type conn struct {
 }
 
 // The library encodes times in MessagePack's old format, and decodes both.
-var (
-	encoding = &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
-	decoding = &codec.MsgpackHandle{}
-)
+var encoding, decoding = oldTimeFormat(), new(codec.MsgpackHandle)
+
+func oldTimeFormat() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.TimeNotBuiltin = true
+	return h
+}
 
 func (n *network) newConn(raw net.Conn) *conn {
 	c := &conn{Conn: raw, r: bufio.NewReaderSize(raw, bufferBytes), w: bufio.NewWriterSize(raw, bufferBytes)}
