@@ -112,7 +112,8 @@ class Interrupter:
 
     def run(self, work: Callable[[], object]) -> None:
         self.place = ""
-        sys.settrace(self._trace)
+        trace = self._trace  # CPython 3.11 drops its reference when the function raises, possibly while still using it
+        sys.settrace(trace)
         try:
             work()
         finally:
