@@ -113,7 +113,7 @@ var All = []Defect{
 	},
 	{
 		Name: "failed-write-goes-on", What: "a failed disk write is treated as successful",
-		Sign: anomaly + `|log not found|deleted committed entry|` + lostEntries,
+		Sign: anomaly + `|log not found|deleted committed entry|Log Matching violated|` + lostEntries,
 		File: "cluster/group/raftshim/store.go",
 		Edits: []Edit{{
 			"	err := w.tryWrite(what, f)\n	if err != nil {\n		w.failOp(what, err)\n	}\n	return err\n",
