@@ -31,10 +31,10 @@ func (p *pacer) start() { p.inFlight, p.lastStart = p.inFlight+1, time.Now() }
 
 // observe records the latency of a successful operation.
 func (p *pacer) observe(latency time.Duration) {
-	if now := time.Now(); now.Sub(p.periodStart) >= latencyPeriod {
-		if p.periodStart.IsZero() {
-			p.lowest[0] = latency
-		}
+	switch now := time.Now(); {
+	case now.Sub(p.periodStart) >= 2*latencyPeriod: // the samples from before a pause are outdated
+		p.lowest, p.periodStart = [2]time.Duration{latency, latency}, now
+	case now.Sub(p.periodStart) >= latencyPeriod:
 		p.lowest, p.periodStart = [2]time.Duration{latency, p.lowest[0]}, now
 	}
 	p.lowest[0] = min(p.lowest[0], latency)
