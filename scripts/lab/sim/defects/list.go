@@ -136,7 +136,7 @@ var All = []Defect{
 			{"beginningTerm.Store(false)\n\t\tif err := f.Error(); err != nil {", "beginningTerm.Store(false)\n\t\tif false {"},
 			{"if done, ok := f.Response().(applied); !ok || done.void {", "if false {"},
 		},
-		MaxSeeds: 200,
+		Faults: "crash-all,disk-slow,crash", MaxSeeds: 200,
 	},
 	{
 		Name: "replica-without-number", What: "a node with an empty disk votes under the identity of its lost replica",
