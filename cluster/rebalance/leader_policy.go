@@ -111,12 +111,15 @@ func (s *SlowDisk) mark() (changed bool) {
 // TransferIfDiskSlow transfers leadership away while this node's disk keeps clients waiting, until the node stops.
 func (l *Leader) TransferIfDiskSlow() {
 	notBefore := map[string]time.Time{}
-	for l.Tasks.Pause(checkInterval, false) {
+	// The transfer itself takes several slow writes, so it must not also wait for the next check.
+	for hurry := false; l.Tasks.Pause(checkInterval, hurry); {
+		hurry = false
 		if l.Writes.Slow() && l.Slow.mark() {
 			l.Log.Warn("this node's disk is too slow for any group to depend on")
 		}
 		for name, g := range l.Groups() {
 			waited, write := g.DiskWait()
+			hurry = hurry || write >= storage.SlowWrite && g.IsLeader()
 			if write < storage.SlowWrite || !l.Slow.Recently() && (!g.IsLeader() || waited < maxDiskWait) {
 				continue
 			}
