@@ -62,7 +62,7 @@ func (n *Node) limits(groups int) group.Limits {
 func (n *Node) setElections(conf *group.Config) {
 	name := conf.Name
 	conf.WallTime, conf.SyncWallTime = n.clock.Clocks.Time, n.clock.Learn
-	conf.Peers = n.peers.ForGroup(name)
+	conf.Peers, conf.OnLeaderChange = n.peers.ForGroup(name), n.sentinel.LeaderChanged
 	conf.FailoverOrder = func(leader string) []string { return rebalance.FailoverOrder(n.state.Load(), name, leader) }
 }
 

@@ -77,6 +77,9 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.MemoryFull = n.rejectsOOM
 	rc.CheckFeatureLevel = n.checkFeatureLevel
 	rc.NewLocalReader, rc.ReadLatest = func() redisproto.LocalReader { return n.localReads.Begin() }, n.localReads.ReadLatest
+	if conf.Sentinel.Replicas {
+		rc.Master = n.sentinel.Master
+	}
 	return rc
 }
 
@@ -106,14 +109,34 @@ func (n *Node) openResp() error {
 	n.resp, n.localConns = server, transport.NewPipeListener()
 	n.tasks.Go(func() { server.Serve(n.localConns) })
 	for _, ln := range listeners {
-		n.tasks.Go(func() {
-			if err := server.ServeTLS(ln, n.clientTLS()); err != nil {
-				n.log.Error("client listener failed", "address", ln.Addr(), "error", err)
-			}
-		})
+		n.tasks.Go(func() { n.serveClients(server, ln, n.clientTLS()) })
 	}
 	n.openHTTP()
+	return n.openSentinel()
+}
+
+// openSentinel opens the Sentinel port, if one is configured.
+func (n *Node) openSentinel() error {
+	conf := n.cfg.Config.Sentinel
+	if conf.Listen == config.Off {
+		return nil
+	}
+	ln, err := n.cfg.Network.Listen(conf.Listen)
+	if err != nil {
+		return fmt.Errorf("sentinel.listen: %w", err)
+	}
+	server, tls := n.sentinel.Open(n.resp), n.clientTLS()
+	if conf.TLS == config.Off {
+		tls = nil
+	}
+	n.tasks.Go(func() { n.serveClients(server, ln, tls) })
 	return nil
+}
+
+func (n *Node) serveClients(server *redisproto.Server, ln net.Listener, config *tls.Config) {
+	if err := server.ServeTLS(ln, config); err != nil {
+		n.log.Error("client listener failed", "address", ln.Addr(), "error", err)
+	}
 }
 
 // openGossip starts gossip.

@@ -38,6 +38,7 @@ import (
 	"phonond/cluster/route"
 	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
+	"phonond/cluster/sentinel"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
 	"phonond/cluster/transport"
@@ -138,6 +139,7 @@ type Node struct {
 	migrator     rebalance.Migrator
 	backup       backup.Commands
 	info         admin.InfoCommands
+	sentinel     *sentinel.Sentinel
 	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
 	restoreGate *backup.Gate
 	probes      health.Probes

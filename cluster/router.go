@@ -18,6 +18,7 @@ func (n *Node) newRouter() *route.Router {
 	for _, handlers := range []map[string]rpc.Handler{
 		n.state.Handlers(), n.replicas.Handlers(), n.clock.Handlers(), n.survey.Handlers(),
 		n.membership.Handlers(), n.leader.Handlers(), n.admin.Handlers(), n.backup.Handlers(), n.migrator.Handlers(), n.libraries.Handlers(),
+		n.sentinel.Handlers(),
 	} {
 		n.peers.Register(handlers)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"phonond/cluster/placement"
 )
 
 // leaveTimeout bounds the gossip broadcast that announces a shutdown.
@@ -25,7 +27,20 @@ func (n *Node) Stop(ctx context.Context) {
 	})
 	for _, g := range n.localGroups() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
+	}
+	if n.transferLeaderships(ctx) && n.sentinel.AwaitSwitch(ctx) {
+		n.transferLeaderships(ctx) // the node may have been elected again meanwhile
+	}
+	wg.Wait()
+	n.stop(ctx)
+}
+
+// transferLeaderships tries to give up the leadership of every group, and reports whether it led a region group.
+func (n *Node) transferLeaderships(ctx context.Context) (led bool) {
+	var wg sync.WaitGroup
+	for _, g := range n.localGroups() {
 		if g.IsLeader() {
+			led = led || g.Name() != placement.System
 			wg.Go(func() {
 				if err := n.leader.Transfer(ctx, g, ""); err != nil {
 					n.log.Warn("failed to transfer leadership", "group", g.Name(), "error", err)
@@ -34,7 +49,7 @@ func (n *Node) Stop(ctx context.Context) {
 		}
 	}
 	wg.Wait()
-	n.stop(ctx)
+	return led
 }
 
 // Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
@@ -93,6 +108,7 @@ func (n *Node) stopClients(ctx context.Context) {
 	if n.resp == nil {
 		return
 	}
+	n.sentinel.Close() // first, so that the clients ask another node for the master
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))

@@ -175,6 +175,23 @@ resp:
 
 # Limits per script or function call: run time, interpreter steps and memory. A script
 # that exceeds one fails and changes nothing.
+sentinel:
+  # The address for clients that are configured for Redis Sentinel. The default is off.
+  listen: 0.0.0.0:26379
+  #advertise: use1-a.example.com:26379
+
+  # The master names of the primary region's leader. A region's name stands for its leader.
+  #names: [mymaster]
+
+  # The port reveals only addresses. required makes clients log in as any user of resp.
+  #auth: optional
+
+  # auto follows resp.tls. off is for clients that cannot use TLS with a sentinel.
+  #tls: auto
+
+  # Lists the ports resp.replica_listen as replicas.
+  #replicas: false
+
 scripts:
   #time: 8s
   #steps: 50000000

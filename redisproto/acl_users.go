@@ -142,7 +142,7 @@ func (h *hub) unauthorizedSubscribers() (list []*Client) {
 
 // HasPassword reports whether clients have to authenticate.
 func (s *Server) HasPassword() bool {
-	u := s.users.Load().byName[defaultUser]
+	u := s.accounts.users.Load().byName[defaultUser]
 	return !u.On || !u.NoPassword
 }
 
@@ -159,15 +159,18 @@ func (s *Server) Authenticate(user, password string) bool {
 // login authenticates the connection as user, or returns an error reply. command names the client's command for
 // ACL LOG.
 func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
-	s := c.srv
-	s.mu.Lock() // without the lock, a concurrent SetUsers could leave the client with stale permissions
+	s := c.srv.accounts
+	c.srv.mu.Lock() // without the lock, a concurrent SetUsers could leave the client with stale permissions
 	if u := s.users.Load().byName[string(user)]; u != nil && u.Accepts(string(password)) {
-		defer s.mu.Unlock()
+		defer c.srv.mu.Unlock()
+		if s != c.srv {
+			u = c.srv.users.Load().byName[defaultUser] // ACL rules do not apply to the Sentinel port
+		}
 		c.setUser(u)
 		c.account.passwordHash = acl.HashPassword(string(password))
 		return errReply
 	}
-	s.mu.Unlock()
+	c.srv.mu.Unlock()
 	if errReply, loading := s.backend.Loading(); loading {
 		return errReply // the node is starting, so the user may exist but not be loaded yet
 	}

@@ -85,7 +85,7 @@ func hello(c *Client, args [][]byte) resp.Value {
 		resp.Str("proto"), resp.Int(proto),
 		resp.Str("id"), resp.Int64(c.id),
 		resp.Str("mode"), resp.Str(c.srv.cfg.Mode),
-		resp.Str("role"), resp.Str("master"),
+		resp.Str("role"), resp.Str(c.role()),
 		resp.Str("modules"), resp.EmptyArray,
 	)
 }

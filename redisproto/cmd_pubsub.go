@@ -95,7 +95,7 @@ func subscribe(kind topic, verb string) runFunc {
 		if kind == shards && c.executing {
 			return resp.Err("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 		}
-		if c.subscriptions()+len(args)-1 > maxSubscriptions {
+		if c.subscriptions()+len(args)-1 > c.srv.maxSubscriptions {
 			return resp.Err("ERR too many subscriptions")
 		}
 		for _, arg := range args[1:] {

@@ -25,7 +25,7 @@ func serverCommands() []Command {
 		return rows
 	}
 	return group(append(persistenceCommands(),
-		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "", "Always reports master: every node accepts writes."), "admin", "dangerous"),
+		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "", "Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."), "admin", "dangerous"),
 		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]", "Shows the Redis version that this server is compatible with."),
 		newCommand("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds", "Sleeps. Rejected unless enabled in the node's configuration."),
 		Command{
@@ -99,7 +99,11 @@ func scriptDebug(c *Client, args [][]byte) resp.Value {
 }
 
 // ROLE
-func role(*Client, [][]byte) resp.Value {
+func role(c *Client, _ [][]byte) resp.Value {
+	if host, port, replica := c.ReplicaOf(); replica {
+		number, _ := strconv.Atoi(port)
+		return resp.List(resp.Str("slave"), resp.Str(host), resp.Int(number), resp.Str("connected"), resp.Int(0))
+	}
 	return resp.List(resp.Str("master"), resp.Int(0), resp.EmptyArray)
 }
 

@@ -88,6 +88,9 @@ type Config struct {
 	// ReadLatest, if not nil, serves calls from a local replica when that is linearizable. Its results are
 	// those of [LocalReader.Read].
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
+	// Master, if not nil, makes the connections of a [ReadOnlyListener] present themselves as a replica of the
+	// address that it returns, in ROLE and HELLO.
+	Master func() string
 	// CheckFeatureLevel returns an error reply if the cluster has not reached a feature level (see
 	// [command.Spec.Level]), and otherwise the zero value. Default: every level is reached.
 	CheckFeatureLevel func(level int) resp.Value

@@ -32,6 +32,7 @@ type Client struct {
 	cancel  context.CancelFunc
 	evicted atomic.Bool // the client is being disconnected to free buffer memory
 	quit    bool        // close the connection once the pending replies are sent
+	divert  bool        // close the connection after the current pipeline: see [Server.DivertClients]
 
 	account    account
 	batch      batch
@@ -229,7 +230,7 @@ func (c *Client) forgetUser() {
 		c.setUser(c.srv.inProcessUser)
 	case c.account.inProcess != nil:
 		c.setUser(c.srv.users.Load().byName[c.account.inProcess.user])
-	case !c.srv.HasPassword():
+	case c.srv.anonymous || !c.srv.HasPassword():
 		c.setUser(c.srv.users.Load().byName[defaultUser])
 	default:
 		c.setUser(nil)

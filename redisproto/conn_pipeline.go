@@ -34,7 +34,7 @@ const longReply = 16 << 10
 
 // sendReplies sends the replies to a pipeline.
 func (c *Client) sendReplies(now time.Time) {
-	if c.multi == nil && c.wire.leaving() {
+	if c.divert || c.multi == nil && c.wire.leaving() {
 		c.quit = true
 		c.wire.cork()
 	}
@@ -308,6 +308,9 @@ func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
 
 // write appends a reply to the output buffer.
 func (c *Client) write(v resp.Value) {
+	if v.IsError() && c.divertsAfter(v) {
+		c.divert = true
+	}
 	size := v.Size()
 	behind := max(c.out.unsent-size, 0)
 	if c.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.out.limit.Load()/2) {

@@ -69,8 +69,14 @@ type Server struct {
 	denials       denials
 	warned        atomic.Int64 // Unix time of the last warning about a client that does not speak RESP
 
+	accounts         *Server     // the server whose users may log in: this one, except on a Sentinel port
+	anonymous        bool        // clients need not authenticate
+	maxSubscriptions int         // per connection
+	diverting        atomic.Bool // see [Server.DivertClients]
+
 	mu        sync.Mutex
 	closing   bool
+	rejecting bool // see [Server.RejectClients]
 	ids       ids
 	clients   map[int64]*Client
 	listeners map[net.Listener]struct{}
@@ -82,15 +88,23 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	s := newServer(cfg, backend, newTable(backend.Specs(), connCommands(), serverCommands(), cfg.Commands))
+	s.settings = s.newSettings()
+	s.table.named([]byte("config|set")).spec.Audit.Show = s.showSetting
+	return s, nil
+}
+
+func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s := &Server{
 		cfg:       cfg,
 		backend:   backend,
-		table:     newTable(backend.Specs(), connCommands(), serverCommands(), cfg.Commands),
+		table:     commands,
 		gone:      make(chan struct{}),
 		reject:    make(chan struct{}, maxRejecting),
 		clients:   map[int64]*Client{},
 		listeners: map[net.Listener]struct{}{},
 	}
+	s.accounts, s.maxSubscriptions = s, maxSubscriptions
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.open, s.shut = context.WithCancel(s.ctx)
 	s.tune.init(&s.cfg)
@@ -108,12 +122,10 @@ func New(cfg Config, backend Backend) (*Server, error) {
 	s.trackingTable.init(s, cfg.MaxTracked)
 	s.meter.init(s.table)
 	s.rates.stats = &s.stats
-	s.settings = s.newSettings()
-	s.table.named([]byte("config|set")).spec.Audit.Show = s.showSetting
 	for range cmp.Or(cfg.loops, 1+runtime.GOMAXPROCS(0)/coresPerLoop) {
 		s.loops = append(s.loops, &eventLoop{srv: s})
 	}
-	return s, nil
+	return s
 }
 
 // Serve accepts clients on ln until Shutdown or Close is called, and then returns nil. It

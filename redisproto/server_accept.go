@@ -73,7 +73,7 @@ func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 	defer s.mu.Unlock()
 	var errReply resp.Value
 	switch {
-	case s.closing:
+	case s.closing || s.rejecting:
 		conn.Close()
 		return nil
 	case s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()):

@@ -49,7 +49,7 @@ var infoSections = []section{
 }
 
 // info implements INFO [section [section ...]].
-func (c *InfoCommands) info(args [][]byte) resp.Value {
+func (c *InfoCommands) info(client *redisproto.Client, args [][]byte) resp.Value {
 	wanted := map[string]bool{}
 	for _, a := range args[1:] {
 		wanted[strings.ToLower(string(a))] = true
@@ -65,7 +65,11 @@ func (c *InfoCommands) info(args [][]byte) resp.Value {
 			b.WriteString("\r\n")
 		}
 		fmt.Fprintf(&b, "# %s%s\r\n", strings.ToUpper(s.name[:1]), s.name[1:])
-		for _, f := range s.fields(c) {
+		fields := s.fields(c)
+		if s.name == "replication" {
+			fields = append(roleFields(client), fields...)
+		}
+		for _, f := range fields {
 			fmt.Fprintf(&b, "%s:%s\r\n", f.Name, f.Value)
 		}
 	}
@@ -181,9 +185,18 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 
 // infoReplication always reports a master without replicas, because every node accepts writes. Tools read this
 // section to discover Redis replicas, which nodes are not.
+// roleFields returns the fields of INFO replication that depend on the client's port.
+func roleFields(client *redisproto.Client) []redisproto.Field {
+	host, port, replica := client.ReplicaOf()
+	if !replica {
+		return []redisproto.Field{field("role", "master")}
+	}
+	return []redisproto.Field{field("role", "slave"), field("master_host", host), field("master_port", port), field("master_link_status", "up")}
+}
+
 func (c *InfoCommands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
-		field("role", "master"), field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
+		field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
 		field("master_replid2", strings.Repeat("0", len(c.RunID))), field("master_repl_offset", 0), field("second_repl_offset", -1),
 		field("repl_backlog_active", 0), field("repl_backlog_size", 0), field("repl_backlog_first_byte_offset", 0), field("repl_backlog_histlen", 0),
 	}

@@ -76,8 +76,8 @@ func (s *shard) members() []health.Report {
 	return list
 }
 
-// redisID returns a node's id in Redis's form: 40 hex digits.
-func redisID(node string) string {
+// RedisID returns a node's id in Redis's form: 40 hex digits.
+func RedisID(node string) string {
 	sum := sha1.Sum([]byte(node))
 	return hex.EncodeToString(sum[:])
 }
@@ -95,7 +95,7 @@ func (c *InfoCommands) endpoint(id string) (host string, port int) {
 }
 
 // clusterMyID implements CLUSTER MYID.
-func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(redisID(c.Peers.Self)) }
+func (c *InfoCommands) clusterMyID([][]byte) resp.Value { return resp.Str(RedisID(c.Peers.Self)) }
 
 // clusterKeySlot implements CLUSTER KEYSLOT key.
 func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
@@ -161,7 +161,7 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 					slots += fmt.Sprintf(" %d-%d", r.First, r.Last)
 				}
 			case s.Name == node.Region && s.Leader != "" && flags == "slave":
-				master, epoch = redisID(s.Leader), s.Term
+				master, epoch = RedisID(s.Leader), s.Term
 			}
 		}
 		link := "connected"
@@ -172,7 +172,7 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 			flags, link = flags+",fail?", "disconnected"
 		}
 		_, bus, _ := net.SplitHostPort(node.ClusterAddr)
-		fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", redisID(node.ID), node.RESPAddr, bus, flags, master, epoch, link, slots)
+		fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", RedisID(node.ID), node.RESPAddr, bus, flags, master, epoch, link, slots)
 	}
 	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
 }
@@ -188,7 +188,7 @@ func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 			entry := []resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}
 			for _, m := range s.members() {
 				host, port := c.endpoint(m.Node)
-				entry = append(entry, resp.List(resp.Str(host), resp.Int(port), resp.Str(redisID(m.Node)), resp.EmptyArray))
+				entry = append(entry, resp.List(resp.Str(host), resp.Int(port), resp.Str(RedisID(m.Node)), resp.EmptyArray))
 			}
 			list.Elems = append(list.Elems, resp.List(entry...))
 		}
@@ -213,7 +213,7 @@ func (c *InfoCommands) clusterShards([][]byte) resp.Value {
 			if !m.Reported {
 				health = "failed"
 			}
-			nodes = append(nodes, resp.Fields("id", redisID(m.Node), "port", port, "ip", host, "endpoint", host,
+			nodes = append(nodes, resp.Fields("id", RedisID(m.Node), "port", port, "ip", host, "endpoint", host,
 				"role", role, "replication-offset", m.LastLog, "health", health))
 		}
 		list.Elems = append(list.Elems, resp.Fields("slots", resp.List(slots...), "nodes", resp.List(nodes...)))

@@ -47,8 +47,8 @@ func (c *InfoCommands) All() []redisproto.Command {
 			Run:  func(_ *redisproto.Client, args [][]byte) resp.Value { return run(args) },
 		}
 	}
-	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]", "Returns information and statistics about the node, in Redis's format.", c.info)
-	info.Flags |= command.Loading
+	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]", "Returns information and statistics about the node, in Redis's format.", nil)
+	info.Run, info.Flags = c.info, info.Flags|command.Loading
 	info.Group, info.Categories = "server", []string{"dangerous"}
 	cluster := redisproto.Command{
 		Spec: command.Spec{

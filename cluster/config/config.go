@@ -52,6 +52,7 @@ type Config struct {
 	Mirror Mirrors
 
 	RESP     RESP
+	Sentinel Sentinel
 	Scripts  Scripts
 	HTTP     HTTP
 	Cluster  Cluster
@@ -117,6 +118,28 @@ func (r *RESP) Users() []acl.Line {
 	users, _ := acl.ParseFile(r.users.Reveal()) // validated by Load
 	return users
 }
+
+// Sentinel configures the port for the Redis Sentinel protocol.
+type Sentinel struct {
+	// Listen is the address to listen on, or [Off]. Default off.
+	Listen string
+	// Advertise is the address announced to clients. If it is empty, see [Config.SentinelAddr].
+	Advertise string
+	// Names are the master names of the primary region's leader. Default mymaster.
+	Names []string
+	// Auth is [AuthOptional] or [AuthRequired]. Default optional.
+	Auth string
+	// TLS is auto, which follows RESP.TLS, or [Off]. Default auto.
+	TLS string
+	// Replicas makes Sentinel list the nodes' RESP.ReplicaListen ports as replicas. Default false.
+	Replicas bool
+}
+
+// The values of [Sentinel.Auth].
+const (
+	AuthOptional = "optional"
+	AuthRequired = "required"
+)
 
 // Scripts holds the limits for each script or function run by this node.
 type Scripts struct {
@@ -214,7 +237,7 @@ type Log struct {
 	Format string
 }
 
-// Off is the value of [HTTP.Listen] that disables the port.
+// Off is the value that disables a port, or TLS on the Sentinel port.
 const Off = "off"
 
 // ClusterPort is the default port of peer addresses.
@@ -230,12 +253,34 @@ func (c *Config) ClusterAddr() string {
 
 // RESPAddr returns the address announced to clients: RESP.Advertise if set, else RESP.Listen. A wildcard host
 // is replaced by the host of [Config.ClusterAddr].
-func (c *Config) RESPAddr() string { return c.advertisedAddr(c.RESP.Advertise, c.RESP.Listen) }
+func (c *Config) RESPAddr() string {
+	return advertisedAddr(c.RESP.Advertise, c.RESP.Listen, c.ClusterAddr())
+}
 
 // GossipAddr returns the address for gossip. The rules are those of [Config.RESPAddr].
-func (c *Config) GossipAddr() string { return c.advertisedAddr(c.Gossip.Advertise, c.Gossip.Listen) }
+func (c *Config) GossipAddr() string {
+	return advertisedAddr(c.Gossip.Advertise, c.Gossip.Listen, c.ClusterAddr())
+}
 
-func (c *Config) advertisedAddr(advertise, listen string) string {
+// SentinelAddr returns the announced address of the Sentinel port, or "" if it is off. The rules are those of
+// [Config.RESPAddr], but a wildcard host is replaced by the host of that address.
+func (c *Config) SentinelAddr() string {
+	if c.Sentinel.Listen == Off {
+		return ""
+	}
+	return advertisedAddr(c.Sentinel.Advertise, c.Sentinel.Listen, c.RESPAddr())
+}
+
+// SentinelReplicaAddr returns the address that Sentinel lists as this node's replica, or "" if there is none.
+func (c *Config) SentinelReplicaAddr() string {
+	if !c.Sentinel.Replicas {
+		return ""
+	}
+	return advertisedAddr("", c.RESP.ReplicaListen, c.RESPAddr())
+}
+
+// advertisedAddr returns advertise if it is set, else listen. A wildcard host is replaced by the host of fallback.
+func advertisedAddr(advertise, listen, fallback string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return listen
@@ -246,7 +291,7 @@ func (c *Config) advertisedAddr(advertise, listen string) string {
 	if !anyHost(host) {
 		return listen
 	}
-	if host, _, err = net.SplitHostPort(c.ClusterAddr()); err != nil {
+	if host, _, err = net.SplitHostPort(fallback); err != nil {
 		return listen
 	}
 	return net.JoinHostPort(host, port)

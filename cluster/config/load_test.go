@@ -70,7 +70,7 @@ func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 		"regions": "east=127.0.0.1:7379,h2:7379;west=h3:7379", "region": "east", "survival_goal": "node",
 		"witness_regions": "west", "placement_rules": "eu:=east;x=y:=east",
 		"mirror":    "{east: {addresses: [h1], tls: {enabled: true}, databases: {1: 0}}}",
-		"log.level": "warn", "log.format": "json", "resp.cluster_enabled": "true",
+		"log.level": "warn", "log.format": "json", "resp.cluster_enabled": "true", "sentinel.replicas": "true",
 	}
 	sample := func(s Setting) string {
 		switch kind := s.Kind(); {

@@ -113,6 +113,14 @@ func (c *Config) settings() []Setting {
 		{"resp.cluster_enabled", "false", "Whether the node presents itself as a Redis Cluster rather than a standalone Redis: INFO shows cluster_enabled:1, and CLUSTER NODES and CLUSTER INFO describe the cluster." +
 			" Some clients require this. Every node accepts every command either way.", boolean(&c.RESP.ClusterEnabled)},
 
+		{"sentinel.listen", Off, "Listen address for clients that are configured for Redis Sentinel, conventionally on port 26379, or off.", addressOrOff(&c.Sentinel.Listen)},
+		{"sentinel.advertise", "", "Address of the Sentinel port that is announced to clients. Default: sentinel.listen, with the host of resp.advertise if that is a wildcard address.", target(&c.Sentinel.Advertise)},
+		{"sentinel.names", "mymaster", "Master names for the leader of the primary region. Use the same on all nodes. A region's name always stands for that region's leader.", names(&c.Sentinel.Names)},
+		{"sentinel.auth", AuthOptional, "Whether Sentinel clients must authenticate, as any user of the client port. Credentials that they send are always verified.", choice(&c.Sentinel.Auth, AuthOptional, AuthRequired)},
+		{"sentinel.tls", "auto", "auto uses TLS on the Sentinel port if resp.tls is set, with the same certificates. off never does.", synonyms(choice(&c.Sentinel.TLS, "auto", Off), offIfFalse)},
+		{"sentinel.replicas", "false", "Whether Sentinel lists the resp.replica_listen ports as replicas, which then report the role slave. Some clients read from listed replicas by default, and would get stale " +
+			"data.", boolean(&c.Sentinel.Replicas)},
+
 		{"scripts.time", "8s", "Time limit for a script or function, including the commands that it calls. If it outlasts request_timeout, the client gets TIMEOUT. All script limits are taken from the " +
 			"leader that runs the script.", duration(&c.Scripts.Time, 10*time.Millisecond, time.Minute)},
 		{"scripts.steps", "50000000", "Limit on a script's Lua VM steps. 50 million take a second or two.", count(&c.Scripts.Steps, 100_000, 100_000_000_000)},

@@ -26,6 +26,7 @@ func (c *Config) Validate() error {
 	}
 	v.topology()
 	v.listeners()
+	v.sentinel()
 	v.security()
 	return v.problems.errOrNil()
 }
@@ -117,7 +118,7 @@ func (c *Config) plan() (placement.Placement, error) {
 func (v *validator) listeners() {
 	listen := []struct{ key, addr string }{ // an empty address, or Off, conflicts with no other listener
 		{"resp.listen", v.RESP.Listen}, {"cluster.listen", v.Cluster.Listen}, {"gossip.listen", v.Gossip.Listen},
-		{"resp.replica_listen", v.RESP.ReplicaListen}, {"http.listen", v.HTTP.Listen},
+		{"resp.replica_listen", v.RESP.ReplicaListen}, {"http.listen", v.HTTP.Listen}, {"sentinel.listen", v.Sentinel.Listen},
 	}
 	for i, a := range listen {
 		for _, b := range listen[:i] {
@@ -128,6 +129,16 @@ func (v *validator) listeners() {
 	}
 	if host, _, err := net.SplitHostPort(v.Cluster.Listen); err == nil && anyHost(host) && v.Cluster.Advertise == "" {
 		v.fail("cluster.advertise", "is not set, and cluster.listen is a wildcard address: specify the address that peers dial")
+	}
+}
+
+// sentinel checks that the Sentinel settings can take effect.
+func (v *validator) sentinel() {
+	switch s := v.Sentinel; {
+	case len(s.Names) == 0 || slices.Contains(s.Names, ""):
+		v.fail("sentinel.names", "is empty or has an empty name: specify a master name, such as mymaster")
+	case s.Replicas && (s.Listen == Off || v.RESP.ReplicaListen == ""):
+		v.fail("sentinel.replicas", "needs sentinel.listen and resp.replica_listen")
 	}
 }
 
@@ -216,6 +227,12 @@ func (c *Config) Warnings() []string {
 		case c.RESP.TLS.Cert == "":
 			warn("%s is %s without resp.tls: passwords and data cross the network in the clear", key, addr)
 		}
+	}
+	if s := c.Sentinel; s.Listen != Off && !loopback(s.Listen) && loopback(c.RESPAddr()) {
+		warn("sentinel.listen is %s, but it would send remote clients to %s: set resp.listen or resp.advertise", s.Listen, c.RESPAddr())
+	}
+	if c.Sentinel.Auth == AuthRequired && c.RESP.Password == "" && c.RESP.UsersFile == "" {
+		warn("sentinel.auth is required, but resp.password is not set: Sentinel clients need no password")
 	}
 	for _, r := range c.PlacementRules {
 		if trap := TrapIn(r.Prefix); trap != "" {

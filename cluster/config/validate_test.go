@@ -47,6 +47,11 @@ func TestValidateRejectsInconsistentSettings(t *testing.T) {
 			c.Regions = append(c.Regions, Region{"mid", []string{"e"}})
 			c.WitnessRegions, c.PlacementRules = []string{"mid"}, Rules{{Prefix: "x", Region: "mid"}}
 		}, `placement_rules: "x" goes to mid, a witness region, which owns no keys: name one of `},
+		{"Sentinel on the client port", func(c *Config) { c.Sentinel.Listen = c.RESP.Listen }, "sentinel.listen: 127.0.0.1:6379 is taken by resp.listen"},
+		{"no master name", func(c *Config) { c.Sentinel.Names = nil }, "sentinel.names: is empty"},
+		{"a master name with a space", func(c *Config) { c.Sentinel.Names = []string{"my master"} }, `sentinel.names: "my master" is not a name`},
+		{"replicas without a replica port", func(c *Config) { c.Sentinel.Listen, c.Sentinel.Replicas = "127.0.0.1:26379", true },
+			"sentinel.replicas: needs sentinel.listen and resp.replica_listen"},
 		{"a rule for everything", func(c *Config) { c.PlacementRules = Rules{{Prefix: "", Region: "east"}} }, "placement_rules: a rule has an empty prefix"},
 		{"two rules for a prefix", func(c *Config) {
 			c.PlacementRules = Rules{{Prefix: "x", Region: "east"}, {Prefix: "x", Region: "east"}}

@@ -103,18 +103,21 @@ func target(p *string) value {
 }
 
 func addressOrOff(p *string) value {
-	parse := func(s string) (string, error) {
-		if on, ok := input.Bool(s); ok && !on {
-			return Off, nil
-		}
-		return s, nil
-	}
+	parse := func(s string) (string, error) { return offIfFalse(s), nil }
 	return scalar[string]{p, parse, strings.Clone, func(s string) error {
 		if s == Off {
 			return nil
 		}
 		return checkAddress(s)
 	}, "host:port or off"}
+}
+
+// offIfFalse maps any spelling of false to [Off], and returns other strings unchanged.
+func offIfFalse(s string) string {
+	if on, ok := input.Bool(s); ok && !on {
+		return Off
+	}
+	return s
 }
 
 func checkAddress(s string) error {
@@ -295,6 +298,8 @@ type items struct {
 }
 
 func list(p *[]string) value { return items{p, false, alwaysValid[string], "list of strings"} }
+
+func names(p *[]string) value { return items{p, false, checkName, "list of names"} }
 
 func secrets(p *Secrets) value {
 	return items{(*[]string)(p), true, alwaysValid[string], "list of strings"}

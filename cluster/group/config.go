@@ -41,6 +41,8 @@ type Config struct {
 	// FailoverOrder returns the nodes that campaign, in turn, when the leader's process on the given node has
 	// exited. If it is nil, failover waits for the election timeout.
 	FailoverOrder func(leader string) []string
+	// OnLeaderChange, if not nil, is called whenever [Group.LeaderChanged] fires. It must not block.
+	OnLeaderChange func()
 	// LeaseGrant is how long a voter promises not to elect another leader, so that the leader can read locally:
 	// see [lease]. It must be below the shortest election timeout; 0 disables leases. PriorLeaseGrant is the
 	// longest such promise that the replica may have made before it was restarted.

@@ -46,6 +46,7 @@ import (
 
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -121,7 +122,7 @@ type Group struct {
 	runningScripts  runningScripts
 	lead            atomic.Pointer[leadership] // nil unless this replica is leader and serves requests
 	ledTerm         atomic.Uint64              // the last term in which this replica was leader
-	leader          *leaderWatch
+	leaderChange    tasks.Broadcast
 	changeBatch     changeBatch
 	reportedSpaces  reportedSpaces
 	logEnds         logEnds
@@ -160,7 +161,7 @@ type Group struct {
 func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), leader: newLeaderWatch(), membershipLock: make(chan struct{}, 1),
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), membershipLock: make(chan struct{}, 1),
 		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{pacer: pacer{minSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
 		census: census{wanted: make(chan struct{}, 1)},
 	}

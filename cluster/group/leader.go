@@ -33,7 +33,7 @@ func (g *Group) handleLeaderChange(leads bool) {
 	g.expirer.end(nil)
 	g.queue.fail(ErrNotLeader)
 	g.failWaiters()
-	g.leader.changed()
+	g.signalLeaderChange()
 	if leads {
 		g.stats.elected.Add(1)
 		g.beginTerm()
@@ -75,13 +75,13 @@ func (g *Group) beginTerm() {
 			g.lead.Store(nil)
 			g.expirer.end(lead)
 			g.failWaiters()
-			g.leader.changed()
+			g.signalLeaderChange()
 			return
 		}
 		g.log.Info("leading", "term", term)
 		g.queue.wakeProposer() // make the proposer check for expired keys
 		signal(g.expirer.wake) // the previous leader may have left closed sessions that still hold locks
-		g.leader.changed()
+		g.signalLeaderChange()
 	})
 }
 
@@ -103,29 +103,16 @@ func (g *Group) endLeadership(l *leadership) {
 		g.queue.fail(ErrNotLeader)
 		g.failWaiters()
 		g.queue.wakeProposer()
-		g.leader.changed()
+		g.signalLeaderChange()
 	}
 }
 
-// leaderWatch notifies goroutines that wait for a change of leader.
-type leaderWatch struct {
-	mu   sync.Mutex
-	next chan struct{} // closed at the next change of leader
-}
-
-func newLeaderWatch() *leaderWatch { return &leaderWatch{next: make(chan struct{})} }
-
-func (w *leaderWatch) changed() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	close(w.next)
-	w.next = make(chan struct{})
-}
-
-func (w *leaderWatch) wait() <-chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.next
+// signalLeaderChange wakes everything that waits for a change of leader.
+func (g *Group) signalLeaderChange() {
+	g.leaderChange.Signal()
+	if g.cfg.OnLeaderChange != nil {
+		g.cfg.OnLeaderChange()
+	}
 }
 
 // watchLeader handles the changes of leader that raft reports, until the group stops.
@@ -147,7 +134,7 @@ func (g *Group) watchLeader() {
 		}
 		select {
 		case <-ch:
-			g.leader.changed()
+			g.signalLeaderChange()
 		case <-g.stopped.Done():
 			return
 		}
@@ -172,6 +159,14 @@ func (g *Group) reloadElection() {
 // IsLeader reports whether this replica is leader and serves requests.
 func (g *Group) IsLeader() bool { return g.lead.Load() != nil }
 
+// LeaderTerm returns the term in which this replica is leader. ok is as [Group.IsLeader].
+func (g *Group) LeaderTerm() (term uint64, ok bool) {
+	if lead := g.lead.Load(); lead != nil {
+		return lead.term, true
+	}
+	return 0, false
+}
+
 // IsFirstLeader reports whether this replica is the leader and has seen no other since it started. That is the
 // case after the whole group starts, but not after a failover.
 func (g *Group) IsFirstLeader() bool { return g.IsLeader() && !g.sawOtherLeader.Load() }
@@ -184,4 +179,4 @@ func (g *Group) Leader() string {
 
 // LeaderChanged returns a channel that is closed when the results of [Group.Leader] or
 // [Group.IsLeader] may have changed.
-func (g *Group) LeaderChanged() <-chan struct{} { return g.leader.wait() }
+func (g *Group) LeaderChanged() <-chan struct{} { return g.leaderChange.Wait() }

@@ -27,6 +27,32 @@ func (t *Tasks) Pause(d time.Duration, hurry bool) bool {
 	}
 }
 
+// Broadcast wakes all goroutines that wait for a change. The zero value is ready for use.
+type Broadcast struct {
+	mu   sync.Mutex
+	next chan struct{} // nil if nobody waits
+}
+
+// Wait returns a channel that the next [Broadcast.Signal] closes. Call it before checking the condition.
+func (b *Broadcast) Wait() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next == nil {
+		b.next = make(chan struct{})
+	}
+	return b.next
+}
+
+// Signal wakes all waiters.
+func (b *Broadcast) Signal() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next != nil {
+		close(b.next)
+		b.next = nil
+	}
+}
+
 // Mutex is a lock that may be held across network calls and sleeps. Virtual time in tests (testing/synctest) stands still
 // while a goroutine waits for a [sync.Mutex], so Mutex blocks on a channel instead. The zero value is unlocked.
 type Mutex struct {

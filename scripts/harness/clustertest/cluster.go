@@ -473,7 +473,11 @@ func (c *Cluster) Client(name string) *Client {
 
 // Dial is like Client, but returns an error instead of failing the test.
 func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
-	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, c.port(respPort)))
+	return c.dialPort(ctx, name, c.port(respPort))
+}
+
+func (c *Cluster) dialPort(ctx context.Context, name string, port int) (*Client, error) {
+	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, port))
 	if err != nil {
 		return nil, err
 	}

@@ -21,14 +21,19 @@ type Subscriber struct {
 // are confirmed.
 func (c *Cluster) Subscribe(name, command string, channels ...string) *Subscriber {
 	c.t.Helper()
-	s := &Subscriber{client: c.Client(name)}
+	return c.subscribe(c.Client(name), command, channels...)
+}
+
+func (c *Cluster) subscribe(client *Client, command string, channels ...string) *Subscriber {
+	c.t.Helper()
+	s := &Subscriber{client: client}
 	if _, err := s.client.conn.Write(respclient.AppendCommand(nil, append([]string{command}, channels...)...)); err != nil {
 		c.t.Fatal(err)
 	}
 	for range channels {
 		v, err := respclient.Read(s.client.r)
 		if err != nil || v.IsError() || len(v.Elems) != 3 || !strings.EqualFold(v.Elems[0].Str, command) {
-			c.t.Fatalf("%s %q at %s: %+v, %v", command, channels, name, v, err)
+			c.t.Fatalf("%s %q at %s: %+v, %v", command, channels, client.conn.RemoteAddr(), v, err)
 		}
 	}
 	s.done.Go(s.read)

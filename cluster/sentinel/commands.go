@@ -1,0 +1,135 @@
+package sentinel
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/redisproto"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+var errNoMaster = resp.Err("ERR No such master with that name")
+
+// commands returns the commands of the Sentinel port. They answer from memory, because some clients wait only 0.1 s.
+func (s *Sentinel) commands() []redisproto.Command {
+	row := func(name string, arity int, syntax, summary string, run func(v *view, args [][]byte) resp.Value) redisproto.Command {
+		return redisproto.Command{
+			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local, Syntax: syntax, Summary: summary},
+			Run:  func(_ *redisproto.Client, args [][]byte) resp.Value { return run(s.view.Load(), args) },
+		}
+	}
+	named := func(name, summary string, run func(*view, *master) resp.Value) redisproto.Command {
+		return row("sentinel|"+name, 3, "name", summary, func(v *view, args [][]byte) resp.Value {
+			if m := v.master(string(args[2])); m != nil {
+				return run(v, m)
+			}
+			return errNoMaster
+		})
+	}
+	return []redisproto.Command{
+		row("info", -1, "[section [section ...]]", "Describes this sentinel and its masters.", s.info),
+		row("role", 1, "", "Returns the role sentinel, and the master names.", role),
+		{Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local}, Subs: []redisproto.Command{
+			row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", masterAddr),
+			row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
+			row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value { return resp.Str(s.RunID(s.Peers.Self)) }),
+			named("master", "Describes a master.", s.master),
+			named("sentinels", "Describes the other sentinels.", s.sentinels),
+			named("replicas", "Describes the replicas of a master.", s.replicas),
+			named("slaves", "Same as REPLICAS.", s.replicas),
+		}},
+	}
+}
+
+// SENTINEL GET-MASTER-ADDR-BY-NAME name
+func masterAddr(v *view, args [][]byte) resp.Value {
+	m := v.master(string(args[2]))
+	if m == nil || m.down {
+		return resp.NullArray
+	}
+	host, port, _ := net.SplitHostPort(m.addr)
+	return resp.Strs(host, port)
+}
+
+// SENTINEL MASTERS
+func (s *Sentinel) masters(v *view, _ [][]byte) resp.Value {
+	return list(v.masters, func(m master) resp.Value { return s.master(v, &m) })
+}
+
+// SENTINEL MASTER name
+func (s *Sentinel) master(v *view, m *master) resp.Value {
+	return s.describe(m.instance, m.name, "master", "config-epoch", strconv.FormatUint(m.term, 10), "num-slaves", strconv.Itoa(len(v.replicasOf(m))),
+		"num-other-sentinels", strconv.Itoa(len(v.sentinels)), "quorum", strconv.Itoa(m.quorum))
+}
+
+// SENTINEL SENTINELS name
+func (s *Sentinel) sentinels(v *view, _ *master) resp.Value {
+	return list(v.sentinels, func(i instance) resp.Value { return s.describe(i, s.RunID(i.node), "sentinel") })
+}
+
+// SENTINEL REPLICAS name
+func (s *Sentinel) replicas(v *view, m *master) resp.Value {
+	host, port, _ := net.SplitHostPort(m.addr)
+	return list(v.replicasOf(m), func(i instance) resp.Value {
+		link := "ok"
+		if i.down || m.down {
+			link = "err"
+		}
+		return s.describe(i, i.addr, "slave", "master-host", host, "master-port", port, "master-link-status", link)
+	})
+}
+
+// describe returns the fields of an instance, and then more. Some clients depend on the order of the first five.
+func (s *Sentinel) describe(i instance, name, flags string, more ...any) resp.Value {
+	if i.down {
+		flags = "s_down," + flags + ",disconnected"
+		more = append(more, "s-down-time", strconv.FormatInt(time.Since(i.downSince).Milliseconds(), 10))
+	}
+	host, port, _ := net.SplitHostPort(i.addr)
+	return resp.Fields(append([]any{"name", name, "ip", host, "port", port, "runid", s.RunID(i.node), "flags", flags}, more...)...)
+}
+
+func list[T any](items []T, value func(T) resp.Value) resp.Value {
+	values := make([]resp.Value, len(items))
+	for i, item := range items {
+		values[i] = value(item)
+	}
+	return resp.List(values...)
+}
+
+// ROLE
+func role(v *view, _ [][]byte) resp.Value {
+	return resp.List(resp.Str("sentinel"), list(v.masters, func(m master) resp.Value { return resp.Str(m.name) }))
+}
+
+// INFO [section [section ...]]
+func (s *Sentinel) info(v *view, args [][]byte) resp.Value {
+	wanted := func(section string) bool {
+		return len(args) == 1 || slices.ContainsFunc(args[1:], func(arg []byte) bool {
+			return slices.Contains([]string{section, "default", "all", "everything"}, strings.ToLower(string(arg)))
+		})
+	}
+	var sections []string
+	if wanted("server") {
+		_, port, _ := net.SplitHostPort(s.Settings.SentinelAddr())
+		sections = append(sections, fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%s\r\n",
+			redisproto.DefaultConfig().Version, s.RunID(s.Peers.Self), port))
+	}
+	if wanted("sentinel") {
+		text := fmt.Sprintf("# Sentinel\r\nsentinel_masters:%d\r\nsentinel_tilt:0\r\n", len(v.masters))
+		for i, m := range v.masters {
+			status := "ok"
+			if m.down {
+				status = "sdown"
+			}
+			text += fmt.Sprintf("master%d:name=%s,status=%s,address=%s,slaves=%d,sentinels=%d\r\n", i, m.name, status, m.addr, len(v.replicasOf(&m)), len(v.sentinels)+1)
+		}
+		sections = append(sections, text)
+	}
+	return resp.Value{Kind: resp.Verbatim, Str: strings.Join(sections, "\r\n")}
+}

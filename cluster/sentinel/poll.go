@@ -1,0 +1,139 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/cluster/rpc"
+)
+
+// A node with a Sentinel port long-polls every node, itself included, for the groups that it leads. So it learns of a
+// new leader within half a round trip, also without a replica of the group, and names only leaders that it can reach.
+
+const (
+	methodPoll = "sentinel.poll"
+	// pollHold is how long a node holds a poll if its leaderships do not change.
+	pollHold = 500 * time.Millisecond
+	// pollRetry is the delay after a poll that failed or could not be held.
+	pollRetry = 250 * time.Millisecond
+)
+
+// epoch orders the leaderships of a group. Terms of different generations are not comparable.
+type epoch struct {
+	Generation uint64 `json:"generation,omitempty"` // see [system.Group.RecoveryGen]
+	Term       uint64 `json:"term"`
+}
+
+func (e epoch) before(other epoch) bool {
+	return e.Generation < other.Generation || e.Generation == other.Generation && e.Term < other.Term
+}
+
+// poll is the request of methodPoll.
+type poll struct {
+	Known map[string]epoch `json:"known"` // Leads of the last report; nil asks for an immediate reply
+}
+
+// report is a node's reply to a poll.
+type report struct {
+	node     string
+	partial  bool             // only Leads is known
+	Leads    map[string]epoch `json:"leads"`              // by group; never nil
+	Sentinel string           `json:"sentinel,omitempty"` // the address of its Sentinel port
+	Replica  string           `json:"replica,omitempty"`  // the address at which it presents itself as a replica
+}
+
+// Handlers returns the RPC handlers, which nodes without a Sentinel port need too.
+func (s *Sentinel) Handlers() map[string]rpc.Handler {
+	return map[string]rpc.Handler{methodPoll: rpc.JSON(s.servePoll)}
+}
+
+// LeaderChanged must be called when a local replica gains or loses its leadership. It does not block.
+func (s *Sentinel) LeaderChanged() { s.leaderChanged.Signal() }
+
+func (s *Sentinel) servePoll(p poll) (report, error) {
+	changed := s.leaderChanged.Wait()
+	if p.Known != nil && maps.Equal(p.Known, s.leads()) {
+		select {
+		case <-changed:
+		case <-time.After(pollHold):
+		case <-s.Tasks.Ctx.Done():
+			return report{}, s.Tasks.Ctx.Err()
+		}
+	}
+	return report{Leads: s.leads(), Sentinel: s.Settings.SentinelAddr(), Replica: s.Settings.SentinelReplicaAddr()}, nil
+}
+
+// leads returns the groups that this node leads.
+func (s *Sentinel) leads() map[string]epoch {
+	leads := map[string]epoch{}
+	for name, g := range s.Groups() {
+		if term, ok := g.LeaderTerm(); ok {
+			leads[name] = s.epoch(name, term)
+		}
+	}
+	return leads
+}
+
+func (s *Sentinel) epoch(name string, term uint64) epoch {
+	if g := s.State.Load().Group(name); g != nil {
+		return epoch{g.RecoveryGen, term}
+	}
+	return epoch{Term: term}
+}
+
+// pollMembers starts and stops pollers, so that each member of the cluster has one.
+func (s *Sentinel) pollMembers(polled map[string]context.CancelFunc, reports chan<- report) {
+	members := s.State.Load().NodeIDs()
+	for node, stop := range polled {
+		if node != s.Peers.Self && !slices.Contains(members, node) {
+			stop()
+			delete(polled, node)
+		}
+	}
+	for _, node := range members {
+		if polled[node] == nil {
+			ctx, stop := context.WithCancel(s.Tasks.Ctx)
+			polled[node] = stop
+			s.Tasks.Go(func() { s.pollNode(ctx, node, reports) })
+		}
+	}
+}
+
+// pollNode passes a node's reports on until ctx is done.
+func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- report) {
+	var known map[string]epoch
+	for ctx.Err() == nil {
+		r, held, err := s.fetch(ctx, node, known)
+		if known, r.node = r.Leads, node; err == nil {
+			select {
+			case reports <- r:
+			case <-ctx.Done():
+			}
+		}
+		if !held {
+			s.Tasks.Pause(pollRetry, false)
+		}
+	}
+}
+
+// fetch polls a node once. held is false if the next poll must be delayed, because the node would not hold it.
+func (s *Sentinel) fetch(ctx context.Context, node string, known map[string]epoch) (r report, held bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, pollHold+rpc.Timeout)
+	defer cancel()
+	if r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, poll{known}); !errors.Is(err, group.ErrUncertain) {
+		return r, err == nil, err
+	}
+	// Release 0.2.0 lacks the method.
+	statuses, err := s.Survey.Node(ctx, node)
+	r = report{Leads: map[string]epoch{}, partial: true}
+	for _, status := range statuses {
+		if status.Serving {
+			r.Leads[status.Group] = s.epoch(status.Group, status.Term)
+		}
+	}
+	return r, false, err
+}

@@ -1,0 +1,113 @@
+package redisproto
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// modeSentinel is the [Config.Mode] of a Sentinel port.
+const modeSentinel = "sentinel"
+
+// The Sentinel port may be open to anyone, so its clients can hold much less memory than data clients.
+const (
+	sentinelMaxBulk          = 4 << 10
+	sentinelMaxQuery         = 64 << 10
+	sentinelMaxOutput        = 1 << 20
+	sentinelMaxSubscriptions = 64
+)
+
+// sentinelShares lists the commands of the client port that the Sentinel port has too.
+var sentinelShares = []string{
+	"auth", "hello", "ping", "echo", "quit", "subscribe", "unsubscribe", "psubscribe", "punsubscribe",
+	"client", "client|id", "client|info", "client|getname", "client|setname", "client|setinfo", "client|no-evict", "client|no-touch",
+}
+
+// NewSentinel returns a server for the Sentinel port, with the given commands besides those that manage a
+// connection. It has no access to keys, and its subscribers get only what its own [Server.Deliver] sends.
+//
+// It verifies credentials against the users of s, any of whom may run all its commands. Unless requireAuth is set,
+// clients need not authenticate.
+func (s *Server) NewSentinel(commands []Command, requireAuth bool) *Server {
+	cfg := s.cfg
+	cfg.Mode, cfg.Settings, cfg.Password, cfg.loops = modeSentinel, nil, "", 1
+	cfg.MaxBulk, cfg.MaxQuery = sentinelMaxBulk, sentinelMaxQuery
+	cfg.MaxOutput, cfg.MaxPubSubOutput = sentinelMaxOutput, sentinelMaxOutput
+	sentinel := newServer(cfg, noData{}, newTable(nil, sharedWithSentinel(), commands))
+	sentinel.accounts, sentinel.anonymous, sentinel.maxSubscriptions = s, !requireAuth, sentinelMaxSubscriptions
+	return sentinel
+}
+
+func sharedWithSentinel() []Command {
+	private := func(c Command) bool { return !slices.Contains(sentinelShares, c.Name) }
+	list := slices.DeleteFunc(connCommands(), private)
+	client := &list[slices.IndexFunc(list, func(c Command) bool { return c.Name == "client" })]
+	accept := func(*Client, [][]byte) resp.Value { return resp.OK }
+	client.Subs = append(slices.DeleteFunc(client.Subs, private), // rueidis turns tracking on for every connection
+		early("client|tracking", -3, own, accept, "6.0.0", "O(1)", "ON|OFF [option ...]", "Accepted, without effect: this port serves no keys."))
+	return list
+}
+
+// noData is the backend of a Sentinel port. None of that port's commands calls the methods that it leaves nil.
+type noData struct{ Backend }
+
+func (noData) Loading() (errReply resp.Value, loading bool) { return errReply, false }
+func (noData) SetSubscribers(Topic, int)                    {}
+func (noData) AnnounceSubscribers(context.Context)          {}
+
+// RejectClients closes all connections, and closes new ones without a reply until it is called with false. Client
+// libraries try the next sentinel after a connection error, but not after an error reply.
+func (s *Server) RejectClients(reject bool) {
+	s.mu.Lock()
+	s.rejecting = reject
+	s.mu.Unlock()
+	if reject {
+		s.disconnectAll()
+	}
+}
+
+// DivertClients makes clients ask a sentinel for another node. When it is turned on, all connections are closed.
+// While it is on, a connection is closed after a CLUSTERDOWN reply.
+func (s *Server) DivertClients(on bool) {
+	if was := s.diverting.Swap(on); on && !was {
+		s.disconnectAll()
+	}
+}
+
+// disconnectAll closes all connections but those from within the process.
+func (s *Server) disconnectAll() {
+	for _, c := range s.all() {
+		if c.account.inProcess == nil {
+			c.Kill()
+		}
+	}
+}
+
+// divertsAfter reports whether an error reply ends the connection. See [Server.DivertClients].
+func (c *Client) divertsAfter(errReply resp.Value) bool {
+	return c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(errReply.Str, "CLUSTERDOWN ")
+}
+
+// ReplicaOf returns the master's address if the connection presents itself as that of a replica. See
+// [Config.Master].
+func (c *Client) ReplicaOf() (host, port string, replica bool) {
+	if !c.localReads.always || c.srv.cfg.Master == nil {
+		return "", "", false
+	}
+	host, port, _ = net.SplitHostPort(c.srv.cfg.Master())
+	return host, port, true
+}
+
+// role returns the role that HELLO reports.
+func (c *Client) role() string {
+	if _, _, replica := c.ReplicaOf(); replica {
+		return "replica"
+	}
+	if c.srv.cfg.Mode == modeSentinel {
+		return modeSentinel
+	}
+	return "master"
+}
