@@ -60,7 +60,7 @@ var (
 	fencedBlock     = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```")
 	trailingComment = regexp.MustCompile(`\s+# .*`)
 	devCommand      = regexp.MustCompile(`^(bin/)?phonond dev\b`)
-	defaultPort     = regexp.MustCompile(`(-p |:)(6379|638\d|8379)\b`)
+	defaultPort     = regexp.MustCompile(`(-p |:)(2?6379|2?638\d|8379)\b`)
 	// identifier matches tokens, generations and session ids. They differ between runs, but must be used consistently.
 	identifier = regexp.MustCompile(`\b([0-9a-f]{16}@[\w-]+|\d{15,})\b`)
 	// volatile matches what is not compared: durations, addresses of clients, and winners of elections.
@@ -143,8 +143,9 @@ func (r *pageRunner) shell(command string) *exec.Cmd {
 
 func (r *pageRunner) shiftPorts(text string) string {
 	return defaultPort.ReplaceAllStringFunc(text, func(match string) string {
-		port, _ := strconv.Atoi(match[len(match)-4:])
-		return fmt.Sprint(match[:len(match)-4], port-6379+r.port)
+		parts := defaultPort.FindStringSubmatch(match)
+		port, _ := strconv.Atoi(parts[2])
+		return fmt.Sprint(parts[1], port-6379+r.port)
 	})
 }
 
@@ -171,6 +172,10 @@ func (r *pageRunner) startDev(command string) []string {
 		for output := bufio.NewScanner(stdout); output.Scan(); {
 			if lines = append(lines, output.Text()); output.Text() != "ready" {
 				continue
+			}
+			if all := strings.Join(lines, "\n"); strings.Count(all, " 127.0.0.1:") < strings.Count(all, "redis-cli") { // a Sentinel port is taken
+				cmd.Cancel()
+				break
 			}
 			r.t.Cleanup(func() { cmd.Wait() })
 			r.devInput, r.devOutput = stdin, output

@@ -32,9 +32,10 @@ keeps running if standard input is closed:
 
 // Node i listens for RESP on port+i. Its other ports have the same offsets from that as the default ports.
 const (
-	clusterPorts = 7379 - 6379
-	gossipPorts  = 7946 - 6379
-	httpPorts    = 8379 - 6379
+	clusterPorts  = 7379 - 6379
+	gossipPorts   = 7946 - 6379
+	httpPorts     = 8379 - 6379
+	sentinelPorts = 26379 - 6379
 )
 
 // electionRoundTrips is the minimum election timeout, in round trips between regions.
@@ -76,7 +77,7 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 		fs.PrintDefaults()
 	}
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
-	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i uses port+i for clients, +1000 for peers, +1567 for gossip and +2000 for HTTP")
+	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i uses port+i for clients, +1000 for peers, +1567 for gossip, +2000 for HTTP and +20000 for Sentinel")
 	fs.StringVar(&d.dir, "dir", "", "`directory` for the data; by default, data is kept in memory and lost on exit")
 	fs.StringVar(&d.goal, "goal", string(placement.GoalNode), "failure to survive: any one `node|region`")
 	fs.StringVar(&d.keys, "default-placement", "", "keep keys in the first region, or spread them over all: `primary|spread` (default: as stored in --dir, or primary)")
@@ -193,6 +194,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 	for _, n := range d.nodes {
 		fmt.Fprintln(d.stdout, n)
 	}
+	d.printSentinels()
 	fmt.Fprintln(d.stdout, devBanner)
 	var commands <-chan string // nil until the cluster is ready
 	for {
@@ -225,6 +227,19 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 			fmt.Fprintln(d.stdout, "ready")
 			commands = readLines(ctx, stdin)
 		}
+	}
+}
+
+// printSentinels prints what a Sentinel client must be configured with.
+func (d *devCluster) printSentinels() {
+	var addrs []string
+	for _, n := range d.nodes {
+		if addr := n.conf.SentinelAddr(); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	if len(addrs) > 0 {
+		fmt.Fprintf(d.stdout, "sentinel %s at %s\n", d.nodes[0].conf.Sentinel.Names[0], strings.Join(addrs, " "))
 	}
 }
 
@@ -271,6 +286,7 @@ func (d *devCluster) configs(dir string) []*config.Config {
 			c.Cluster.Listen = loopback(d.port + at + clusterPorts)
 			c.Gossip.Listen = loopback(d.port + at + gossipPorts)
 			c.HTTP.Listen = loopback(d.port + at + httpPorts)
+			c.Sentinel.Listen = loopback(d.port + at + sentinelPorts)
 			c.Disk.Reserve = 0 // all nodes share one disk
 			c.Log.Level = "warn"
 			if d.verbose {

@@ -61,6 +61,7 @@ func (n *devNode) memoryStorage(replica string) (*storage.Storage, error) {
 
 // start starts a node that is down. It returns once the ports are open; d.events reports the outcome.
 func (d *devCluster) start(ctx context.Context, n *devNode) error {
+	d.skipUnusableSentinel(n)
 	if err := n.conf.Validate(); err != nil {
 		return err
 	}
@@ -101,6 +102,22 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 	n.node, n.state, n.cancel = node, nodeStarting, cancel
 	go func() { report(node.Ready(running)) }()
 	return nil
+}
+
+// skipUnusableSentinel turns a node's Sentinel port off if it cannot be opened. Most users do not need it, and a
+// Redis Sentinel may be running on the same machine.
+func (d *devCluster) skipUnusableSentinel(n *devNode) {
+	if n.conf.Sentinel.Listen == config.Off {
+		return
+	}
+	ln, err := net.Listen("tcp", n.conf.Sentinel.Listen)
+	if err == nil {
+		ln.Close()
+		return
+	}
+	fmt.Fprintf(d.stderr, "phonond dev: warning: node %s has no Sentinel port: %v\n", n.conf.Node, err)
+	conf := *n.conf // a node's settings are never modified, not even after it has stopped
+	conf.Sentinel.Listen, n.conf = config.Off, &conf
 }
 
 // stop takes the node down, if it is up: abruptly if state is nodeKilled, and gracefully otherwise.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -195,12 +196,34 @@ func (b *backgroundTerminal) Read(p []byte) (int, error) {
 	return b.Reader.Read(p)
 }
 
+func TestDevClusterStartsIfSentinelPortIsTaken(t *testing.T) {
+	port := freeDevPort(t)
+	taken, err := net.Listen("tcp", loopback(port+sentinelPorts))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	d := startDev(t, port)
+	d.await("warning: node a-1 has no Sentinel port: .*address already in use")
+	d.await("^sentinel mymaster at ")
+	addrs := strings.Fields(d.output.Text())[3:]
+	if slices.Contains(addrs, taken.Addr().String()) {
+		t.Errorf("printed %v, which includes the port that is taken", addrs)
+	}
+	d.await("^ready$")
+	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrs, MaxRetries: 20, ReadTimeout: time.Minute})
+	defer client.Close()
+	if n, err := client.Incr(t.Context(), "n").Result(); n != 1 || err != nil {
+		t.Errorf("INCR through Sentinel = %d, %v; want 1", n, err)
+	}
+}
+
 // freeDevPort returns a value for --port that leaves room for the listeners of three nodes.
 func freeDevPort(t *testing.T) int {
 	for port := 23000; port < 31000; port += 10 {
 		var held []net.Listener
 		for i := range 3 {
-			for _, p := range []int{port, port + clusterPorts, port + gossipPorts} {
+			for _, p := range []int{port, port + clusterPorts, port + gossipPorts, port + sentinelPorts} {
 				if ln, err := net.Listen("tcp", loopback(p+i)); err == nil {
 					held = append(held, ln)
 				}

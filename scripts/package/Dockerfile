@@ -14,6 +14,6 @@ COPY --from=files /phonond-*/bin/ /
 COPY --from=files --chown=10001:10001 /phonond-*/data/ /data/
 USER 10001:10001
 VOLUME /data
-EXPOSE 6379 7379 7946 7946/udp 8379
+EXPOSE 6379 7379 7946 7946/udp 8379 26379
 ENTRYPOINT ["/phonond"]
 CMD ["server", "--config", "/etc/phonond/phonond.yaml", "--data-dir", "/data"]

@@ -4,7 +4,8 @@
 #   docker compose -f scripts/package/compose.yaml up -d
 #   docker compose -f scripts/package/compose.yaml exec east-1 /phononctl status
 #
-# Clients connect to any of the ports 6379 to 6382.
+# Clients connect to any of the ports 6379 to 6382. Sentinel, at east-1:26379 and so on, announces
+# the services' names, so its clients must be in the same Compose network.
 
 x-node: &node
   image: phonond
@@ -20,6 +21,7 @@ x-settings: &settings
   PHONOND_RESP_LISTEN: 0.0.0.0:6379
   PHONOND_RESP_PASSWORD: &password ${PHONOND_PASSWORD:?choose a password}
   PHONONCTL_PASSWORD: *password
+  PHONOND_SENTINEL_LISTEN: 0.0.0.0:26379
   PHONOND_CLUSTER_LISTEN: 0.0.0.0:7379
   PHONOND_CLUSTER_TLS_CA: /certs/files/cluster-ca.crt
   PHONOND_GOSSIP_LISTEN: 0.0.0.0:7946

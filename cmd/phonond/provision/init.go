@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"phonond/cluster/config"
 	"phonond/cluster/transport/pki"
 )
 
@@ -227,6 +228,10 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 		if len(known) > 0 && !slices.Contains(oldRegions, region) {
 			fmt.Fprintf(w, "Region %s is new. If the cluster is already running, first run: phononctl region add %s\n", region, region)
 		}
+	}
+	if addrs := p.sentinels(); addrs != nil {
+		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
+		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))
 	}
 	fmt.Fprintf(w, "Copy each node's directory to its machine, and run \"phonond install DIRECTORY\" there.\n"+
 		"The certificates expire on %s. Keep %s safe: it contains the CA keys.\n", end.Format(time.DateOnly), m.dir)

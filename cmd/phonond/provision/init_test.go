@@ -99,9 +99,22 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 }
 
 // The plan file cluster.json must keep its version 1 format, and must be all that a later init needs.
+func TestInitTurnsSentinelOnAndPrintsItsAddresses(t *testing.T) {
+	dir := t.TempDir()
+	if code, out := runInit(dir, fourNodes); code != 0 || !strings.Contains(out, "master name mymaster at a.example.com:26379, b.example.com:26379, ") {
+		t.Errorf("exit code %d, %s", code, out)
+	}
+	if got := load(t, dir, "a").SentinelAddr(); got != "a.example.com:26379" {
+		t.Errorf("SentinelAddr = %q", got)
+	}
+	if code, out := runInit(dir, "--set sentinel.listen=off"); code != 0 || strings.Contains(out, "master name") || load(t, dir, "a").SentinelAddr() != "" {
+		t.Errorf("with Sentinel off: exit code %d, %s", code, out)
+	}
+}
+
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
-	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb")
+	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen=")
 	if files[planFile] != golden["cluster-v1.json"] {
 		t.Errorf("%s is\n%s", planFile, files[planFile])
 	}

@@ -22,6 +22,8 @@ import (
 const (
 	planFile    = "cluster.json"
 	planVersion = 1
+
+	sentinelListen = "sentinel.listen"
 )
 
 // plan is the accumulated input of all runs of init. docs/formats.md describes its file.
@@ -34,11 +36,13 @@ type plan struct {
 	Settings map[string]string `json:"settings,omitempty"`
 }
 
-// readPlan reads a plan file. If the file does not exist, it returns an empty plan.
+// readPlan reads a plan file. If the file does not exist, it returns a plan without nodes.
 func readPlan(path string) (*plan, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}}, nil
+		// Only a new cluster gets a Sentinel port: renewing the certificates of an older one must not open a port.
+		settings := map[string]string{sentinelListen: "0.0.0.0:26379"}
+		return &plan{Version: planVersion, Days: defaultDays, Clients: []string{defaultClient}, Settings: settings}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -185,6 +189,18 @@ func (p *plan) set(assignment string) error {
 		delete(p.Settings, key)
 	}
 	return nil
+}
+
+// sentinels returns the addresses of the nodes' Sentinel ports, or nil if those are off.
+func (p *plan) sentinels() (addrs []string) {
+	_, port, err := net.SplitHostPort(p.Settings[sentinelListen])
+	if err != nil {
+		return nil
+	}
+	for _, n := range p.Nodes {
+		addrs = append(addrs, net.JoinHostPort(n.Hosts[0], port))
+	}
+	return addrs
 }
 
 // regions returns the names of the regions in their order.

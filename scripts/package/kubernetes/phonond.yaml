@@ -8,6 +8,7 @@ spec:
   selector: {app: phonond}
   ports:
     - {name: redis, port: 6379}
+    - {name: sentinel, port: 26379}
 ---
 # DNS names for peer traffic. The nodes need them before they are ready.
 apiVersion: v1
@@ -89,10 +90,12 @@ spec:
             - --resp-password-file=/secrets/password
             - --resp-tls-cert=/secrets/$(POD).resp.crt
             - --resp-tls-key=/secrets/$(POD).resp.key
+            - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
             - --max-memory=400mb # at most two fifths of the container's memory limit
           ports:
             - {name: redis, containerPort: 6379}
+            - {name: sentinel, containerPort: 26379}
             - {name: nodes, containerPort: 7379}
             - {name: gossip, containerPort: 7946}
             - {name: http, containerPort: 8379}
