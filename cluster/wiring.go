@@ -83,7 +83,7 @@ func (n *Node) wireServices() {
 	rand.Read(run) // never fails
 	n.info = admin.InfoCommands{
 		Source: n.metricsSource(), Config: n.cfg.Config, Started: n.started, RunID: hex.EncodeToString(run),
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes, Gossip: gossipMembers,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Router: n.router.Load, Nodes: n.membership.Nodes,
 		Process: func() (now redisproto.Memory, peak, limit int64) {
 			return n.memory.Used(), n.memory.Peak.Load(), n.memory.Limit.Load()
 		},

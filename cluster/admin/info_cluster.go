@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/cluster/health"
 	"phonond/cluster/route"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -33,64 +32,16 @@ func (c *InfoCommands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte)
 	}
 }
 
-// shard presents a data group as a Redis Cluster shard.
-type shard struct {
-	health.GroupView
-	slots []system.Slots
-}
-
-// shards returns the data groups in region order.
-func (c *InfoCommands) shards() []shard {
-	state := c.State.Load()
-	groups := c.Survey.Groups()
-	var list []shard
-	for _, r := range state.Regions {
-		s := shard{}
-		for _, g := range groups {
-			if g.Name == r.Name {
-				s.GroupView = g
-			}
-		}
-		for _, slots := range state.Slots {
-			if slots.Region == r.Name {
-				s.slots = append(s.slots, slots)
-			}
-		}
-		list = append(list, s)
-	}
-	return list
-}
-
-// members returns the shard's nodes, the leader first.
-func (s *shard) members() []health.Report {
-	list := slices.Clone(s.Replicas)
-	slices.SortStableFunc(list, func(a, b health.Report) int {
-		switch {
-		case a.Node == s.Leader:
-			return -1
-		case b.Node == s.Leader:
-			return 1
-		}
-		return 0
-	})
-	return list
-}
-
 // RedisID returns a node's id in Redis's form: 40 hex digits.
 func RedisID(node string) string {
 	sum := sha1.Sum([]byte(node))
 	return hex.EncodeToString(sum[:])
 }
 
-// endpoint returns a node's client address.
-func (c *InfoCommands) endpoint(id string) (host string, port int) {
-	for _, node := range c.Nodes() {
-		if node.ID == id {
-			h, p, _ := net.SplitHostPort(node.RESPAddr)
-			host = h
-			port, _ = strconv.Atoi(p)
-		}
-	}
+// endpoint returns the node's client address.
+func (n *clusterNode) endpoint() (host string, port int) {
+	host, service, _ := net.SplitHostPort(n.RESPAddr)
+	port, _ = strconv.Atoi(service)
 	return host, port
 }
 
@@ -105,30 +56,35 @@ func (c *InfoCommands) clusterInfo([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return fieldLines(c.infoCluster())
 	}
-	assigned, ok, size := 0, 0, 0
+	var ok, size, nodes int
+	var currentEpoch, myEpoch uint64
 	for _, s := range c.shards() {
-		count := 0
-		for _, r := range s.slots {
-			count += int(r.Last) - int(r.First) + 1
-		}
-		assigned += count
-		if s.Leader != "" {
-			ok += count
-		}
-		if count > 0 {
+		ok += countSlots(s.slots)
+		if len(s.slots) > 0 {
 			size++
 		}
+		nodes += len(s.nodes)
+		currentEpoch = max(currentEpoch, s.epoch)
+		if slices.ContainsFunc(s.nodes, func(n *clusterNode) bool { return n.ID == c.Peers.Self }) {
+			myEpoch = s.epoch
+		}
 	}
-	state := "ok"
+	state, assigned := "ok", countSlots(c.State.Load().Slots)
 	if ok < assigned {
 		state = "fail"
 	}
-	cluster := c.State.Load()
 	return fieldLines([]redisproto.Field{
 		field("cluster_enabled", 1), field("cluster_state", state), field("cluster_slots_assigned", assigned), field("cluster_slots_ok", ok),
-		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", len(cluster.Nodes)),
-		field("cluster_size", size), field("cluster_current_epoch", cluster.Epoch), field("cluster_my_epoch", cluster.Epoch),
+		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", nodes),
+		field("cluster_size", size), field("cluster_current_epoch", currentEpoch), field("cluster_my_epoch", myEpoch),
 	})
+}
+
+func countSlots(ranges []system.Slots) (count int) {
+	for _, r := range ranges {
+		count += int(r.Last) - int(r.First) + 1
+	}
+	return count
 }
 
 // fieldLines formats fields as INFO does, one per line.
@@ -145,52 +101,42 @@ func (c *InfoCommands) clusterNodes([][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return errNoCluster
 	}
-	shards := c.shards()
-	alive := map[string]bool{c.Peers.Self: true}
-	for _, m := range c.Gossip() {
-		alive[m.ID] = alive[m.ID] || m.Alive
-	}
 	var b strings.Builder
-	for _, node := range c.Nodes() {
-		flags, master, slots, epoch := "slave", "-", "", uint64(0)
-		for _, s := range shards {
-			switch {
-			case s.Leader == node.ID:
-				flags, master, epoch = "master", "-", s.Term
+	for _, s := range c.shards() {
+		for i, n := range s.nodes {
+			flags, master, link, slots := "slave", RedisID(s.nodes[0].ID), "connected", ""
+			if i == 0 {
+				flags, master = "master", "-"
 				for _, r := range s.slots {
 					slots += fmt.Sprintf(" %d-%d", r.First, r.Last)
 				}
-			case s.Name == node.Region && s.Leader != "" && flags == "slave":
-				master, epoch = RedisID(s.Leader), s.Term
 			}
+			if n.ID == c.Peers.Self {
+				flags = "myself," + flags
+			}
+			if n.failed {
+				flags, link = flags+",fail", "disconnected"
+			}
+			_, bus, _ := net.SplitHostPort(n.ClusterAddr)
+			fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", RedisID(n.ID), n.RESPAddr, bus, flags, master, s.epoch, link, slots)
 		}
-		link := "connected"
-		if node.ID == c.Peers.Self {
-			flags = "myself," + flags
-		}
-		if !alive[node.ID] {
-			flags, link = flags+",fail?", "disconnected"
-		}
-		_, bus, _ := net.SplitHostPort(node.ClusterAddr)
-		fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", RedisID(node.ID), node.RESPAddr, bus, flags, master, epoch, link, slots)
 	}
 	return resp.Value{Kind: resp.Verbatim, Str: b.String()}
 }
 
-// clusterSlots implements CLUSTER SLOTS.
+// clusterSlots implements CLUSTER SLOTS. Like Redis, it omits failed replicas, and slots that no node serves.
 func (c *InfoCommands) clusterSlots([][]byte) resp.Value {
 	list := resp.EmptyArray
 	for _, s := range c.shards() {
-		if s.Leader == "" {
-			continue // like Redis, omit slots that no node serves
+		var nodes []resp.Value
+		for _, n := range s.nodes {
+			if !n.failed {
+				host, port := n.endpoint()
+				nodes = append(nodes, resp.List(resp.Str(host), resp.Int(port), resp.Str(RedisID(n.ID)), resp.EmptyArray))
+			}
 		}
 		for _, r := range s.slots {
-			entry := []resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}
-			for _, m := range s.members() {
-				host, port := c.endpoint(m.Node)
-				entry = append(entry, resp.List(resp.Str(host), resp.Int(port), resp.Str(RedisID(m.Node)), resp.EmptyArray))
-			}
-			list.Elems = append(list.Elems, resp.List(entry...))
+			list.Elems = append(list.Elems, resp.List(append([]resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}, nodes...)...))
 		}
 	}
 	return list
@@ -204,17 +150,20 @@ func (c *InfoCommands) clusterShards([][]byte) resp.Value {
 		for _, r := range s.slots {
 			slots = append(slots, resp.Int(int(r.First)), resp.Int(int(r.Last)))
 		}
-		for _, m := range s.members() {
-			host, port := c.endpoint(m.Node)
-			role, health := "replica", "online"
-			if m.Node == s.Leader {
+		for i, n := range s.nodes {
+			role, health, offset := "replica", "online", uint64(0)
+			if i == 0 {
 				role = "master"
 			}
-			if !m.Reported {
-				health = "failed"
+			if n.failed {
+				health = "fail" // Redis sends this, although its manual says "failed"
 			}
-			nodes = append(nodes, resp.Fields("id", RedisID(m.Node), "port", port, "ip", host, "endpoint", host,
-				"role", role, "replication-offset", m.LastLog, "health", health))
+			for _, name := range s.groups {
+				offset += n.status(name).LastLog
+			}
+			host, port := n.endpoint()
+			nodes = append(nodes, resp.Fields("id", RedisID(n.ID), "port", port, "ip", host, "endpoint", host,
+				"role", role, "replication-offset", offset, "health", health))
 		}
 		list.Elems = append(list.Elems, resp.Fields("slots", resp.List(slots...), "nodes", resp.List(nodes...)))
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/gossip"
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
@@ -27,9 +26,8 @@ type InfoCommands struct {
 	Table   *atomic.Pointer[route.Table]
 	Peers   *rpc.Peers
 	Survey  *health.Survey
-	Router  func() *route.Router   // returns nil until the node is running
-	Nodes   func() []system.Node   // all nodes with their latest addresses, sorted by region
-	Gossip  func() []gossip.Member // the nodes as seen by gossip
+	Router  func() *route.Router // returns nil until the node is running
+	Nodes   func() []system.Node // all nodes with their latest addresses, sorted by region
 	Process func() (now redisproto.Memory, peak, limit int64)
 }
 
@@ -58,9 +56,9 @@ func (c *InfoCommands) All() []redisproto.Command {
 		Subs: []redisproto.Command{
 			row("cluster|info", 2, "3.0.0", "O(1)", "", "Returns the state of the cluster. Requires resp.cluster_enabled.", c.clusterInfo),
 			row("cluster|myid", 2, "3.0.0", "O(1)", "", "Returns this node's id in Redis's format.", c.clusterMyID),
-			row("cluster|nodes", 2, "3.0.0", "O(N)", "", "Lists the nodes, with the slots of each data group's leader. Requires resp.cluster_enabled.", c.clusterNodes),
-			row("cluster|slots", 2, "3.0.0", "O(N)", "", "Lists the slot ranges, each with its group's leader followed by the other replicas.", c.clusterSlots),
-			row("cluster|shards", 2, "7.0.0", "O(N)", "", "Lists the data groups with their slots and nodes.", c.clusterShards),
+			row("cluster|nodes", 2, "3.0.0", "O(N)", "", "Lists the nodes with their roles, health and slots. Requires resp.cluster_enabled.", c.clusterNodes),
+			row("cluster|slots", 2, "3.0.0", "O(N)", "", "Lists the slot ranges, each with its master followed by the reachable replicas.", c.clusterSlots),
+			row("cluster|shards", 2, "7.0.0", "O(N)", "", "Lists the shards with their slots and nodes.", c.clusterShards),
 			row("cluster|keyslot", 3, "3.0.0", "O(1)", "key", "Returns the hash slot of a key.", clusterKeySlot),
 		},
 	}

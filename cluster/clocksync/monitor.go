@@ -12,7 +12,8 @@ import (
 	"phonond/cluster/tasks"
 )
 
-// pollInterval is how often a node reads the wall clocks of the other nodes.
+// pollInterval is how often a node reads the wall clocks of the other nodes. The CLUSTER command relies on these
+// calls to notice a hung node.
 const pollInterval = 5 * time.Second
 
 // Monitor feeds [Clocks] with readings of all nodes' wall clocks, logs clock skew, and advances the cluster wall time of

@@ -27,6 +27,13 @@ func (l *Peer) Alive() bool {
 	return time.Since(l.heard) < pingInterval
 }
 
+// SilentFor reports whether the peer has left frames unanswered for at least d.
+func (l *Peer) SilentFor(d time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.silent.IsZero() && time.Since(l.silent) >= d
+}
+
 // LostFor reports whether dialing fails and the peer has left frames unanswered for at least d.
 func (l *Peer) LostFor(d time.Duration) bool {
 	l.mu.Lock()

@@ -274,7 +274,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"cluster|info", "cluster|myid", "cluster|nodes", "cluster|slots", "cluster|shards", "cluster|keyslot"},
-		What:     "SLOTS, SHARDS, KEYSLOT and MYID work even with cluster_enabled:0, and show each region's group as a shard. CLUSTER INFO replies cluster_enabled:0 instead of an error. If resp.cluster_enabled is set, NODES and INFO describe the cluster; if not, rueidis and valkey-go get Redis's error from all these subcommands.",
+		What:     "SLOTS, SHARDS, KEYSLOT and MYID work even with cluster_enabled:0, and show the leaders of groups with slots as masters. A node is flagged fail by the node that replies, not by a majority. Slots whose group has no quorum have no master. CLUSTER INFO replies cluster_enabled:0 instead of an error. If resp.cluster_enabled is set, NODES and INFO describe the cluster; if not, rueidis and valkey-go get Redis's error from all these subcommands.",
 		Why:      "Clients configured for Redis Cluster can discover the nodes, and all others see a single Redis. Those two libraries would treat any server that reports slots as a Redis Cluster.",
 	},
 	{
