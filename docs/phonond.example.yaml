@@ -173,8 +173,6 @@ resp:
   # clients that require it; every node accepts every command either way.
   #cluster_enabled: false
 
-# Limits per script or function call: run time, interpreter steps and memory. A script
-# that exceeds one fails and changes nothing.
 sentinel:
   # The address for clients that are configured for Redis Sentinel. The default is off.
   listen: 0.0.0.0:26379
@@ -192,6 +190,8 @@ sentinel:
   # Lists the ports resp.replica_listen as replicas.
   #replicas: false
 
+# Limits per script or function call: run time, interpreter steps and memory. A script
+# that exceeds one fails and changes nothing.
 scripts:
   #time: 8s
   #steps: 50000000

@@ -65,20 +65,16 @@ func (s *Server) RejectClients(reject bool) {
 	s.rejecting = reject
 	s.mu.Unlock()
 	if reject {
-		s.disconnectAll()
+		s.DisconnectClients()
 	}
 }
 
-// DivertClients makes clients ask a sentinel for another node. When it is turned on, all connections are closed.
-// While it is on, a connection is closed after a CLUSTERDOWN reply.
-func (s *Server) DivertClients(on bool) {
-	if was := s.diverting.Swap(on); on && !was {
-		s.disconnectAll()
-	}
-}
+// DivertClients sets whether a connection is closed after a CLUSTERDOWN reply, which makes its client ask a sentinel
+// for another node.
+func (s *Server) DivertClients(on bool) { s.diverting.Store(on) }
 
-// disconnectAll closes all connections but those from within the process.
-func (s *Server) disconnectAll() {
+// DisconnectClients closes all connections but those from within the process.
+func (s *Server) DisconnectClients() {
 	for _, c := range s.all() {
 		if c.account.inProcess == nil {
 			c.Kill()

@@ -183,9 +183,8 @@ func (c *InfoCommands) infoPersistence() []redisproto.Field {
 	return list
 }
 
-// infoReplication always reports a master without replicas, because every node accepts writes. Tools read this
-// section to discover Redis replicas, which nodes are not.
-// roleFields returns the fields of INFO replication that depend on the client's port.
+// roleFields returns the fields of INFO replication that depend on the client's port. The usual role is
+// master, because every node accepts writes.
 func roleFields(client *redisproto.Client) []redisproto.Field {
 	host, port, replica := client.ReplicaOf()
 	if !replica {
@@ -194,6 +193,7 @@ func roleFields(client *redisproto.Client) []redisproto.Field {
 	return []redisproto.Field{field("role", "slave"), field("master_host", host), field("master_port", port), field("master_link_status", "up")}
 }
 
+// infoReplication lists no replicas. Tools read this section to discover Redis replicas, which nodes are not.
 func (c *InfoCommands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
 		field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),

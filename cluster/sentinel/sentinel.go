@@ -113,10 +113,11 @@ func (s *Sentinel) apply(next *view) {
 	if next.cutOff != old.cutOff {
 		s.port.RejectClients(next.cutOff)
 	}
-	if next.divert && !old.divert {
-		s.Log.Warn("closing client connections, so that Sentinel clients look for another node")
-	}
 	s.clients.DivertClients(next.divert)
+	if next.disconnect && !old.disconnect {
+		s.Log.Warn("closing client connections, so that Sentinel clients look for another node")
+		s.clients.DisconnectClients()
+	}
 	s.viewChanged.Signal()
 }
 

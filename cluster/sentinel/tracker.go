@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
 
@@ -15,7 +16,9 @@ type view struct {
 	sentinels []instance // the other nodes' Sentinel ports
 	replicas  []instance // the replica ports of all nodes, the masters' included
 	cutOff    bool       // no group has a reachable leader
-	divert    bool       // Sentinel clients may be connected to this node, and it cannot serve them
+	// divert is set if Sentinel clients may be connected to this node for a name that is down. disconnect is set if
+	// that name concerns most of its clients.
+	divert, disconnect bool
 }
 
 // instance is a port of a node.
@@ -52,6 +55,7 @@ type tracker struct {
 	downAfter time.Duration
 	leaders   map[string]leader // by group
 	peers     map[string]peer   // by node
+	observed  time.Time         // when the last report arrived
 }
 
 // leader is the latest known leader of a group.
@@ -74,6 +78,7 @@ func newTracker(self string, settings config.Sentinel, downAfter time.Duration) 
 
 // observe records a report. It ignores the claim of a deposed leader, so an answer never goes back in time.
 func (t *tracker) observe(r report, now time.Time) {
+	t.discountStall(now)
 	p := t.peers[r.node]
 	if p.heard = now; !r.partial {
 		p.sentinel, p.replica = r.Sentinel, r.Replica
@@ -86,12 +91,47 @@ func (t *tracker) observe(r report, now time.Time) {
 	}
 }
 
-// view returns the current view. It forgets removed regions, whose terms start over if they are added again.
+// maxReportGap is the longest time between two reports while this process runs, since it polls itself too.
+const maxReportGap = 3 * pollHold
+
+// discountStall ignores the time in which this process did not run, and so could not hear from anyone.
+func (t *tracker) discountStall(now time.Time) {
+	gap := now.Sub(t.observed)
+	if t.observed = now; gap <= maxReportGap {
+		return
+	}
+	for group, l := range t.leaders {
+		l.confirmed = l.confirmed.Add(gap)
+		t.leaders[group] = l
+	}
+	for node, p := range t.peers {
+		p.heard = p.heard.Add(gap)
+		t.peers[node] = p
+	}
+}
+
+// patience returns how long a group may be without a leader before its names are down. While a quorum of its voters
+// responds, an election is probably in progress, which may take a second round.
+func (t *tracker) patience(g *system.Group, now time.Time) time.Duration {
+	responding := 0
+	for _, node := range g.Voters {
+		if now.Sub(t.peers[node].heard) < maxReportGap {
+			responding++
+		}
+	}
+	if responding >= quorum(g) {
+		return 2 * t.downAfter
+	}
+	return t.downAfter
+}
+
+func quorum(g *system.Group) int { return len(g.Voters)/2 + 1 }
+
+// view returns the current view. It forgets deleted groups, whose terms start over if they are created again.
 func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) *view {
-	homes := state.Homes()
-	maps.DeleteFunc(t.leaders, func(group string, _ leader) bool { return !slices.Contains(homes, group) })
-	at := func(node, addr string, heard time.Time) instance {
-		return instance{node, addr, now.Sub(heard) >= t.downAfter, heard.Add(t.downAfter)}
+	maps.DeleteFunc(t.leaders, func(group string, _ leader) bool { return state.Group(group) == nil })
+	at := func(node, addr string, deadline time.Time) instance {
+		return instance{node, addr, !now.Before(deadline), deadline}
 	}
 	v := &view{cutOff: true}
 	addrs := map[string]string{}
@@ -99,28 +139,37 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 		addrs[n.ID] = n.RESPAddr
 		p := t.peers[n.ID]
 		if p.sentinel != "" && n.ID != t.self {
-			v.sentinels = append(v.sentinels, at(n.ID, p.sentinel, p.heard))
+			v.sentinels = append(v.sentinels, at(n.ID, p.sentinel, p.heard.Add(t.downAfter)))
 		}
 		if p.replica != "" && t.settings.Replicas {
-			v.replicas = append(v.replicas, at(n.ID, p.replica, p.heard))
+			v.replicas = append(v.replicas, at(n.ID, p.replica, p.heard.Add(t.downAfter)))
 		}
 	}
+	primary := state.Slots[0].Region // the group of the keys that match no rule; the first one if they are spread
 	add := func(name, group string) {
 		l, spec := t.leaders[group], state.Group(group)
-		if addrs[l.node] == "" || spec == nil || v.master(name) != nil {
+		if addrs[l.node] == "" || v.master(name) != nil {
 			return
 		}
-		m := master{at(l.node, addrs[l.node], l.confirmed), name, group, l.epoch.Term, len(spec.Voters)/2 + 1}
+		m := master{at(l.node, addrs[l.node], l.confirmed.Add(t.patience(spec, now))), name, group, l.epoch.Term, quorum(spec)}
 		v.masters = append(v.masters, m)
 		v.cutOff = v.cutOff && m.down
-		v.divert = v.divert || m.down && l.everSelf
+		if m.down && l.everSelf {
+			v.divert, v.disconnect = true, v.disconnect || group == primary
+		}
 	}
 	for _, name := range t.settings.Names {
-		add(name, state.Slots[0].Region) // the primary region, or the first one if keys are spread
+		if state.Group(name) == nil || name == placement.System {
+			add(name, primary)
+		}
 	}
-	for _, region := range homes {
-		add(region, region)
+	for _, g := range state.Groups {
+		if g.Name != placement.System {
+			add(g.Name, g.Name)
+		}
 	}
-	v.divert = v.divert || v.cutOff && t.settings.Replicas && len(v.masters) > 0
+	if v.cutOff && (v.divert || t.settings.Replicas && len(v.masters) > 0) {
+		v.divert, v.disconnect = true, true
+	}
 	return v
 }

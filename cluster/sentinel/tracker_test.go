@@ -8,13 +8,41 @@ import (
 	"phonond/fsm/system"
 )
 
-func TestTrackerNeverReturnsToEarlierLeader(t *testing.T) {
-	state := &system.State{
-		Regions: []system.Region{{Name: "east"}}, Slots: []system.Slots{{Last: 16383, Region: "east"}},
-		Groups: []system.Group{{Name: "east", Voters: []string{"a", "b", "c"}}},
+// fixture is the tracker of node a. The nodes a, b and c vote in the groups east, which is the primary, and west.
+type fixture struct {
+	*tracker
+	state *system.State
+	now   time.Time
+}
+
+func newFixture() *fixture {
+	voters := []string{"a", "b", "c"}
+	return &fixture{
+		tracker: newTracker("a", config.Default().Sentinel, 3*time.Second), now: time.Now(),
+		state: &system.State{
+			Regions: []system.Region{{Name: "east"}, {Name: "west"}}, Slots: []system.Slots{{Last: 16383, Region: "east"}},
+			Groups: []system.Group{{Name: "east", Voters: voters}, {Name: "west", Voters: voters}},
+		},
 	}
-	nodes := []system.Node{{ID: "a", RESPAddr: "a:1"}, {ID: "b", RESPAddr: "b:1"}, {ID: "c", RESPAddr: "c:1"}}
-	tr, now := newTracker("c", config.Default().Sentinel, 3*time.Second), time.Now()
+}
+
+func leads(node, group string, e epoch) report {
+	return report{node: node, Leads: map[string]epoch{group: e}}
+}
+
+// run repeats the reports for d, and returns the last view.
+func (f *fixture) run(d time.Duration, reports ...report) *view {
+	for end := f.now.Add(d); f.now.Before(end); {
+		f.now = f.now.Add(pollHold)
+		for _, r := range reports {
+			f.observe(r, f.now)
+		}
+	}
+	return f.view(f.state, []system.Node{{ID: "a", RESPAddr: "a:1"}, {ID: "b", RESPAddr: "b:1"}, {ID: "c", RESPAddr: "c:1"}}, f.now)
+}
+
+func TestTrackerNeverReturnsToEarlierLeader(t *testing.T) {
+	f := newFixture()
 	for _, step := range []struct {
 		what     string
 		claimant string
@@ -29,10 +57,53 @@ func TestTrackerNeverReturnsToEarlierLeader(t *testing.T) {
 		{"recovered group", "c", epoch{1, 2}, "c:1", false},
 		{"leader from before the recovery", "b", epoch{0, 6}, "c:1", false},
 	} {
-		now = now.Add(2 * time.Second)
-		tr.observe(report{node: step.claimant, Leads: map[string]epoch{"east": step.epoch}}, now)
-		if m := tr.view(state, nodes, now).master("mymaster"); m == nil || m.addr != step.want || m.down != step.down {
+		if m := f.run(2*time.Second, leads(step.claimant, "east", step.epoch)).master("mymaster"); m == nil || m.addr != step.want || m.down != step.down {
 			t.Errorf("%s: master = %+v, want %s with down=%v", step.what, m, step.want, step.down)
+		}
+	}
+}
+
+func TestTrackerWaitsLongerWhileQuorumResponds(t *testing.T) {
+	f := newFixture()
+	f.run(time.Second, leads("b", "east", epoch{0, 1}))
+	if v := f.run(5500*time.Millisecond, report{node: "a"}, report{node: "c"}); v.cutOff {
+		t.Error("cut off during an election")
+	}
+	if v := f.run(pollHold, report{node: "a"}, report{node: "c"}); !v.cutOff {
+		t.Error("not cut off after 6 s without a leader")
+	}
+}
+
+func TestTrackerIgnoresItsOwnStall(t *testing.T) {
+	f := newFixture()
+	f.run(time.Second, leads("b", "east", epoch{0, 1}))
+	f.now = f.now.Add(time.Minute)
+	if v := f.run(pollHold, report{node: "a"}); v.cutOff {
+		t.Error("cut off right after resuming")
+	}
+	if v := f.run(3*time.Second, report{node: "a"}); !v.cutOff {
+		t.Error("not cut off 3 s after resuming")
+	}
+}
+
+func TestOnlyLossOfPrimaryGroupDisconnectsAllClients(t *testing.T) {
+	for lost, kept := range map[string]string{"east": "west", "west": "east"} {
+		f := newFixture()
+		f.run(time.Second, leads("a", lost, epoch{0, 1}))
+		if v := f.run(time.Minute, leads("b", kept, epoch{0, 1})); v.cutOff || !v.divert || v.disconnect != (lost == "east") {
+			t.Errorf("without %s: %+v", lost, v)
+		}
+	}
+}
+
+func TestNamesOutliveTheHomeRegion(t *testing.T) {
+	f := newFixture()
+	f.state.Witnesses = []string{"east"} // its group moves to the west, and keeps the keys
+	f.settings.Names = []string{"mymaster", "west"}
+	v := f.run(time.Second, leads("b", "east", epoch{0, 1}), leads("c", "west", epoch{0, 1}))
+	for name, want := range map[string]string{"mymaster": "b:1", "east": "b:1", "west": "c:1"} {
+		if m := v.master(name); m == nil || m.addr != want {
+			t.Errorf("%s = %+v, want %s", name, m, want)
 		}
 	}
 }
