@@ -22,7 +22,7 @@ func parseRedisDump(b []byte, h hasher) (e record, err error) {
 	case rdb.String:
 		e.value = textValue(r.Text())
 	case rdb.Intset:
-		elems = r.Intset()
+		elems = r.Intset(r.Text())
 	case rdb.Set:
 		elems = r.Texts(1)
 	case rdb.Hash:

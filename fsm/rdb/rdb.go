@@ -5,7 +5,6 @@ package rdb
 import (
 	"encoding/binary"
 	"hash/crc64"
-	"math"
 )
 
 // Versions of the format. A Redis reads its own version and all earlier ones.
@@ -32,8 +31,8 @@ const (
 	Quicklist    = 18
 	Stream2      = 19 // stream format of Redis 7.0
 	Stream3      = 21 // stream format of Redis 7.2 to 8.4
-	stream4      = 26 // stream format of Redis 8.6: see [OlderStream]
-	stream5      = 27 // stream format of Redis 8.8
+	Stream4      = 26 // stream format of Redis 8.6: see [OlderStream]
+	Stream5      = 27 // stream format of Redis 8.8
 	Function     = 0xf5
 )
 
@@ -46,17 +45,17 @@ const (
 // crcJones is the table for Redis's CRC64 (the Jones polynomial, bit-reversed).
 var crcJones = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// checksum returns the CRC64 of Redis, which starts with 0 and does not invert the result, unlike Go's.
-func checksum(b []byte) uint64 { return ^crc64.Update(math.MaxUint64, crcJones, b) }
+// Checksum adds b to a CRC64 of Redis, which starts with 0 and does not invert the result, unlike Go's.
+func Checksum(sum uint64, b []byte) uint64 { return ^crc64.Update(^sum, crcJones, b) }
 
 // Seal returns the encoded value followed by the DUMP trailer: version and checksum.
 func (w *Writer) Seal(version uint16) []byte {
 	w.B = binary.LittleEndian.AppendUint16(w.B, version)
-	return binary.LittleEndian.AppendUint64(w.B, checksum(w.B))
+	return binary.LittleEndian.AppendUint64(w.B, Checksum(0, w.B))
 }
 
 // Sealed reports whether b ends with a valid DUMP trailer of at most [Version].
 func Sealed(b []byte) bool {
 	n := len(b) - TrailerLen
-	return n >= 0 && binary.LittleEndian.Uint16(b[n:]) <= Version && binary.LittleEndian.Uint64(b[n+2:]) == checksum(b[:n+2])
+	return n >= 0 && binary.LittleEndian.Uint16(b[n:]) <= Version && binary.LittleEndian.Uint64(b[n+2:]) == Checksum(0, b[:n+2])
 }

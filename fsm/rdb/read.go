@@ -78,7 +78,7 @@ func (r *Reader) Text() string {
 	case n == 3:
 		packed, _ := r.Length()
 		whole, _ := r.Length()
-		return string(r.lzf(r.Bytes(packed), whole))
+		return string(r.LZF(r.Bytes(packed), whole))
 	}
 	r.Bad = true
 	return ""
@@ -87,8 +87,8 @@ func (r *Reader) Text() string {
 // maxLZF is the maximum compression ratio of LZF: a three-byte back reference expands to 264 bytes.
 const maxLZF = 88
 
-// lzf decompresses the LZF data b, which must expand to n bytes.
-func (r *Reader) lzf(b []byte, n uint64) []byte {
+// LZF decompresses b, which must expand to n bytes.
+func (r *Reader) LZF(b []byte, n uint64) []byte {
 	if n > uint64(len(b))*maxLZF {
 		r.Bad = true
 		return nil
@@ -128,19 +128,24 @@ func (r *Reader) Texts(group int) (list []string) {
 	return list
 }
 
-// Intset reads integers that all have the same width.
-func (r *Reader) Intset() (list []string) {
-	in := Reader{B: []byte(r.Text())}
+// Intset returns the members of an intset.
+func (r *Reader) Intset(s string) (list []string) {
+	r.WalkIntset([]byte(s), func(e string) { list = append(list, e) })
+	return list
+}
+
+// WalkIntset calls visit for each member of an intset: integers that all have the same width.
+func (r *Reader) WalkIntset(b []byte, visit func(string)) {
+	in := Reader{B: b}
 	width, n := int(in.Uint(4)), in.Uint(4)
 	if width != 2 && width != 4 && width != 8 || uint64(len(in.B)) != n*uint64(width) {
 		r.Bad = true
-		return nil
+		return
 	}
 	for range n {
 		shift := 64 - 8*width
-		list = append(list, strconv.FormatInt(int64(in.Uint(width)<<shift)>>shift, 10))
+		visit(strconv.FormatInt(int64(in.Uint(width)<<shift)>>shift, 10))
 	}
-	return list
 }
 
 // Quicklist reads the nodes of a list. A node is a single element or a listpack.
@@ -159,20 +164,25 @@ func (r *Reader) Quicklist() (list []string) {
 	return list
 }
 
-// Listpack reads the elements of a listpack: its length in 4 bytes, the number of elements in 2,
-// the elements, and an end marker. Each element is followed by its own length.
+// Listpack returns the elements of a listpack.
 func (r *Reader) Listpack(s string) (list []string) {
-	in := Reader{B: []byte(s)}
+	r.WalkListpack([]byte(s), func(e string) { list = append(list, e) })
+	return list
+}
+
+// WalkListpack calls visit for each element of a listpack: its length in 4 bytes, the number of elements in 2,
+// the elements, and an end marker. Each element is followed by its own length.
+func (r *Reader) WalkListpack(b []byte, visit func(string)) {
+	in := Reader{B: b}
 	in.Bytes(6)
 	for !in.Bad && len(in.B) > 1 {
 		before := len(in.B)
-		list = append(list, in.packed())
+		visit(in.packed())
 		in.Bytes(uint64(backBytes(before - len(in.B))))
 	}
 	if in.Uint(1) != 0xff || in.Bad {
 		r.Bad = true
 	}
-	return list
 }
 
 // packed reads an element of a listpack.

@@ -9,13 +9,13 @@ import "encoding/binary"
 // assigned to the group's first one so that XAUTOCLAIM finds them.
 func OlderStream(dump []byte) []byte {
 	value := dump[:max(len(dump)-TrailerLen, 0)]
-	if len(value) == 0 || value[0] != stream4 && value[0] != stream5 {
+	if len(value) == 0 || value[0] != Stream4 && value[0] != Stream5 {
 		return value
 	}
 	s := streamCopier{Reader: Reader{B: value[1:]}, Writer: Writer{B: []byte{Stream3}}}
 	s.repeat(func() { s.texts(2) })
 	s.lengths(8) // copy the entry count, three ids, and the count of entries ever added
-	s.repeat(func() { s.group(value[0] == stream5) })
+	s.repeat(func() { s.group(value[0] == Stream5) })
 	if s.Bad {
 		return value
 	}
