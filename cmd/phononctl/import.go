@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,13 +56,13 @@ func (m *copyFlags) flags(fs *pflag.FlagSet) {
 	fs.BoolVar(&m.dryRun, "dry-run", false, "write nothing; only report what would and would not be copied")
 	fs.BoolVar(&m.trust, "no-verify", false, "skip the comparison after the copy")
 	fs.IntVar(&m.parallel, "parallel", defaultParallel, "`NUMBER` of concurrent batches; lower it to reduce the impact on other clients")
-	fs.StringVar(&m.state, "state", "", "checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named after the Redis)")
+	fs.StringVar(&m.state, "state", "", "checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named after the Redis or the RDB file)")
 }
 
 func (a *app) importKeys() *cobra.Command {
 	var m copyFlags
-	c := &cobra.Command{Use: "import --from URL", Short: "copy the keys and functions of a Redis into the cluster", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "from", "", "Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
+	c := &cobra.Command{Use: "import --from URL|FILE", Short: "copy the keys and functions of a Redis or an RDB file into the cluster", Args: argCount(0, 0), Annotations: mutating}
+	c.Flags().StringVar(&m.url, "from", "", "an RDB file, or a Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
 	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
@@ -92,7 +95,16 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if err != nil {
 		return exitCode{exitUsage, err.Error()}
 	}
-	other, db, err := redisServer(m.url, o.Workers, a.dial)
+	var other transfer.Server
+	var db string
+	if verb == "import" && isFile(m.url) {
+		if o.File, err = openRDB(m.url); err == nil {
+			defer o.File.Close()
+			other.Name, m.url = o.File.Name(), o.File.Name()
+		}
+	} else {
+		other, db, err = redisServer(m.url, o.Workers, a.dial)
+	}
 	if err != nil {
 		return exitCode{exitUsage, map[string]string{"import": "--from: ", "export": "--to: "}[verb] + err.Error()}
 	}
@@ -105,7 +117,7 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		}
 	}
 	if o.State == "" {
-		o.State = "phononctl-" + verb + "-" + strings.NewReplacer(":", "-", "/", "-", "[", "", "]", "").Replace(other.Name) + ".json"
+		o.State = "phononctl-" + verb + "-" + strings.NewReplacer(":", "-", "[", "", "]", "").Replace(filepath.Base(other.Name)) + ".json"
 	}
 	cluster, err := clusterServer(ctx, a, o.Workers)
 	if err != nil {
@@ -227,6 +239,28 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 		Name: "cluster " + status.Cluster, ID: status.ClusterID,
 		Open: func(db int, _ transfer.ConnectHook) *redis.Client { return open(db).Redis() },
 	}, nil
+}
+
+// isFile reports whether the value of --from names a file rather than a server.
+func isFile(from string) bool { return from != "" && !strings.Contains(from, "://") }
+
+// openRDB opens a file by its absolute path, with which the import can be resumed from any directory.
+func openRDB(path string) (*os.File, error) {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // omit the path, which may be a mistyped URL with a password
+		return nil, errors.New("there is no such file; name an RDB file, or a Redis as redis://HOST:PORT")
+	case err != nil:
+		return nil, errors.Unwrap(err)
+	case info.IsDir():
+		return nil, fmt.Errorf("%s is a directory: name the RDB file, usually dump.rdb", path)
+	case !info.Mode().IsRegular():
+		return nil, fmt.Errorf("%s is not a regular file: save it to one, because it is checked before it is copied", path)
+	}
+	if path, err = filepath.Abs(path); err != nil {
+		return nil, err
+	}
+	return os.Open(path)
 }
 
 // redisDial is the dial timeout for a Redis.

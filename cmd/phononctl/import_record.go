@@ -96,12 +96,7 @@ func (r *importRecord) do(ctx context.Context, args ...any) error {
 
 // importArgs returns the shell-quoted arguments that repeat the import, without the password.
 func (m *copyFlags) importArgs() string {
-	from, _ := url.Parse(m.url) // cannot fail: redisServer has validated the URL
-	user := from.User.Username()
-	if from.User = nil; user != "" {
-		from.User = url.User(user)
-	}
-	args := []string{"--from", shellQuote(from.String())}
+	args := []string{"--from", shellQuote(withoutPassword(m.url))}
 	add := func(flag string, values ...string) {
 		for _, v := range values {
 			if v != "" {
@@ -127,6 +122,19 @@ func (m *copyFlags) importArgs() string {
 		}
 	}
 	return strings.Join(args, " ")
+}
+
+// withoutPassword returns the value of --from without the password of a URL.
+func withoutPassword(from string) string {
+	if isFile(from) {
+		return from
+	}
+	u, _ := url.Parse(from) // cannot fail: redisServer has validated the URL
+	user := u.User.Username()
+	if u.User = nil; user != "" {
+		u.User = url.User(user)
+	}
+	return u.String()
 }
 
 // cancelImports deletes the records of all imports.

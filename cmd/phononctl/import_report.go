@@ -33,14 +33,20 @@ func reportRows(r transfer.Report) (rows [][]string) {
 			rows = append(rows, []string{row.name, plural(row.keys, "key")})
 		}
 	}
-	for _, k := range r.Skipped {
-		rows = append(rows, []string{"not copied", fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
+	add := func(name string, list []transfer.Keys) {
+		for _, k := range list {
+			rows = append(rows, []string{name, fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
+		}
 	}
-	for _, k := range r.Differ {
-		rows = append(rows, []string{"differ", fmt.Sprintf("%s: %s: %s", plural(k.Keys, "key"), k.Reason, strings.Join(k.Examples, ", "))})
-	}
+	add("not copied", r.Skipped)
+	add("incomplete", r.Incomplete)
+	add("differ", r.Differ)
 	if r.Compared > 0 && len(r.Differ) == 0 {
-		rows = append(rows, []string{"compared", plural(r.Compared, "key") + ": none differs"})
+		result := ": none differs"
+		if len(r.Incomplete) > 0 {
+			result += " otherwise"
+		}
+		rows = append(rows, []string{"compared", plural(r.Compared, "key") + result})
 	}
 	return rows
 }
@@ -57,7 +63,7 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGT"[unit])
 }
 
-// reportError returns an error if any requested key or function was not copied, or differs.
+// reportError returns an error if any requested key or function was not copied completely, or differs.
 func reportError(r transfer.Report, o transfer.Options) error {
 	left, differ := int64(0), int64(0)
 	for _, k := range r.Skipped {
@@ -80,6 +86,8 @@ func reportError(r transfer.Report, o transfer.Options) error {
 		return fmt.Errorf("%s cannot be copied: see above", plural(left, "key"))
 	case differ > 0:
 		return fmt.Errorf("%s differ between the two sides: if clients still write, stop them and run the command again with --replace", plural(differ, "key"))
+	case len(r.Incomplete) > 0:
+		return errors.New("some keys cannot be copied completely: see above")
 	}
 	return nil
 }

@@ -212,6 +212,9 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"--cacert main_test.go members":      "main_test.go holds no certificate",
 		"--cert a members":                   "--cert, --key: open a",
 		"import":                             "--from: name the Redis as redis://HOST:PORT",
+		"import --from nowhere.rdb":          "--from: there is no such file",
+		"import --from .":                    "is a directory",
+		"export --to main_test.go":           "--to: name the Redis as",
 		"export --to redis://a/1":            "name databases with --db",
 		"export --to redis://a?db=1":         "name databases with --db",
 		"import --from redis://a/1?db=2":     "may have one database",
@@ -273,7 +276,7 @@ func TestRedisURLSelectsDatabase(t *testing.T) {
 
 // The error for an invalid URL must not echo the URL.
 func TestInvalidURLErrorHidesPassword(t *testing.T) {
-	for _, url := range []string{"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port", "redis://:password@host?word=1", "password"} {
+	for _, url := range []string{"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port", "redis://:password@host?word=1", "user:password@host:6379", "password"} {
 		if code, _, stderr := run("import", "--from", url); code != exitUsage || strings.Contains(stderr, "pass/") || strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
 			t.Errorf("%s: exit code %d\n%s", url, code, stderr)
 		}

@@ -79,8 +79,13 @@ mirror: tools lab ## Injects faults into clusters and their Redis mirrors, and c
 IMPORT_KEYS ?= 1000000
 
 .PHONY: import
-import: tools ## Imports IMPORT_KEYS keys from Redis, interrupts and resumes the import, and compares.
-	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run TestImportOfManyKeysResumesAfterKill -keys $(IMPORT_KEYS)
+import: tools ## Imports IMPORT_KEYS keys from Redis, interrupts and resumes the import, and compares a server with its RDB file.
+	$(GO) test -count=1 -timeout 1h -v ./cmd/phononctl/transfer -run 'TestImportOfManyKeysResumesAfterKill|TestFileImportIsFastAndSmall' -keys $(IMPORT_KEYS) -file-keys $(IMPORT_KEYS)
+
+# Example: IMPORT_VERSIONS=-update rewrites the golden RDB files.
+.PHONY: import-versions
+import-versions: tools ## Imports from several versions of Redis and Valkey, and from their RDB files. Needs micromamba.
+	scripts/lab/import-versions.sh $(IMPORT_VERSIONS)
 
 .PHONY: deploy
 deploy: lab ## Runs the commands of the deployment guide in network namespaces. Needs root and Debian.

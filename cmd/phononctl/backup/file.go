@@ -133,8 +133,8 @@ func newReader(in io.Reader) (r *reader, h Header, err error) {
 		return nil, h, fmt.Errorf("%w: it is empty", ErrFile)
 	case bytes.HasPrefix(start, []byte{0x1f, 0x8b}), bytes.HasPrefix(start, []byte{0x28, 0xb5, 0x2f, 0xfd}), bytes.HasPrefix(start, []byte("\xfd7zX")), bytes.HasPrefix(start, []byte("BZh")):
 		return nil, h, errors.New("it is compressed: unpack it first")
-	case bytes.HasPrefix(start, []byte("REDIS")):
-		return nil, h, errors.New("it is an RDB file: load it into a redis-server, and use \"phononctl import\"")
+	case bytes.HasPrefix(start, []byte("REDIS")), bytes.HasPrefix(start, []byte("VALKE")):
+		return nil, h, errors.New("it is an RDB file: use \"phononctl import --from FILE\"")
 	case err != nil || string(start[:len(magic)]) != magic:
 		return nil, h, fmt.Errorf("%w: unrecognized file header", ErrFile)
 	case start[len(magic)] != fileVersion:

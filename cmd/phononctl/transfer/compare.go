@@ -5,11 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"phonond/redisproto/externalredis"
 )
 
 // verdict is the result of comparing a key.
@@ -150,7 +147,7 @@ var errDiffers = errors.New("the values differ")
 // compareLarge compares a large value chunk by chunk. The values are equal if the target contains every source
 // chunk and the lengths match.
 func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, error) {
-	to, how := c.to.db(c.target(db)), externalredis.Types[it.kind]
+	to := c.to.db(c.target(db))
 	err := c.from.readChunks(ctx, db, it, min(chunkBytes, c.to.maxArg), func(at int64, elems []string) error {
 		if err := c.checkElementSize(at, elems); err != nil {
 			return err // the target would reject a request with elements this long
@@ -176,26 +173,22 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 	if err != nil {
 		return same, err
 	}
-	lengths, ttls, asked := [2]int64{}, [2]int64{}, time.Now()
-	for i, cl := range []*redis.Client{c.from.db(db), to} {
-		if lengths[i], err = cl.Do(ctx, how.Length, it.key).Int64(); err != nil {
+	var lengths [2]int64
+	var values [2]value
+	for i, side := range []source{c.from, c.to} {
+		db := []int{db, c.target(db)}[i]
+		if lengths[i], err = side.length(ctx, db, it); err != nil {
 			return same, err
 		}
-		if ttls[i], err = cl.Do(ctx, "pttl", it.key).Int64(); err != nil {
+		if values[i], err = side.readTTL(ctx, db, it); err != nil {
 			return same, err
 		}
 	}
-	switch {
-	case ttls[0] == -2:
-		return gone, nil
-	case ttls[1] == -2:
-		return missing, nil
-	case lengths[0] != lengths[1]:
+	found := compareValues(values[0], values[1])
+	if (found == same || found == differentTTL) && lengths[0] != lengths[1] {
 		return different, nil
-	case (ttls[0] < 0) != (ttls[1] < 0) || max(ttls[0]-ttls[1], ttls[1]-ttls[0]) > tolerance+time.Since(asked).Milliseconds():
-		return differentTTL, nil
 	}
-	return same, nil
+	return found, nil
 }
 
 // same reads this server's counterpart of elems, a chunk of the other server's value. For a string or list,

@@ -1,8 +1,8 @@
-// Package transfer copies keys and functions between two RESP servers, for phononctl import and export. It
-// reads the source with SCAN and type-specific commands. It writes each key with one RESTORE, or builds a large
-// value under a temporary key and renames it, so that clients never see a partial value. It encodes RESTORE
-// payloads itself, so the servers' versions may differ. It deletes only its own temporary keys, and overwrites
-// keys only on request.
+// Package transfer copies keys and functions from a RESP server or an RDB file to a RESP server, for phononctl
+// import and export. It reads a server with SCAN and type-specific commands. It writes each key with one RESTORE, or
+// builds a large value under a temporary key and renames it, so that clients never see a partial value. It encodes
+// RESTORE payloads itself, so the versions of source and target may differ. It deletes only its own temporary keys,
+// and overwrites keys only on request.
 package transfer
 
 import (
@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,6 +48,8 @@ const (
 // Options configures a copy.
 type Options struct {
 	From, To Server
+	// File, if not nil, is an RDB file that is the source. Of From, only the name is then used.
+	File *os.File
 	// Databases maps source database numbers to target numbers. Nil copies all, under the same numbers.
 	Databases map[int]int
 	// Match and Exclude are patterns. A key is copied if it matches Match, or Match is empty, and no pattern of
@@ -72,6 +75,7 @@ type Options struct {
 
 // The phases of a copy.
 const (
+	checking  = "checking" // the first pass over a file
 	copying   = "copying"
 	comparing = "comparing"
 )
@@ -81,10 +85,12 @@ const pageKeys = 1000
 
 // Copier runs one copy.
 type Copier struct {
-	o        Options
-	from, to *endpoint
-	dbs      []int
-	held     map[int][]string // by database: the locks that sessions hold in the source, sorted
+	o       Options
+	from    source
+	to      *endpoint
+	cluster *endpoint // the source if it is a phonond cluster, else nil
+	dbs     []int
+	held    map[int][]string // by database: the locks that sessions hold in the source, sorted
 
 	libraries []Library
 
@@ -118,16 +124,17 @@ func New(o Options) *Copier {
 // continue an interrupted copy, run a new Copier with the same options, which include the state file.
 func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	c.began = time.Now()
-	if c.from, err = connect(ctx, c.o.From); err == nil {
-		defer c.from.close()
-		if c.to, err = connect(ctx, c.o.To); err == nil {
-			defer c.to.close()
-			err = c.run(ctx)
+	if c.to, err = connect(ctx, c.o.To); err == nil {
+		defer c.to.close()
+		if c.o.File != nil {
+			err = c.runFromFile(ctx)
+		} else {
+			err = c.runFromServer(ctx)
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t := Tally{Skipped: []Keys{}, Differ: []Keys{}} // JSON shows [] rather than null
+	t := Tally{Skipped: []Keys{}, Incomplete: []Keys{}, Differ: []Keys{}} // JSON shows [] rather than null
 	t.add(c.all)
 	t.add(c.lost)
 	for i := range t.Skipped {
@@ -138,12 +145,35 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 	return Report{From: c.o.From.Name, To: c.o.To.Name, DryRun: c.o.DryRun, Total: c.total, Libraries: c.libraries, Tally: t, TookMs: c.took()}, err
 }
 
+func (c *Copier) runFromFile(ctx context.Context) error {
+	f, err := c.openFile(ctx)
+	if err != nil {
+		return err
+	}
+	c.from = f
+	return c.run(ctx)
+}
+
+func (c *Copier) runFromServer(ctx context.Context) error {
+	from, err := connect(ctx, c.o.From)
+	if err != nil {
+		return err
+	}
+	defer from.close()
+	if c.from = from; from.cluster {
+		c.o.Log(from.Name + " is a Redis Cluster node, so only its own keys are copied. Import from each master.")
+	}
+	if from.phonond {
+		c.cluster = from
+	} else if err := from.probeFieldTTLs(ctx, c.o.Log); err != nil {
+		return err
+	}
+	return c.run(ctx)
+}
+
 func (c *Copier) run(ctx context.Context) error {
 	if c.to.cluster {
 		return fmt.Errorf("%s %w", c.to.Name, ErrCluster)
-	}
-	if c.from.cluster {
-		c.o.Log(c.from.Name + " is a Redis Cluster node, so only its own keys are copied. Import from each master.")
 	}
 	if err := c.open(); err != nil {
 		return err
@@ -183,26 +213,28 @@ func (c *Copier) run(ctx context.Context) error {
 
 // survey finds the selected databases that exist in the target, and the session-held locks in them.
 func (c *Copier) survey(ctx context.Context) error {
-	dbs, total := c.from.plan(c.o.Databases)
+	counts, total := c.from.keyCounts(), int64(0)
 	for _, db := range slices.Sorted(maps.Keys(c.o.Databases)) {
-		if !slices.Contains(dbs, db) {
+		if _, ok := counts[db]; !ok {
 			c.o.Log(fmt.Sprintf("The source has no keys in database %d.", db))
 		}
 	}
-	for _, db := range dbs {
-		err := c.to.db(c.target(db)).Ping(ctx).Err()
-		if externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
-			c.lost.skipAll("the target has no such database", db, c.from.databases[db])
-			total -= c.from.databases[db]
+	for _, db := range slices.Sorted(maps.Keys(counts)) {
+		if _, ok := c.o.Databases[db]; !ok && c.o.Databases != nil {
 			continue
 		}
-		if err == nil && c.from.phonond {
-			c.held[db], err = c.from.heldLocks(ctx, db)
+		err := c.to.db(c.target(db)).Ping(ctx).Err()
+		if externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index") { // "DB index is out of range" or "invalid DB index"
+			c.lost.skipAll("the target has no such database", db, counts[db])
+			continue
+		}
+		if err == nil && c.cluster != nil {
+			c.held[db], err = c.cluster.heldLocks(ctx, db)
 		}
 		if err != nil {
 			return err
 		}
-		c.dbs = append(c.dbs, db)
+		c.dbs, total = append(c.dbs, db), total+counts[db]
 	}
 	c.mu.Lock()
 	c.total = total
@@ -243,16 +275,17 @@ type Growth struct {
 // sampleScans bounds the SCAN calls for the sample of a database, because a sparse table returns few keys for each.
 const sampleScans = 10
 
-// estimate extrapolates the target's growth from the first keys that SCAN returns in each database. Keys
+// estimate extrapolates the target's growth from the first keys of each database. Keys
 // already in the target count as zero, so that a copy can be repeated without capacity for a duplicate.
 func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
+	counts := c.from.keyCounts()
 	for _, db := range c.dbs {
-		sample, err := c.from.sample(ctx, db)
+		sample, err := c.sample(ctx, db)
 		if err != nil {
 			return nil, err
 		}
-		scale := max(float64(c.from.databases[db])/float64(max(len(sample), 1)), 1)
-		items, err := c.from.inspect(ctx, db, slices.DeleteFunc(sample, func(key string) bool { return !c.wanted(key) }))
+		scale := max(float64(counts[db])/float64(max(len(sample), 1)), 1)
+		items, err := c.from.inspect(ctx, db, slices.DeleteFunc(sample, func(it item) bool { return !c.wanted(it.key) }))
 		if err != nil {
 			return nil, err
 		}
@@ -262,7 +295,7 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 		}
 		for i, it := range items {
 			switch n, err := exists[i].Result(); {
-			case keyIsLong(err) || n > 0:
+			case keyIsLong(err) || n > 0 || it.kind == "":
 			case err != nil:
 				return nil, err
 			case it.size > largeBytes: // do not scale up a large key: one outlier would inflate the estimate
@@ -276,14 +309,14 @@ func (c *Copier) estimate(ctx context.Context) (all []Growth, err error) {
 }
 
 // sample returns about one page of the keys of a database.
-func (m *endpoint) sample(ctx context.Context, db int) (keys []string, err error) {
-	var cursor uint64
+func (c *Copier) sample(ctx context.Context, db int) (keys []item, err error) {
+	at := scanPosition{DB: db}
 	for range sampleScans {
-		var page []string
-		if page, cursor, err = m.db(db).Scan(ctx, cursor, "", pageKeys).Result(); err != nil {
+		var page []item
+		if page, at.Cursor, err = c.from.page(ctx, at); err != nil {
 			return nil, err
 		}
-		if keys = append(keys, page...); cursor == 0 || len(keys) >= pageKeys {
+		if keys = append(keys, page...); at.Cursor == 0 || len(keys) >= pageKeys {
 			break
 		}
 	}

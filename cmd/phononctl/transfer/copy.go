@@ -22,6 +22,9 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 		return t, err
 	}
 	for _, batch := range batches(items) {
+		if err := c.noteFieldTTLs(ctx, p.from.DB, batch, &t); err != nil {
+			return t, err
+		}
 		switch {
 		case c.o.DryRun:
 			err = c.dryRun(ctx, p.from.DB, batch, &t)
@@ -41,21 +44,21 @@ func (c *Copier) copyPage(ctx context.Context, p page) (t Tally, err error) {
 // selectKeys returns the keys of a page to copy, and counts the others in t.
 func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, error) {
 	t.Keys += int64(len(p.keys))
-	keys := make([]string, 0, len(p.keys))
+	keys := make([]item, 0, len(p.keys))
 	var referenced map[string]bool
-	if c.from.phonond {
+	if c.cluster != nil {
 		var err error
-		if referenced, err = c.from.referenced(ctx, p.from.DB, p.keys); err != nil {
+		if referenced, err = c.cluster.referenced(ctx, p.from.DB, p.keys); err != nil {
 			return nil, err
 		}
 	}
-	for _, k := range p.keys {
-		if !c.wanted(k) {
+	for _, it := range p.keys {
+		if k := it.key; !c.wanted(k) {
 			t.Excluded++
 		} else if _, held := slices.BinarySearch(c.held[p.from.DB], k); held || referenced[k] {
 			t.skip(reasonHeld, p.from.DB, k)
 		} else {
-			keys = append(keys, k)
+			keys = append(keys, it)
 		}
 	}
 	all, err := c.from.inspect(ctx, p.from.DB, keys)
@@ -67,14 +70,29 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 			t.Gone++
 		case !known:
 			t.skip("the target has no values of type "+it.kind, p.from.DB, it.key)
-		case it.kind == "string" && it.size > c.to.maxString() && c.from.db(p.from.DB).StrLen(ctx, it.key).Val() > c.to.maxString():
+		case it.kind == "string" && c.stringIsLong(ctx, p.from.DB, it):
 			t.skip(fmt.Sprintf("the string is longer than the %d bytes that the target takes", c.to.maxString()), p.from.DB, it.key)
+		case it.kind == "stream" && it.entry != nil && it.entry.DumpLen() > c.to.maxArg:
+			t.skip(c.reasonValueLong(), p.from.DB, it.key)
 		default:
 			it.large = it.size > min(largeBytes, c.to.maxArg/2) && it.kind != "stream"
 			items = append(items, it)
 		}
 	}
 	return items, err
+}
+
+// stringIsLong reports whether a string is known to be too long for the target.
+func (c *Copier) stringIsLong(ctx context.Context, db int, it item) bool {
+	if it.size <= c.to.maxString() {
+		return false
+	}
+	n, err := c.from.length(ctx, db, it)
+	return err == nil && n > c.to.maxString()
+}
+
+func (c *Copier) reasonValueLong() string {
+	return fmt.Sprintf("the value is longer than the %d bytes that the target takes", c.to.maxArg)
 }
 
 // batches splits items into batches. The values of a batch are read together. A large item has its own batch.
@@ -112,7 +130,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		data := v.dump(c.to.phonond)
 		if sizes[i] = len(data); int64(len(data)) > c.to.maxArg {
 			if items[i].large || v.kind == "stream" {
-				t.skip(fmt.Sprintf("the value is longer than the %d bytes that the target takes", c.to.maxArg), db, items[i].key)
+				t.skip(c.reasonValueLong(), db, items[i].key)
 			} else {
 				oversized = append(oversized, items[i]) // the item's estimated size was too low: copy the value in chunks
 			}
@@ -122,7 +140,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		if v.ttl >= 0 {
 			args[2] = left
 			if c.to.version >= absoluteSince {
-				args[2] = now.Add(time.Since(at)).UnixMilli() + left
+				args[2] = v.deadline(now.Add(time.Since(at)))
 				args = append(args, "absttl")
 			}
 		}
@@ -146,7 +164,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		case err == nil:
 			t.Copied, t.Bytes = t.Copied+1, t.Bytes+int64(sizes[i])
 			if late && values[i].ttl >= 0 {
-				p.PExpireAt(ctx, items[i].key, now.Add(time.Since(at)+time.Duration(remaining(values[i].ttl, values[i].at))*time.Millisecond))
+				p.PExpireAt(ctx, items[i].key, time.UnixMilli(values[i].deadline(now.Add(time.Since(at)))))
 			}
 		case redis.HasErrorPrefix(err, "BUSYKEY"):
 			busy = append(busy, items[i])

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -44,6 +42,7 @@ type endpoint struct {
 	phonond   bool
 	cluster   bool          // the server is part of a Redis Cluster
 	sizes     bool          // the server has MEMORY USAGE
+	fieldTTLs bool          // the server has HPTTL; set only for a source
 	maxArg    int64         // the longest argument of a command
 	databases map[int]int64 // number of keys by database
 
@@ -168,15 +167,9 @@ func (m *endpoint) now(ctx context.Context) (time.Time, error) {
 	return m.clock.Add(time.Since(m.asked)), nil
 }
 
-// plan returns the databases to copy, in order, and how many keys they have.
-func (m *endpoint) plan(wanted map[int]int) (dbs []int, keys int64) {
-	for _, db := range slices.Sorted(maps.Keys(m.databases)) {
-		if _, ok := wanted[db]; ok || wanted == nil {
-			dbs, keys = append(dbs, db), keys+m.databases[db]
-		}
-	}
-	return dbs, keys
-}
+func (m *endpoint) identity() (name, id string) { return m.Name, m.id }
+
+func (m *endpoint) keyCounts() map[int]int64 { return m.databases }
 
 // send executes a pipeline. It returns only connection errors; error replies stay with their commands.
 func send(ctx context.Context, p redis.Pipeliner) error {

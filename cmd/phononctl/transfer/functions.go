@@ -71,7 +71,6 @@ func (c *Copier) copyLibrary(ctx context.Context, l redis.Library, theirs []redi
 	return c.to.db(0).Do(ctx, load...).Err()
 }
 
-// libraries returns the function libraries with their code.
 func (m *endpoint) libraries(ctx context.Context) ([]redis.Library, error) {
 	return m.db(0).FunctionList(ctx, redis.FunctionListQuery{WithCode: true}).Result()
 }

@@ -158,6 +158,17 @@ var readers = map[string][]string{
 	"stream": {"xrange", "-", "+"},
 }
 
+// flatten returns the strings in a reply.
+func flatten(v resp.Value) (list []string) {
+	if len(v.Elems) == 0 {
+		return []string{v.Str}
+	}
+	for _, e := range v.Elems {
+		list = append(list, flatten(e)...)
+	}
+	return list
+}
+
 // readValues returns the type and value of each key as text, and its TTL. The result during is the time span in
 // which the server read the TTLs.
 func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, ttls []int64, during [2]time.Time) {
@@ -178,19 +189,12 @@ func readValues(t *testing.T, c *proctest.Conn, keys []string) (texts []string, 
 	replies := pipe(t, c, reads)
 	during[1] = time.Now()
 	for i := range keys {
-		v, kind := replies[2*i], kinds[i].Str
-		list := []string{v.Str}
-		for _, e := range v.Elems {
-			list = append(list, e.Str)
-			for _, part := range e.Elems { // fields of a stream entry
-				list = append(list, part.Str, fmt.Sprint(part.Elems))
-			}
-		}
+		list, kind := flatten(replies[2*i]), kinds[i].Str
 		switch kind {
 		case "set":
 			slices.Sort(list)
 		case "hash":
-			pairs := slices.Collect(slices.Chunk(list[1:], 2))
+			pairs := slices.Collect(slices.Chunk(list, 2))
 			slices.SortFunc(pairs, func(a, b []string) int { return cmp.Compare(a[0], b[0]) })
 			list = slices.Concat(pairs...)
 		}

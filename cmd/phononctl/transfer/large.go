@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -129,16 +128,17 @@ func (c *Copier) publish(ctx context.Context, db int, it item, temp string) erro
 	if err != nil {
 		return err
 	}
-	at, v := time.Now(), []value{{kind: it.kind, late: math.MaxInt64}}
-	if err := c.from.refreshTTLs(ctx, db, []item{it}, v); err != nil {
+	at := time.Now()
+	v, err := c.from.readTTL(ctx, db, it)
+	if err != nil {
 		return err
 	}
 	p := c.to.db(c.target(db)).TxPipeline()
 	switch {
-	case v[0].kind == "":
+	case v.kind == "":
 		return errChanged // the source key was deleted: the retry will count it as gone
-	case v[0].ttl >= 0:
-		p.PExpireAt(ctx, temp, now.Add(time.Since(at)+time.Duration(remaining(v[0].ttl, v[0].at))*time.Millisecond))
+	case v.ttl >= 0:
+		p.Do(ctx, "pexpireat", temp, v.deadline(now.Add(time.Since(at))))
 	default:
 		p.Persist(ctx, temp)
 	}

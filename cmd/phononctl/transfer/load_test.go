@@ -53,6 +53,9 @@ func startLatencyProbe(t *testing.T, addr string) (waits func() string) {
 	}
 }
 
+// resident returns the peak memory of a process that has exited, in MiB.
+func resident(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
+
 // TestImportOfManyKeysResumesAfterKill imports keys of all types from a Redis into two regions with two nodes each. It kills the import
 // half-way, starts it again, and logs how much time and memory it needs.
 func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
@@ -77,7 +80,6 @@ func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 	quiet := startLatencyProbe(t, nodes[1].RESP)
 	time.Sleep(time.Second)
 	t.Logf("SET latency before the import: %s", quiet())
-	resident := func(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
 
 	busy := startLatencyProbe(t, nodes[1].RESP)
 	began := time.Now()

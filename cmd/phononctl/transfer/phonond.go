@@ -86,11 +86,11 @@ func resourceOf(key string) (resource string, ok bool) {
 }
 
 // referenced returns the keys of phonon resources that a session references, or whose final value it stores.
-func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[string]bool, error) {
+func (m *endpoint) referenced(ctx context.Context, db int, items []item) (map[string]bool, error) {
 	p := m.db(db).Pipeline()
 	asked := map[string]*redis.Cmd{}
-	for _, k := range keys {
-		if r, ok := resourceOf(k); ok && asked[r] == nil {
+	for _, it := range items {
+		if r, ok := resourceOf(it.key); ok && asked[r] == nil {
 			asked[r] = p.Do(ctx, "ref.info", r)
 		}
 	}
@@ -98,8 +98,8 @@ func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[s
 		return nil, err
 	}
 	held := map[string]bool{}
-	for _, k := range keys {
-		r, ok := resourceOf(k)
+	for _, it := range items {
+		r, ok := resourceOf(it.key)
 		if !ok {
 			continue
 		}
@@ -111,7 +111,7 @@ func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[s
 			return nil, err
 		}
 		known := record(info)
-		held[k] = bySession(known["processes"]) || bySession(known["completions"])
+		held[it.key] = bySession(known["processes"]) || bySession(known["completions"])
 	}
 	return held, nil
 }
@@ -119,19 +119,19 @@ func (m *endpoint) referenced(ctx context.Context, db int, keys []string) (map[s
 // raiseTokens makes the next fencing tokens of the target higher than all tokens of the source. Storage that has seen a
 // token of the source rejects all lower ones, so lower tokens of the target would be useless.
 func (c *Copier) raiseTokens(ctx context.Context) error {
-	if !c.from.phonond || !c.to.phonond || c.o.DryRun {
+	if c.cluster == nil || !c.to.phonond || c.o.DryRun {
 		return nil
 	}
-	token, err := c.from.lastToken(ctx)
+	token, err := c.cluster.lastToken(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot read the last fencing token of %s: %w", c.from.Name, err)
+		return fmt.Errorf("cannot read the last fencing token of %s: %w", c.cluster.Name, err)
 	}
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
 	if externalredis.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
 		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w", c.to.Name, token, c.from.Name, err)
+		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w", c.to.Name, token, c.cluster.Name, err)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/cmd/phononctl/transfer/rdbfile"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/externalredis"
 )
@@ -25,25 +26,32 @@ const (
 // item is a key of the source whose value has not been read yet.
 type item struct {
 	key, kind string
-	size      int64 // estimated size of the value, in bytes
-	large     bool  // the value is read in chunks
+	size      int64          // estimated size of the value, in bytes
+	large     bool           // the value is read in chunks
+	entry     *rdbfile.Entry // nil unless the source is a file
 }
 
-// inspect returns the types and sizes of keys. A key that no longer exists has an empty kind.
-func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, error) {
+func (m *endpoint) page(ctx context.Context, at scanPosition) (items []item, cursor uint64, err error) {
+	keys, cursor, err := m.db(at.DB).Scan(ctx, at.Cursor, "", pageKeys).Result()
+	for _, k := range keys {
+		items = append(items, item{key: k})
+	}
+	return items, cursor, err
+}
+
+func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, error) {
 	p := m.db(db).Pipeline()
-	types, sizes := make([]*redis.StatusCmd, len(keys)), make([]*redis.IntCmd, len(keys))
-	for i, k := range keys {
-		types[i] = p.Type(ctx, k)
+	types, sizes := make([]*redis.StatusCmd, len(items)), make([]*redis.IntCmd, len(items))
+	for i, it := range items {
+		types[i] = p.Type(ctx, it.key)
 		if m.sizes {
-			sizes[i] = p.MemoryUsage(ctx, k)
+			sizes[i] = p.MemoryUsage(ctx, it.key)
 		}
 	}
 	if err := send(ctx, p); err != nil {
 		return nil, err
 	}
-	items := make([]item, len(keys))
-	for i, k := range keys {
+	for i, it := range items {
 		kind, err := types[i].Result()
 		if err != nil {
 			return nil, err
@@ -51,11 +59,11 @@ func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, 
 		if kind == "none" {
 			kind = ""
 		}
-		items[i] = item{key: k, kind: kind}
+		items[i].kind = kind
 		if m.sizes {
 			items[i].size = sizes[i].Val()
 		} else if how, ok := externalredis.Types[kind]; ok {
-			sizes[i] = redis.NewIntCmd(ctx, how.Length, k)
+			sizes[i] = redis.NewIntCmd(ctx, how.Length, it.key)
 			p.Process(ctx, sizes[i])
 		}
 	}
@@ -81,7 +89,7 @@ func (m *endpoint) inspect(ctx context.Context, db int, keys []string) ([]item, 
 // errChanged is returned when a key changed during an attempt, which must then be retried.
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
-// read returns the values and TTLs of keys. From a Redis, it reads them in one transaction.
+// read uses one transaction if the server is a Redis.
 func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
 	p := m.db(db).TxPipeline()
 	if m.phonond { // a phonond transaction cannot span groups, and one per key would be slow
@@ -128,6 +136,16 @@ func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, err
 		values[i] = v
 	}
 	return values, m.refreshTTLs(ctx, db, items, values)
+}
+
+func (m *endpoint) length(ctx context.Context, db int, it item) (int64, error) {
+	return m.db(db).Do(ctx, externalredis.Types[it.kind].Length, it.key).Int64()
+}
+
+func (m *endpoint) readTTL(ctx context.Context, db int, it item) (value, error) {
+	v := []value{{kind: it.kind, late: math.MaxInt64}}
+	err := m.refreshTTLs(ctx, db, []item{it}, v)
+	return v[0], err
 }
 
 // maxTTLLatency is the longest round trip, in ms, for which a TTL reading counts as accurate.
@@ -178,12 +196,9 @@ const (
 	chunkElements = 2000
 )
 
-// readChunks reads a value in chunks and passes each to the callback take, with its offset in elements (in
-// bytes for a string). The argument most limits string chunks, in bytes. A member of a set, hash or sorted set
-// may appear in two chunks, because SCAN may return duplicates.
 func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, take func(at int64, elems []string) error) error {
 	c, how := m.db(db), externalredis.Types[it.kind]
-	length, err := c.Do(ctx, how.Length, it.key).Int64()
+	length, err := m.length(ctx, db, it)
 	if err != nil || length == 0 {
 		return err
 	}
@@ -248,8 +263,18 @@ type value struct {
 	ttl   int64     // time to live in ms; -1 if the key does not expire
 	at    time.Time // when the reply with ttl arrived
 	late  int64     // how stale ttl may have been when it arrived, in ms
+	// expires is the Unix time in ms at which a key of a file expires, or 0. It is exact, unlike ttl.
+	expires int64
 	// dumped is a stream's DUMP payload. Unlike elems, it includes the consumer groups.
 	dumped string
+}
+
+// deadline returns the Unix time in ms at which a value with a TTL expires in the target, whose time is now.
+func (v value) deadline(now time.Time) int64 {
+	if v.expires != 0 {
+		return v.expires
+	}
+	return now.UnixMilli() + remaining(v.ttl, v.at)
 }
 
 // rdbTypes gives the RDB type to use for each target. Every Redis version reads the redis encoding; phonond

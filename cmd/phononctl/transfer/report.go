@@ -24,6 +24,8 @@ type Tally struct {
 	Excluded int64  `json:"excluded"` // keys filtered out by Options.Match and Options.Exclude
 	Bytes    int64  `json:"bytes"`    // approximate size of the copied values
 	Skipped  []Keys `json:"skipped"`  // keys not copied, by reason
+	// Incomplete counts the keys that are copied without something that the target lacks.
+	Incomplete []Keys `json:"incomplete"`
 
 	Checked  int64  `json:"checked"`  // keys examined after the copy
 	Compared int64  `json:"compared"` // checked keys whose values were compared
@@ -84,6 +86,9 @@ func (t *Tally) add(more Tally) {
 	t.Compared += more.Compared
 	for _, k := range more.Skipped {
 		t.Skipped = count(t.Skipped, k)
+	}
+	for _, k := range more.Incomplete {
+		t.Incomplete = count(t.Incomplete, k)
 	}
 	for _, k := range more.Differ {
 		t.Differ = count(t.Differ, k)

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -15,7 +16,7 @@ import (
 	"phonond/cluster/storage/atomicfile"
 )
 
-// scanPosition is a position in the source: a database and a SCAN cursor.
+// scanPosition is a position in the source: a database, and a SCAN cursor or an offset in a file.
 type scanPosition struct {
 	DB     int    `json:"db"`
 	Cursor uint64 `json:"cursor,string"`
@@ -54,7 +55,8 @@ type state struct {
 	Done    []scanRange `json:"done"`  // ranges completed in this phase
 	Tally   Tally       `json:"tally"` // counts of the previous phase
 	TookMs  int64       `json:"took_ms"`
-	Run     string      `json:"run"` // random id of the process that writes the file
+	Run     string      `json:"run"`                       // random id of the process that writes the file
+	AsOfMs  int64       `json:"as_of_ms,omitempty,string"` // see fileSource.asOf
 }
 
 const stateVersion = 1
@@ -65,12 +67,17 @@ const checkpointInterval = time.Second
 
 // open resumes from the state file, if it belongs to this job.
 func (c *Copier) open() error {
+	from, fromID := c.from.identity()
 	s, err := c.loadState(state{Version: stateVersion, Phase: copying, Job: job{
-		From: c.from.Name, FromID: c.from.id, To: c.to.Name, ToID: c.to.id,
+		From: from, FromID: fromID, To: c.to.Name, ToID: c.to.id,
 		Databases: c.o.Databases, Match: c.o.Match, Exclude: c.o.Exclude,
 	}})
 	if err != nil {
 		return err
+	}
+	if f, ok := c.from.(*fileSource); ok {
+		s.AsOfMs = cmp.Or(s.AsOfMs, f.asOf)
+		f.asOf = s.AsOfMs
 	}
 	c.mu.Lock()
 	c.state, c.all, c.before = s, s.sum(), s.TookMs
@@ -98,6 +105,8 @@ func (c *Copier) loadState(fresh state) (state, error) {
 		return fresh, fmt.Errorf("%s cannot be read as the state file of a copy: remove it, or name another file with --state: %w", c.o.State, err)
 	case old.Version != stateVersion:
 		return fresh, fmt.Errorf("the state file %s was written by another release of phononctl: continue with that release, or remove the file to start from the beginning", c.o.State)
+	case old.Job.FromID != fresh.Job.FromID && c.o.File != nil:
+		why = "the file has other contents"
 	case old.Job.FromID != fresh.Job.FromID:
 		why = "the source is another server, or was restarted since"
 	case old.Job.ToID != fresh.Job.ToID:

@@ -13,10 +13,10 @@ import (
 	"phonond/client"
 )
 
-// page is the result of one SCAN.
+// page is the result of one SCAN, or a range of a file.
 type page struct {
 	from, to scanPosition
-	keys     []string
+	keys     []item
 	part     *atomic.Int64 // the number of keys in this page that are done, for Progress
 }
 
@@ -74,7 +74,7 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 			p := page{from: at}
 			err := c.retry(ctx, func() (err error) {
 				p.to = scanPosition{DB: db}
-				p.keys, p.to.Cursor, err = c.from.db(db).Scan(ctx, at.Cursor, "", pageKeys).Result()
+				p.keys, p.to.Cursor, err = c.from.page(ctx, at)
 				return err
 			})
 			if err != nil {
@@ -137,7 +137,7 @@ func (c *Copier) reportRetry(now time.Time, err error) {
 
 // retryable reports whether a retry may succeed. Every operation in this package is idempotent.
 func retryable(err error) bool {
-	if errors.Is(err, ErrRestarted) || errors.Is(err, ErrExists) || errors.Is(err, ErrLibrary) {
+	if errors.Is(err, ErrRestarted) || errors.Is(err, ErrExists) || errors.Is(err, ErrLibrary) || errors.Is(err, errFile) {
 		return false
 	}
 	if redis.HasErrorPrefix(err, "WRONGTYPE") {

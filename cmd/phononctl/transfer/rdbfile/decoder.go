@@ -1,0 +1,228 @@
+package rdbfile
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"phonond/fsm/rdb"
+)
+
+// decoder reads a range of a file. Errors are sticky: once err is set, it returns zero values.
+type decoder struct {
+	f           *File
+	in          *bufio.Reader
+	offset, end int64
+	mark        int64 // the offset of the field that is being read, for errors
+	err         error
+
+	checking bool  // this is the first pass, in Open
+	asOf     int64 // hash fields that have expired at this Unix time, in ms, are left out
+	db       int
+	selected int64 // the offset from which db is selected
+
+	entry *Entry             // the entry that is being read, or nil
+	visit func(string) error // receives the elements; if nil, they go to entry
+}
+
+const cutShort = "the file is cut short"
+
+func (f *File) decoder(from, end int64) *decoder {
+	in := bufio.NewReaderSize(io.NewSectionReader(f.r, from, end-from), int(min(end-from, 64<<10)))
+	return &decoder{f: f, in: in, offset: from, end: end, selected: from}
+}
+
+// fail records a defect of the current field, unless there was an error before.
+func (d *decoder) fail(format string, args ...any) {
+	if d.err != nil {
+		return
+	}
+	reason := fmt.Sprintf(format, args...)
+	if d.entry != nil {
+		reason += fmt.Sprintf(" (database %d, key %.80q)", d.db, d.entry.Key)
+	}
+	d.err = &Error{d.mark, reason}
+}
+
+// advance accounts for a read of n bytes.
+func (d *decoder) advance(n int, err error) {
+	if d.offset += int64(n); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		d.mark = d.offset
+		d.fail(cutShort)
+	} else if err != nil {
+		d.err = err
+	}
+}
+
+// fits reports whether the rest of the file can hold n bytes or elements, and fails if not.
+func (d *decoder) fits(n uint64) bool {
+	if left := d.end - d.offset; n > uint64(left) {
+		d.fail("%s or damaged: a length is %d, but only %d bytes follow", cutShort, n, left)
+	}
+	return d.err == nil
+}
+
+func (d *decoder) byte() byte { return byte(d.uint(1)) }
+
+// fixed returns the next n bytes, at most 8, padded with zeros.
+func (d *decoder) fixed(n int) (b [8]byte) {
+	if d.err == nil {
+		next, err := d.in.Peek(n)
+		copy(b[:], next)
+		d.in.Discard(len(next))
+		d.advance(len(next), err)
+	}
+	return b
+}
+
+// uint reads a little-endian number of n bytes, at most 8.
+func (d *decoder) uint(n int) uint64 {
+	b := d.fixed(n)
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+func (d *decoder) bytes(n uint64) []byte {
+	if !d.fits(n) {
+		return nil
+	}
+	b := make([]byte, n)
+	d.advance(io.ReadFull(d.in, b))
+	return b
+}
+
+func (d *decoder) skip(n uint64) {
+	if d.fits(n) {
+		d.advance(d.in.Discard(int(n)))
+	}
+}
+
+// lengthOrEncoding is like [rdb.Reader.Length].
+func (d *decoder) lengthOrEncoding() (n uint64, encoded bool) {
+	if d.err != nil {
+		return 0, false
+	}
+	d.mark = d.offset
+	const longest = 9
+	next, err := d.in.Peek(longest)
+	r := rdb.Reader{B: next}
+	if n, encoded = r.Length(); !r.Bad {
+		d.advance(d.in.Discard(len(next) - len(r.B)))
+		return n, encoded
+	}
+	d.advance(len(next), err)
+	d.fail("invalid length")
+	return 0, false
+}
+
+// length reads a number in the encoding of lengths.
+func (d *decoder) length() uint64 {
+	n, encoded := d.lengthOrEncoding()
+	if encoded {
+		d.fail("invalid length")
+	}
+	return n
+}
+
+func (d *decoder) skipLengths(n int) {
+	for range n {
+		d.length()
+	}
+}
+
+// count reads a number of elements, each of which takes at least a byte.
+func (d *decoder) count() uint64 {
+	if n := d.length(); d.fits(n) {
+		return n
+	}
+	return 0
+}
+
+// text is a string of n bytes. If it was too long to keep, s is empty.
+type text struct {
+	s string
+	n int64
+}
+
+func textOf(s string) text { return text{s, int64(len(s))} }
+
+func (d *decoder) text() string { return d.textUpTo(math.MaxInt64).s }
+
+func (d *decoder) textUpTo(limit int64) text {
+	b, n := d.bytesUpTo(limit)
+	return text{string(b), n}
+}
+
+// blob reads a string that holds an encoded value.
+func (d *decoder) blob() []byte {
+	b, _ := d.bytesUpTo(math.MaxInt64)
+	return b
+}
+
+// bytesUpTo reads a string, which is stored as its bytes, as a small integer, or compressed. If it is longer than
+// limit, it is checked but not kept, and only its length is returned.
+func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
+	const lzf = 3
+	n, encoded := d.lengthOrEncoding()
+	switch start := d.mark; {
+	case !encoded && n > uint64(limit):
+		d.skip(n)
+		return nil, int64(n)
+	case !encoded:
+		return d.bytes(n), int64(n)
+	case n < lzf:
+		width := 1 << n
+		b := strconv.AppendInt(nil, signed(d.uint(width), width), 10)
+		return b, int64(len(b))
+	case n == lzf:
+		packed, whole := d.count(), d.length()
+		var r rdb.Reader
+		var b []byte
+		if d.mark = start; whole > uint64(limit) {
+			r.Bad = d.skipLZF(packed) != whole
+		} else {
+			b = r.LZF(d.bytes(packed), whole)
+		}
+		if r.Bad {
+			d.fail("invalid compressed string")
+		}
+		return b, int64(whole)
+	}
+	d.fail("unknown string encoding %d", n)
+	return nil, 0
+}
+
+// signed extends the sign of a number of width bytes.
+func signed(n uint64, width int) int64 {
+	shift := 64 - 8*width
+	return int64(n<<shift) >> shift
+}
+
+// skipLZF skips n bytes of LZF data and returns the length to which they expand, or 0 if they are invalid. See
+// [rdb.Reader.LZF].
+func (d *decoder) skipLZF(n uint64) (whole uint64) {
+	end := d.offset + int64(n)
+	for d.offset < end && d.err == nil {
+		c := d.uint(1)
+		if c < 32 {
+			d.skip(c + 1)
+			whole += c + 1
+			continue
+		}
+		size := c >> 5
+		if size == 7 {
+			size += d.uint(1)
+		}
+		if back := (c&31)<<8 | d.uint(1); back >= whole {
+			return 0
+		}
+		whole += size + 2
+	}
+	if d.offset != end {
+		return 0
+	}
+	return whole
+}

@@ -1,0 +1,328 @@
+// Package rdbfile reads the RDB files of Redis and Valkey. It holds one small value in memory at a time, and
+// reads a large one element by element. See rdb.h and rdb.c in either server.
+package rdbfile
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/rdb"
+)
+
+// The newest versions of the format that this package reads.
+const (
+	newestRedis  = 15 // Redis 8.10
+	newestValkey = 80 // Valkey 9.0; earlier releases write the files of Redis 7.2
+)
+
+const (
+	headerLen     = 9 // "REDIS0011" or "VALKEY080"
+	checksumSince = 5 // the first version that ends with a checksum
+	eofMarkLen    = 40
+)
+
+// Error is a defect of the file.
+type Error struct {
+	Offset int64
+	Reason string
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("offset %d: %s", e.Offset, e.Reason) }
+
+// File is an RDB file that has been checked. Its methods may be called concurrently.
+type File struct {
+	Databases map[int]Database // the databases that have keys
+	Libraries []string         // the code of the function libraries
+	Modules   []string         // the module types that have data outside the values of keys
+	Checksum  uint64           // computed from the contents, so it identifies even a file that stores none
+	// Unverified is true if the file stores no checksum, so that damage inside a value is not detected.
+	Unverified bool
+	// AOFBase is true if the file is the base of an append-only file, and so lacks the writes since its rewrite.
+	AOFBase bool
+
+	r         io.ReaderAt
+	size      int64
+	version   int
+	valkey    bool
+	templates map[uint64][]text // the field names that hashes share, by id
+}
+
+// Database locates the keys of a database. Keys of other databases may lie between them.
+type Database struct {
+	Keys       int64
+	Start, End int64
+}
+
+// Entry is a key with its value.
+type Entry struct {
+	Key     string
+	Type    string // as the command TYPE replies
+	Expires int64  // Unix ms, or NoExpiry
+	Length  int64  // as STRLEN, LLEN, SCARD, HLEN, ZCARD or XLEN replies
+	Size    int64  // the approximate memory that the key and its elements take, in bytes
+	// FieldsExpire is true for a hash in which some field has an expiry time.
+	FieldsExpire bool
+	// Elements are those of [File.Walk], or nil if Size exceeds maxInline.
+	Elements []string
+	End      int64 // the offset after the entry
+
+	db      int
+	rdbType byte
+	value   int64 // the offset of the value
+	asOf    int64
+}
+
+// NoExpiry is the expiry time of a key or field that does not expire.
+const NoExpiry = -1
+
+// maxInline is the size of the largest entry that includes its elements.
+const maxInline = 512 << 10
+
+// Open reads and checks the whole file. It calls progress for each key. A defect is returned as an [*Error].
+func Open(ctx context.Context, r io.ReaderAt, size int64, progress func()) (*File, error) {
+	f := &File{r: r, size: size, Databases: map[int]Database{}, templates: map[uint64][]text{}}
+	if err := f.readHeader(); err != nil {
+		return nil, err
+	}
+	d := f.decoder(headerLen, size)
+	d.checking = true
+	for ctx.Err() == nil {
+		e, ok := d.next()
+		if !ok {
+			break
+		}
+		db := f.Databases[e.db]
+		if db.Keys == 0 {
+			db.Start = d.selected
+		}
+		f.Databases[e.db] = Database{db.Keys + 1, db.Start, e.End}
+		progress()
+	}
+	if err := errors.Join(d.err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	if err := f.checkTrailer(ctx, d); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// otherFormats has the first bytes of files that are mistaken for RDB files.
+var otherFormats = []struct {
+	prefixes []string
+	advice   string
+}{
+	{[]string{"\x1f\x8b", "\x28\xb5\x2f\xfd", "\xfd7zX", "BZh", "PK\x03\x04", "\x04\x22\x4d\x18"}, "it is compressed: unpack it first"},
+	{[]string{"*", "#TS:", "file "}, appendOnly},
+	{[]string{"PHBK"}, `it is a backup of phonond: use "phononctl restore"`},
+}
+
+const appendOnly = "it is an append-only file: load it into a Redis, and import from that server or from the file that SAVE writes"
+
+func (f *File) readHeader() error {
+	b := make([]byte, min(headerLen, f.size))
+	if n, err := f.r.ReadAt(b, 0); n < len(b) {
+		return err
+	}
+	header := string(b)
+	for _, other := range otherFormats {
+		if slices.ContainsFunc(other.prefixes, func(p string) bool { return strings.HasPrefix(header, p) }) {
+			return &Error{0, other.advice}
+		}
+	}
+	magic, newest := "REDIS", newestRedis
+	if f.valkey = strings.HasPrefix(header, "V"); f.valkey {
+		magic, newest = "VALKEY", newestValkey
+	}
+	digits, ok := strings.CutPrefix(header, magic)
+	version, err := strconv.ParseUint(digits, 10, 16)
+	switch f.version = int(version); {
+	case len(header) < headerLen && (ok || strings.HasPrefix(magic, header)):
+		return &Error{f.size, cutShort}
+	case !ok || err != nil || version == 0:
+		return &Error{0, fmt.Sprintf("it is not an RDB file: it begins with %q", header)}
+	case f.version > newest:
+		return &Error{int64(len(magic)), fmt.Sprintf("RDB version %d is newer than %d, the last that this phononctl reads: upgrade it, or import from the running server", version, newest)}
+	}
+	return nil
+}
+
+// checkTrailer checks what follows the last entry, where d is.
+func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
+	end, stored := d.offset, uint64(0)
+	if f.version >= checksumSince {
+		if stored = d.uint(8); d.err != nil {
+			return d.err
+		}
+	}
+	buf := make([]byte, min(1<<20, end))
+	for at := int64(0); at < end; at += int64(len(buf)) {
+		buf = buf[:min(int64(len(buf)), end-at)]
+		if n, err := f.r.ReadAt(buf, at); n < len(buf) || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		f.Checksum = rdb.Checksum(f.Checksum, buf)
+	}
+	if f.Unverified = stored == 0; !f.Unverified && stored != f.Checksum {
+		return &Error{end, fmt.Sprintf("the checksum is %016x, but that of the preceding bytes is %016x: the file is damaged", stored, f.Checksum)}
+	}
+	end, rest := d.offset, f.size-d.offset
+	switch {
+	case rest == 0:
+	case f.AOFBase:
+		return &Error{end, appendOnly}
+	case rest == eofMarkLen && len(bytes.Trim(d.bytes(eofMarkLen), "0123456789abcdef")) == 0: // "redis-cli --rdb -" leaves the delimiter of a diskless transfer
+	default:
+		return &Error{end, fmt.Sprintf("%d bytes follow the end of the data", rest)}
+	}
+	return d.err
+}
+
+// Scan calls visit for the keys of a database, until it returns false. It begins at from, which is the database's
+// Start or the End of one of its entries. Hash fields that have expired at the Unix time asOf, in ms, are left out.
+func (f *File) Scan(db int, from, asOf int64, visit func(*Entry) bool) error {
+	end := f.Databases[db].End
+	d := f.decoder(from, end)
+	d.db, d.asOf = db, asOf
+	for d.offset < end {
+		if e, ok := d.next(); !ok || e.db == db && !visit(e) {
+			break
+		}
+	}
+	return d.err
+}
+
+// Walk calls visit for each element of a value, until it returns an error. A string has one element. A hash has
+// its fields and values in turn, a sorted set its members and scores, and a stream the id, fields and values of
+// each entry. Other types have none.
+func (f *File) Walk(e *Entry, visit func(string) error) error {
+	d := f.decoder(e.value, e.End)
+	d.entry, d.db, d.asOf, d.visit = &Entry{Key: e.Key}, e.db, e.asOf, visit
+	d.readValue(e.rdbType)
+	return d.err
+}
+
+// DumpLen returns the length of the result of [File.Dump].
+func (e *Entry) DumpLen() int64 { return 1 + e.End - e.value + rdb.TrailerLen }
+
+// Dump returns a value in the format of DUMP, as the file encodes it.
+func (f *File) Dump(e *Entry) ([]byte, error) {
+	w := rdb.Writer{B: make([]byte, e.DumpLen()-rdb.TrailerLen, e.DumpLen())}
+	w.B[0] = e.rdbType
+	if n, err := f.r.ReadAt(w.B[1:], e.value); n < len(w.B)-1 {
+		return nil, err
+	}
+	return w.Seal(uint16(f.version)), nil
+}
+
+// The opcodes of the records between keys.
+const (
+	opTemplate      = 242
+	opKeyMeta       = 243 // in Valkey: a slot import
+	opSlotInfo      = 244
+	opFunctionPreGA = 246
+	opModuleAux     = 247
+	opIdle          = 248
+	opFrequency     = 249
+	opAux           = 250
+	opResizeDB      = 251
+	opExpireMs      = 252
+	opExpire        = 253
+	opSelectDB      = 254
+	opEOF           = 255
+)
+
+// next returns the next entry. It returns false after the last one, and after an error.
+func (d *decoder) next() (*Entry, bool) {
+	expires := int64(NoExpiry)
+	for d.entry = nil; d.err == nil; {
+		d.mark = d.offset
+		switch op := d.byte(); {
+		case d.err != nil, op == opEOF:
+			return nil, false
+		case op == opExpireMs:
+			expires = int64(d.uint(8))
+		case op == opExpire:
+			expires = int64(int32(d.uint(4))) * 1000
+		case op == opSelectDB:
+			d.selected = d.mark
+			db := d.length()
+			if d.db = int(db); db > math.MaxInt32 {
+				d.fail("invalid database number %d", db)
+			}
+		case op >= opTemplate:
+			d.readRecord(op)
+		default:
+			e := d.readEntry(op, expires)
+			return e, d.err == nil
+		}
+	}
+	return nil, false
+}
+
+// readRecord reads a record that does not affect the next key. Only the first pass stores what it finds.
+func (d *decoder) readRecord(op byte) {
+	switch op {
+	case opResizeDB:
+		d.skipLengths(2)
+	case opSlotInfo:
+		d.skipLengths(3)
+	case opIdle:
+		d.skipLengths(1)
+	case opFrequency:
+		d.byte()
+	case opAux:
+		const longest = 32
+		name, value := d.textUpTo(longest).s, d.textUpTo(longest).s
+		if d.checking && (name == "aof-preamble" || name == "aof-base") {
+			d.f.AOFBase = value == "1"
+		}
+	case rdb.Function:
+		if code := d.text(); d.checking {
+			d.f.Libraries = append(d.f.Libraries, code)
+		}
+	case opFunctionPreGA:
+		d.fail("a function has the format of a release candidate of Redis 7.0: import from the running server")
+	case opModuleAux:
+		d.noteModule(moduleName(d.length()>>10, 9))
+		d.skipModuleData()
+	case opKeyMeta:
+		if d.f.valkey {
+			d.fail("the file was saved during a slot migration, and has only some keys of those slots: save it again afterwards")
+		}
+		for n := d.count(); n > 0 && d.err == nil; n-- {
+			d.noteModule(moduleName(d.uint(4)>>8, 4))
+			d.skipModuleData()
+		}
+	case opTemplate:
+		if d.f.valkey {
+			d.fail("unknown opcode %d", op)
+		}
+		id := d.length()
+		var fields []text
+		for n := d.count(); n > 0 && d.err == nil; n-- {
+			fields = append(fields, d.textUpTo(math.MaxInt64))
+		}
+		if _, twice := d.f.templates[id]; d.checking && twice {
+			d.fail("hash template %d occurs twice", id)
+		} else if d.checking {
+			d.f.templates[id] = fields
+		}
+	}
+}
+
+// maxModules bounds File.Modules, which is only shown to the user.
+const maxModules = 32
+
+func (d *decoder) noteModule(name string) {
+	if d.checking && len(d.f.Modules) < maxModules && !slices.Contains(d.f.Modules, name) {
+		d.f.Modules = append(d.f.Modules, name)
+	}
+}

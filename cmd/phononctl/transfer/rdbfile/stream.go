@@ -1,0 +1,152 @@
+package rdbfile
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"strconv"
+
+	"phonond/fsm/rdb"
+)
+
+type streamID struct{ ms, seq uint64 }
+
+func (a streamID) before(b streamID) bool { return a.ms < b.ms || a.ms == b.ms && a.seq < b.seq }
+
+func (a streamID) String() string {
+	return strconv.FormatUint(a.ms, 10) + "-" + strconv.FormatUint(a.seq, 10)
+}
+
+// rawID reads an id of 16 big-endian bytes.
+func (d *decoder) rawID() streamID {
+	return streamID{bits.ReverseBytes64(d.uint(8)), bits.ReverseBytes64(d.uint(8))}
+}
+
+// readStream emits the entries of a stream, and checks its consumer groups.
+func (d *decoder) readStream(rdbType byte) {
+	var last streamID
+	d.repeat(func() {
+		master := d.blob()
+		if len(master) != 16 {
+			d.fail("invalid stream id")
+			return
+		}
+		last = d.readStreamNode(streamID{binary.BigEndian.Uint64(master), binary.BigEndian.Uint64(master[8:])}, last)
+	})
+	if n := d.length(); n != uint64(d.entry.Length) {
+		d.fail("a stream of length %d has %d entries", n, d.entry.Length)
+	}
+	if (streamID{d.length(), d.length()}).before(last) {
+		d.fail("the last id of a stream precedes its entries")
+	}
+	if rdbType >= rdb.Stream2 {
+		d.skipLengths(5) // the first id, the highest deleted id, and the count of entries ever added
+	}
+	d.repeat(func() { d.checkGroup(rdbType) })
+	if rdbType >= rdb.Stream4 {
+		d.skipProducers()
+	}
+}
+
+// Flags of a stream entry.
+const (
+	entryDeleted    = 1
+	entrySameFields = 2
+)
+
+// readStreamNode emits the entries of a listpack, whose ids are relative to master and must follow last. It returns
+// the last id.
+func (d *decoder) readStreamNode(master, last streamID) streamID {
+	var elems []string
+	d.unpack(listpack, 1, func(s []string) { elems = append(elems, s[0]) })
+	take := func(n int64) []string {
+		if n < 0 || n > int64(len(elems)) {
+			d.fail("invalid stream entry")
+			return nil
+		}
+		taken := elems[:n]
+		elems = elems[n:]
+		return taken
+	}
+	integer := func() int64 {
+		if s := take(1); s != nil {
+			return d.integer(s[0])
+		}
+		return 0
+	}
+	take(2) // the counts of live and deleted entries
+	fields := take(integer())
+	take(1)
+	for len(elems) > 0 && d.err == nil {
+		flags := integer()
+		id, n := streamID{master.ms + uint64(integer()), master.seq + uint64(integer())}, int64(len(fields))
+		if flags&entrySameFields == 0 {
+			n = 2 * integer()
+		}
+		texts := take(n)
+		take(1)
+		if flags&entryDeleted != 0 {
+			continue
+		}
+		if !last.before(id) {
+			d.fail("the ids of a stream do not increase")
+		}
+		last = id
+		d.emitMember(textOf(id.String()))
+		for i, s := range texts {
+			if flags&entrySameFields != 0 {
+				d.emit(textOf(fields[i]))
+			}
+			d.emit(textOf(s))
+		}
+	}
+	return last
+}
+
+// checkGroup reads a consumer group. Each of its pending entries must have one owner.
+func (d *decoder) checkGroup(rdbType byte) {
+	d.bytesUpTo(0)
+	d.skipLengths(2) // the last delivered id
+	if rdbType >= rdb.Stream2 {
+		d.length() // the count of entries read
+	}
+	pending := map[streamID]bool{}
+	d.repeat(func() {
+		pending[d.rawID()] = true
+		d.uint(8)  // the delivery time
+		d.length() // the delivery count
+	})
+	claim := func() {
+		id := d.rawID()
+		if !pending[id] {
+			d.fail("a consumer has the entry %v, which is not pending", id)
+		}
+		delete(pending, id)
+	}
+	d.repeat(func() {
+		d.bytesUpTo(0)
+		d.uint(8) // the seen time
+		if rdbType >= rdb.Stream3 {
+			d.uint(8) // the active time
+		}
+		d.repeat(claim)
+	})
+	if rdbType >= rdb.Stream5 {
+		d.repeat(claim) // the entries that XNACK has released
+	}
+	if len(pending) > 0 {
+		d.fail("a pending entry has no consumer")
+	}
+}
+
+// skipProducers skips the state of XADD ... IDMP: two settings, the ids by producer, and two counters.
+func (d *decoder) skipProducers() {
+	d.skipLengths(2)
+	d.repeat(func() {
+		d.bytesUpTo(0)
+		d.repeat(func() {
+			d.bytesUpTo(0)
+			d.skipLengths(2)
+		})
+	})
+	d.skipLengths(2)
+}
