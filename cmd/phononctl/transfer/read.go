@@ -89,10 +89,10 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 // errChanged is returned when a key changed during an attempt, which must then be retried.
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
-// read uses one transaction if the server is a Redis.
+// read uses one transaction if the server is a standalone Redis.
 func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
 	p := m.db(db).TxPipeline()
-	if m.phonond { // a phonond transaction cannot span groups, and one per key would be slow
+	if m.phonond || m.cluster { // a transaction cannot span groups or slots, and one per key would be slow
 		p = m.db(db).Pipeline()
 	}
 	replies, dumps, ttls := make([]*redis.Cmd, len(items)), make([]*redis.StringCmd, len(items)), make([]*redis.IntCmd, len(items))

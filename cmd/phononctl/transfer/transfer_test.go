@@ -378,3 +378,22 @@ func TestSecondInterruptExitsImmediately(t *testing.T) {
 		t.Errorf("phononctl exited with code %d, want death by signal", cmd.ProcessState.ExitCode())
 	}
 }
+
+// A node of a Redis Cluster rejects a transaction whose keys span slots.
+func TestImportFromRedisClusterNode(t *testing.T) {
+	bus, err := proctest.FreeAddr()
+	must(t, err)
+	_, port, _ := strings.Cut(bus, ":")
+	redis := proctest.RunRedis(t, "--cluster-enabled", "yes", "--cluster-port", port)
+	c := dial(t, redis)
+	pipe(t, c, [][]string{{"cluster", "addslotsrange", "0", "16383"}})
+	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	until(t, func() error {
+		_, err := c.Must("set", "a", "1")
+		return err
+	})
+	pipe(t, c, [][]string{{"hset", "b", "field", "2"}})
+	if r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis); code != 0 || r.Copied != 2 || r.Compared != 2 {
+		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
+	}
+}
