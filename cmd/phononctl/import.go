@@ -208,6 +208,9 @@ func databases(list []string) (map[int]int, error) {
 		if err != nil || err2 != nil {
 			return nil, fmt.Errorf("--db %s: want a database number, or FROM:TO as in 1:0", s)
 		}
+		if earlier, twice := dbs[int(n)]; twice && earlier != int(m) {
+			return nil, fmt.Errorf("--db %s: database %d is already copied to %d", s, n, earlier)
+		}
 		dbs[int(n)] = int(m)
 	}
 	return dbs, nil

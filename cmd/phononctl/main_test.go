@@ -223,6 +223,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"import --from redis://a?db=":        "each once and with a value",
 		"import --from redis://a?db=1;x=2":   "each once and with a value",
 		"import --from redis://a?db=1&x=%zz": "each once and with a value",
+		"import --db 1:2 --db 1:3 --from a":  "database 1 is already copied to 2",
 		"import --db 1: --from a":            "--db 1:: want a database number",
 		"import --parallel 0":                "--parallel must be from 1",
 		"import --skip --replace":            "--replace or --skip, not both",

@@ -185,6 +185,35 @@ func (r *Reader) WalkListpack(b []byte, visit func(string)) {
 	}
 }
 
+// OlderListpack returns a listpack with back-lengths as [backBytes] sizes them, which is what Redis before 8.8 and
+// RESTORE expect. Later servers omit the superfluous zero byte. Any other input is returned as it is.
+func OlderListpack(b []byte) []byte {
+	const shortestAffected = 1<<14 - 1
+	if len(b) < shortestAffected {
+		return b
+	}
+	var out []byte
+	copied := 0
+	for in := (Reader{B: b[listpackHeader:]}); !in.Bad && len(in.B) > 1; {
+		before := len(in.B)
+		in.packed()
+		size := before - len(in.B)
+		n := backBytes(size)
+		if size>>(7*(n-1)) == 0 && n > 1 && len(in.B) > 0 && in.B[0] != 0 {
+			at := len(b) - len(in.B)
+			out, copied = append(append(out, b[copied:at]...), 0, b[at]|0x80), at+1
+			n--
+		}
+		in.Bytes(uint64(n))
+	}
+	if out == nil {
+		return b
+	}
+	out = append(out, b[copied:]...)
+	binary.LittleEndian.PutUint32(out, uint32(len(out)))
+	return out
+}
+
 // packed reads an element of a listpack.
 func (r *Reader) packed() string {
 	signed := func(n uint64, bits int) string { return strconv.FormatInt(int64(n<<(64-bits))>>(64-bits), 10) }

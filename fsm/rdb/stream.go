@@ -1,21 +1,28 @@
 package rdb
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
-// OlderStream returns a dump without its trailer, converting a stream of Redis 8.6 or later to the 7.2 format
-// that phonond reads. Other values and unparsable streams are unchanged.
+// OlderStream returns a dump without its trailer, converting a stream of Redis 8.6, Valkey 9.1 or later to the 7.2
+// format that phonond reads. Other values and unparsable streams are unchanged.
 //
 // The conversion drops the ids for idempotent producers. Entries released by XNACK have no consumer, and are
 // assigned to the group's first one so that XAUTOCLAIM finds them.
 func OlderStream(dump []byte) []byte {
 	value := dump[:max(len(dump)-TrailerLen, 0)]
-	if len(value) == 0 || value[0] != Stream4 && value[0] != Stream5 {
+	if len(value) == 0 || !slices.Contains([]byte{Stream1, Stream2, Stream3, Stream4, Stream5}, value[0]) {
 		return value
 	}
-	s := streamCopier{Reader: Reader{B: value[1:]}, Writer: Writer{B: []byte{Stream3}}}
-	s.repeat(func() { s.texts(2) })
-	s.lengths(8) // copy the entry count, three ids, and the count of entries ever added
-	s.repeat(func() { s.group(value[0] == Stream5) })
+	s := streamCopier{Reader: Reader{B: value[1:]}, Writer: Writer{B: []byte{min(value[0], Stream3)}}}
+	s.repeat(s.node)
+	if value[0] <= Stream3 {
+		s.Writer.B = append(s.Writer.B, s.Reader.B...)
+	} else {
+		s.lengths(8) // copy the entry count, three ids, and the count of entries ever added
+		s.repeat(func() { s.group(value[0] == Stream5) })
+	}
 	if s.Bad {
 		return value
 	}
@@ -41,6 +48,18 @@ func (s *streamCopier) repeat(f func()) {
 	s.copy(func() { n = s.Count() })
 	for ; n > 0 && !s.Bad; n-- {
 		f()
+	}
+}
+
+// node copies an id and a listpack, which stays compressed unless it needs conversion.
+func (s *streamCopier) node() {
+	s.texts(1)
+	start := len(s.Writer.B)
+	var listpack []byte
+	s.copy(func() { listpack = []byte(s.Reader.Text()) })
+	if older := OlderListpack(listpack); len(older) != len(listpack) {
+		s.Writer.B = s.Writer.B[:start]
+		s.Writer.Text(string(older))
 	}
 }
 

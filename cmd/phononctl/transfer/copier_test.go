@@ -1,12 +1,14 @@
 package transfer
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +17,31 @@ import (
 
 	"phonond/cluster/route"
 )
+
+// twoPages is a source with two pages in each database.
+type twoPages struct{ source }
+
+func (twoPages) page(_ context.Context, at scanPosition) ([]item, uint64, error) {
+	return nil, 1 - at.Cursor, nil
+}
+
+func TestResumeSkipsRangeThatSpansDatabases(t *testing.T) {
+	c := New(Options{})
+	c.from, c.dbs = twoPages{}, []int{0, 1, 2, 5}
+	c.state.Done = []scanRange{{To: scanPosition{DB: 2, Cursor: 1}}}
+	pages := make(chan page, 8)
+	if err := c.scan(t.Context(), pages); err != nil {
+		t.Fatal(err)
+	}
+	close(pages)
+	var got []scanPosition
+	for p := range pages {
+		got = append(got, p.from)
+	}
+	if want := []scanPosition{{DB: 2, Cursor: 1}, {DB: 5}, {DB: 5, Cursor: 1}}; !slices.Equal(got, want) {
+		t.Errorf("pages = %v, want %v", got, want)
+	}
+}
 
 // The state must cover exactly the completed pages, whatever their order.
 func TestCheckpointRecordsScanPagesCompletedInAnyOrder(t *testing.T) {

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -229,9 +230,14 @@ func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) err
 	var busy []item
 	for i, it := range items {
 		n, err := there[i].Result()
+		if err == nil && it.large && it.size > c.to.maxArg {
+			err = c.from.readChunks(ctx, db, it, c.to.maxArg, c.checkElementSize)
+		}
 		switch {
 		case keyIsLong(err):
 			t.skip(reasonKeyLong, db, it.key)
+		case errors.Is(err, errTooLong):
+			t.skip(c.reasonElementLong(), db, it.key)
 		case err != nil:
 			return err
 		case n > 0 && c.o.Existing != Replace:

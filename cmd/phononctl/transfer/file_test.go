@@ -116,14 +116,16 @@ func TestImportFromFile(t *testing.T) {
 			{"flushall"}, {"config", "set", "rdbcompression", "no"}, {"set", "good", "1"}, {"setrange", "string", "17000000", "end"},
 			{"hset", "hash", "field", long}, {"xadd", "stream", "*", "field", long}, {"select", "17"}, {"set", "far", "1"},
 		})
-		r, code, stderr := report(t, dir, cluster, "import", "--from", save(t, source))
-		if want := (map[string]string{
-			"the string is longer than the 16777216 bytes that the target takes": `database 0 "string"`,
-			"an element is longer than the 1048576 bytes that the target takes":  `database 0 "hash"`,
-			"the value is longer than the 1048576 bytes that the target takes":   `database 0 "stream"`,
-			"the target has no such database":                                    `database 17 "*"`,
-		}); code != 1 || r.Copied != 1 || len(r.Differ) > 0 || fmt.Sprint(reasons(r.Skipped)) != fmt.Sprint(want) {
-			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
+		for _, mode := range []string{"--dry-run=true", "--dry-run=false"} {
+			r, code, stderr := report(t, dir, cluster, "import", "--from", save(t, source), mode)
+			if want := (map[string]string{
+				"the string is longer than the 16777216 bytes that the target takes": `database 0 "string"`,
+				"an element is longer than the 1048576 bytes that the target takes":  `database 0 "hash"`,
+				"the value is longer than the 1048576 bytes that the target takes":   `database 0 "stream"`,
+				"the target has no such database":                                    `database 17 "*"`,
+			}); code != 1 || r.Copied != 1 || len(r.Differ) > 0 || fmt.Sprint(reasons(r.Skipped)) != fmt.Sprint(want) {
+				t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
+			}
 		}
 	})
 

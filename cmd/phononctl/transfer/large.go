@@ -59,7 +59,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	case err == nil:
 		t.Copied, t.Bytes = t.Copied+1, t.Bytes+size
 	case errors.Is(err, errTooLong):
-		t.skip(fmt.Sprintf("an element is longer than the %d bytes that the target takes", c.to.maxArg), db, it.key)
+		t.skip(c.reasonElementLong(), db, it.key)
 	case errors.Is(err, errBusy):
 		return c.resolveExisting(ctx, db, []item{it}, t)
 	case redis.HasErrorPrefix(err, "CROSSSLOT") || keyIsLong(err):
@@ -68,6 +68,10 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 		return err
 	}
 	return nil
+}
+
+func (c *Copier) reasonElementLong() string {
+	return fmt.Sprintf("an element is longer than the %d bytes that the target takes", c.to.maxArg)
 }
 
 // checkElementSize returns an error if an element is too long for the target.

@@ -65,8 +65,12 @@ func (c *Copier) scan(ctx context.Context, pages chan<- page) error {
 		done[d.From] = d.To
 	}
 	c.mu.Unlock()
+	var at scanPosition // a completed range may extend over several databases
 	for _, db := range c.dbs {
-		for at := (scanPosition{DB: db}); at.DB == db; {
+		if at.DB < db {
+			at = scanPosition{DB: db}
+		}
+		for at.DB == db {
 			if to, ok := done[at]; ok {
 				at = to
 				continue

@@ -133,6 +133,41 @@ func TestOldEncodingsAreReadAsByRedis(t *testing.T) {
 	}
 }
 
+// Redis 8.8 and Valkey 9.1 write a back-length of 2^14-1 or 2^21-1 with one byte less than earlier servers.
+func TestBothFormsOfBackLengthAreRead(t *testing.T) {
+	for size, long := range map[int]string{1<<14 - 1: "\x00\xff\xff", 1<<21 - 1: "\x00\xff\xff\xff"} {
+		value := strings.Repeat("v", size-5)
+		w := rdb.NewListpack()
+		for _, s := range []string{"1", "0", "2", "body", "flag", "0", "2", "0", "0", value, "y", "5"} { // a stream node with one entry
+			w.Text([]byte(s))
+		}
+		older := w.Finish()
+		newer := bytes.Replace(older, []byte("v"+long), []byte("v\x7f"+long[2:]), 1)
+		binary.LittleEndian.PutUint32(newer, uint32(len(older)-1))
+		stream := func(listpack []byte) string {
+			return "\x01" + str(strings.Repeat("\x01", 16), string(listpack)) + "\x01" + strings.Repeat("\x81"+strings.Repeat("\x01", 8), 2) + "\x00"
+		}
+		for _, listpack := range [][]byte{older, newer} {
+			f, err := open(sealed("REDIS0009\xfe\x00\x0f", str("key"), stream(listpack)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			e := entries(t, f, 0, 0)[0]
+			var got []string
+			err = f.Walk(e, func(s string) error {
+				got = append(got, s)
+				return nil
+			})
+			if err != nil || !slices.Equal(got[1:], []string{"body", value, "flag", "y"}) {
+				t.Errorf("size %d: elements %.20q, %v", size, got, err)
+			}
+			if dump, err := f.Dump(e); err != nil || string(rdb.OlderStream(dump)) != "\x0f"+stream(older) {
+				t.Errorf("size %d: the payload for RESTORE differs from that of an earlier server: %v", size, err)
+			}
+		}
+	}
+}
+
 func TestExpiredHashFieldsAreLeftOut(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"table":            sealed("REDIS0012\x18", str("k"), le64(10), "\x02\x01", str("a", "1"), "\x00", str("b", "2")),

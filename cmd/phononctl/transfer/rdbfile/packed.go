@@ -45,7 +45,7 @@ func walkIntset(b []byte, visit func(string)) bool {
 func walkListpack(b []byte, visit func(string)) bool {
 	var r rdb.Reader
 	n := 0
-	r.WalkListpack(b, func(s string) {
+	r.WalkListpack(rdb.OlderListpack(b), func(s string) {
 		n++
 		visit(s)
 	})
