@@ -1,5 +1,5 @@
 // Package netns runs the nodes of a cluster in network namespaces, between which it can drop or delay packets.
-// The chaos and mirror tests use it. It needs root, and never filters the machine's own traffic.
+// The chaos, mirror and client tests use it. It needs root, and never filters the machine's own traffic.
 package netns
 
 import (
@@ -107,13 +107,15 @@ func New() (_ *Network, err error) {
 	return l, err
 }
 
+// freeSubnet returns a subnet that no interface uses. The search starts at the process ID, so that two processes
+// that search at the same moment get different ones.
 func freeSubnet() (string, error) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return "", err
 	}
 	for i := range 256 {
-		subnet := fmt.Sprintf(labNet, i)
+		subnet := fmt.Sprintf(labNet, (os.Getpid()+i)%256)
 		if !slices.ContainsFunc(addrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), subnet) }) {
 			return subnet, nil
 		}
