@@ -101,10 +101,12 @@ func (s *Sentinel) Run() {
 // by asking for it.
 func (s *Sentinel) apply(next *view) {
 	old := s.view.Swap(next)
+	announced := map[string]bool{} // by group
 	for _, m := range next.masters {
 		was := old.master(m.name)
 		if was != nil && was.addr != m.addr {
-			s.port.Deliver(switchEvents(m.name, was.addr, m.addr))
+			s.port.Deliver(switchEvents(m.name, was.addr, m.addr, !announced[m.group]))
+			announced[m.group] = true
 		}
 		if was != nil && m.down && !was.down {
 			s.Log.Warn("Sentinel reports a master as down: its group has no reachable leader", "name", m.name, "group", m.group)
@@ -121,16 +123,18 @@ func (s *Sentinel) apply(next *view) {
 	s.viewChanged.Signal()
 }
 
-// switchEvents returns the messages that announce a new master. node-redis reacts only to the second.
-func switchEvents(name, from, to string) []redisproto.Message {
+// switchEvents returns the messages that announce a new master. node-redis reacts only to +slave, whatever its name,
+// and suspends its commands for a rediscovery each time. So only the first name of a group gets that message.
+func switchEvents(name, from, to string, first bool) []redisproto.Message {
 	words := func(addr string) string {
 		host, port, _ := net.SplitHostPort(addr)
 		return host + " " + port
 	}
-	return []redisproto.Message{
-		{Channel: "+switch-master", Payload: name + " " + words(from) + " " + words(to)},
-		{Channel: "+slave", Payload: "slave " + from + " " + words(from) + " @ " + name + " " + words(to)},
+	events := []redisproto.Message{{Channel: "+switch-master", Payload: name + " " + words(from) + " " + words(to)}}
+	if first {
+		events = append(events, redisproto.Message{Channel: "+slave", Payload: "slave " + from + " " + words(from) + " @ " + name + " " + words(to)})
 	}
+	return events
 }
 
 // Master returns the address of the primary group's leader, or "" if none is known yet.

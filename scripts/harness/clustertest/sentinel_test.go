@@ -109,10 +109,10 @@ func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
 		if took := time.Since(elected); took > 150*time.Millisecond {
 			t.Errorf("all nodes named the new leader after %v", took)
 		}
-		var want []string
-		for _, name := range []string{"mymaster", "east"} {
-			want = append(want, fmt.Sprintf("+switch-master %s %s 6379 %s 6379", name, old, next),
-				fmt.Sprintf("+slave slave %s:6379 %s 6379 @ %s %s 6379", old, old, name, next))
+		want := []string{
+			fmt.Sprintf("+switch-master mymaster %s 6379 %s 6379", old, next),
+			fmt.Sprintf("+slave slave %s:6379 %s 6379 @ mymaster %s 6379", old, old, next),
+			fmt.Sprintf("+switch-master east %s 6379 %s 6379", old, next),
 		}
 		c.Wait("the dead sentinel to be flagged", func() bool {
 			return strings.Count(c.askSentinel(next, "SENTINEL", "SENTINELS", "mymaster"), "flags s_down,sentinel,disconnected") == 1
