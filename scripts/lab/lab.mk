@@ -137,7 +137,8 @@ compat: tools lab ## Compares replies with a real redis-server, and replays reco
 	$(GO_ALL) test -count=1 -run Redis ./scripts/lab/e2e
 	exec bin/lab compat $(COMPAT)
 
-# Examples: CLIENTS="-only ioredis", or CLIENTS=-redis to validate the checks against redis-server.
+# Examples: CLIENTS="-only ioredis", CLIENTS="-only failover", CLIENTS=-short on a loaded machine, or
+# CLIENTS=-redis to validate the checks against redis-server.
 .PHONY: clients
 clients: client-tools lab ## Runs real client libraries and job queues against a cluster.
 	exec bin/lab clients $(CLIENTS)
@@ -146,6 +147,7 @@ clients: client-tools lab ## Runs real client libraries and job queues against a
 client-tools:
 	@scripts/install-tools.sh clients
 	@$(MAKE) -s scripts/lab/compat/clients/node/node_modules
+	@scripts/lab/compat/clients/ruby/fetch-gems.sh
 
 .PHONY: python
 python: build ## Lints and tests the Python package. "make clients" includes this.

@@ -1,7 +1,8 @@
 // Package clients runs real Redis clients against a cluster of two regions with two nodes each, through a
 // follower in the second region: go-redis, redsync, rueidis and valkey-go in this process; redis-py and
 // phonond's Python package; hiredis; Predis; node-redis, ioredis, bee-queue, node-redlock and redis-semaphore;
-// job queues in four languages; and Redis's own tools.
+// job queues in four languages; and Redis's own tools. The failover suites run libraries in their Sentinel and cluster
+// modes while nodes fail.
 //
 // It prints a line for each check, and fails if any check fails. With -redis it runs against a redis-server
 // instead, which validates the checks themselves. "make clients" installs the requirements and runs it.
@@ -17,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9/logging"
 
 	"phonond/scripts/harness/proctest"
 )
@@ -52,6 +55,8 @@ var suites = []suite{
 	{fleetSuite, mixedFleet},
 	{lastSuite, lastReferenceSuite},
 	{hungSuite, hungNodeSuite},
+	{sentinelSuite, sentinelFailover},
+	{clusterSuite, clusterFailover},
 }
 
 // These suites need commands that a redis-server does not have.
@@ -62,7 +67,7 @@ const (
 )
 
 // native lists the suites that cannot run against a redis-server.
-var native = []string{replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite}
+var native = []string{replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite, sentinelSuite, clusterSuite}
 
 // suite has the checks of one client.
 type suite struct {
@@ -77,6 +82,7 @@ func Run(ctx context.Context, args []string) error {
 	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` of the suites in other languages")
 	lasts := fs.Duration("fleet", fleetTime, "how long the clients of the suite \"mixed fleet\" contend for their lock")
 	rounds := fs.Int("rounds", lastRounds, "generations of references in the suite \"last one out\"")
+	short := fs.Bool("short", false, "for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses")
 	only := fs.String("only", "", "run only the suites that match this regular expression")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -85,10 +91,11 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}
+	logging.Disable() // go-redis logs every reconnection
 	var sequential, concurrent []suite
 	for _, s := range suites {
 		switch {
-		case !wanted.MatchString(s.name), *redis && slices.Contains(native, s.name):
+		case !wanted.MatchString(s.name), *redis && slices.Contains(native, s.name), *short && s.name == clusterSuite:
 		case s.name == phononPySuite:
 			concurrent = append(concurrent, s)
 		default:
@@ -96,7 +103,7 @@ func Run(ctx context.Context, args []string) error {
 		}
 	}
 	run := func(list []suite) error {
-		return runAll(ctx, list, *redis, report{programs: *programs, fleet: *lasts, rounds: *rounds})
+		return runAll(ctx, list, *redis, report{programs: *programs, fleet: *lasts, rounds: *rounds, short: *short})
 	}
 	concurrentErr := make(chan error, 1)
 	go func() { concurrentErr <- run(concurrent) }()
@@ -146,8 +153,11 @@ func runAll(ctx context.Context, list []suite, redis bool, r report) error {
 // against flushes all keys, and runs the suite against the servers in r.
 func (s suite) against(ctx context.Context, r *report) error {
 	limit := suiteTimeout + time.Duration(max(r.rounds-lastRounds, 0))*checkTimeout
-	if s.name == phononPySuite {
+	switch s.name {
+	case phononPySuite:
 		limit = pythonTimeout
+	case sentinelSuite, clusterSuite:
+		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -169,6 +179,7 @@ type report struct {
 	client   string
 	fleet    time.Duration // how long clients of different libraries contend for one lock
 	rounds   int           // how many rounds the test of shared references (lastSuite) runs
+	short    bool          // whether sentinelSuite runs its short form
 	programs string        // the directory of programs in other languages
 	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }
