@@ -148,4 +148,3 @@ func clusterFailover(ctx context.Context, r *report) error {
 		return results.withinLimits()
 	})
 }
-
