@@ -232,7 +232,7 @@ func freeDevPort(t *testing.T) int {
 		for _, ln := range held {
 			ln.Close()
 		}
-		if len(held) == 9 {
+		if len(held) == 12 {
 			return port
 		}
 	}
