@@ -78,7 +78,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks file sizes, import layers a
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
-	$(GO_ALL) run $(STATICCHECK) work
+	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
 	$(GO) test -count=1 $(GENERATE)
 
 .PHONY: race
