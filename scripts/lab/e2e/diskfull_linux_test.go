@@ -58,19 +58,19 @@ func fillDisk(t *testing.T, n *proctest.Node) {
 	defer f.Close()
 	length, err := f.Seek(0, io.SeekEnd)
 	must(t, err)
-	for {
-		var disk syscall.Statfs_t
-		must(t, syscall.Fstatfs(int(f.Fd()), &disk))
-		free := int64(disk.Bfree) * disk.Bsize
-		if free == 0 {
+	var disk syscall.Statfs_t
+	must(t, syscall.Fstatfs(int(f.Fd()), &disk))
+	free := int64(disk.Bfree) * disk.Bsize
+	// The amount is fixed, because the node deletes its reserve file as soon as it sees a full disk. An allocation that
+	// fails because the node has written meanwhile is undone, so small steps keep the disk from becoming free again.
+	const step = 64 << 10
+	for end := length + free; length < end; {
+		switch err := syscall.Fallocate(int(f.Fd()), 0, length, min(step, end-length)); {
+		case err == nil:
+			length += step
+		case errors.Is(err, syscall.ENOSPC):
 			return
-		}
-		// Allocate in one call, because the node deletes its reserve file as soon as space is low.
-		err := syscall.Fallocate(int(f.Fd()), 0, length, free)
-		if err == nil {
-			return
-		}
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EINTR) { // retry if the node wrote in between, or a signal interrupted the call
+		case !errors.Is(err, syscall.EINTR):
 			t.Fatal(err)
 		}
 	}
