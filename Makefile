@@ -43,6 +43,8 @@ RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/mem
 RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
+# These tests take two fifths of the time of cluster/group, so only "make check" runs them under the race detector.
+RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries)$$
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 LIST_TARGETS = awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-14s %s\n", $$1, $$2 } sub(/^\#\# /, "") { print }'
@@ -84,7 +86,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks file sizes, import layers a
 .PHONY: race
 race: tools ## Runs the shorter concurrent tests under the race detector.
 	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
-	$(GO) test -race $(TESTFLAGS) -cpu 1 $(RACE_SHORT_IN_BUBBLES)
+	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
 
 .PHONY: check
 check: lint tools ## Runs lint, then all concurrent tests under the race detector.
