@@ -110,9 +110,9 @@ func (t *tracker) discountStall(now time.Time) {
 	}
 }
 
-// patience returns how long a group may be without a leader before its names are down. While a quorum of its voters
+// leaderTimeout returns how long a group may be without a leader before its names are down. While a quorum of its voters
 // responds, an election is probably in progress, which may take a second round.
-func (t *tracker) patience(g *system.Group, now time.Time) time.Duration {
+func (t *tracker) leaderTimeout(g *system.Group, now time.Time) time.Duration {
 	responding := 0
 	for _, node := range g.Voters {
 		if now.Sub(t.peers[node].heard) < maxReportGap {
@@ -151,7 +151,7 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 		if addrs[l.node] == "" || v.master(name) != nil {
 			return
 		}
-		m := master{at(l.node, addrs[l.node], l.confirmed.Add(t.patience(spec, now))), name, group, l.epoch.Term, quorum(spec)}
+		m := master{at(l.node, addrs[l.node], l.confirmed.Add(t.leaderTimeout(spec, now))), name, group, l.epoch.Term, quorum(spec)}
 		v.masters = append(v.masters, m)
 		v.cutOff = v.cutOff && m.down
 		if m.down && l.everSelf {

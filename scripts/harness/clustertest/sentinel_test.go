@@ -72,10 +72,6 @@ func (c *Cluster) connect(node string, port int) *Client {
 	return client
 }
 
-func (c *Cluster) allBut(node string) []string {
-	return slices.DeleteFunc(c.Names(), func(n string) bool { return n == node })
-}
-
 // closedWithin reports whether the server closes the connection within d.
 func (c *Client) closedWithin(d time.Duration) bool {
 	deadline := time.Now().Add(d)
@@ -91,7 +87,7 @@ func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
 		c.awaitMaster("west", "west", c.Names()...)
 		old := c.awaitMaster("mymaster", "east", c.Names()...)
 		subscribers := map[string]*Subscriber{}
-		for _, node := range c.allBut(old) {
+		for _, node := range c.namesExcept(old) {
 			subscribers[node] = c.subscribe(c.connect(node, sentinelPort), "PSUBSCRIBE", "*")
 			defer subscribers[node].Close()
 		}
@@ -105,7 +101,7 @@ func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
 			return c.Leader("east") != ""
 		})
 		elected := time.Now()
-		next := c.awaitMaster("mymaster", "east", c.allBut(old)...)
+		next := c.awaitMaster("mymaster", "east", c.namesExcept(old)...)
 		if took := time.Since(elected); took > 150*time.Millisecond {
 			t.Errorf("all nodes named the new leader after %v", took)
 		}
@@ -203,7 +199,7 @@ func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
 				defer client.Close()
 				defer sentinel.Close()
 				if former {
-					c.Transfer("solo", c.allBut(node)[0])
+					c.Transfer("solo", c.namesExcept(node)[0])
 					if client.closedWithin(5 * time.Second) {
 						t.Fatal("a healthy former master closed its connections")
 					}
@@ -215,7 +211,7 @@ func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
 				if got := c.masterAt(node, "mymaster"); got != "closed" {
 					t.Errorf("the partitioned sentinel answers %q", got)
 				}
-				c.awaitMaster("mymaster", "solo", c.allBut(node)...)
+				c.awaitMaster("mymaster", "solo", c.namesExcept(node)...)
 
 				late := c.Client(node)
 				defer late.Close()
@@ -270,7 +266,7 @@ func TestSentinelListsReplicaPorts(t *testing.T) {
 		c.Sentinel.Replicas, c.RESP.ReplicaListen = true, addr(c.Node, replicaPort)
 	}, func(t *testing.T, c *Cluster) {
 		leader := c.awaitMaster("mymaster", "solo", c.Names()...)
-		up, dead := c.allBut(leader)[0], c.allBut(leader)[1]
+		up, dead := c.namesExcept(leader)[0], c.namesExcept(leader)[1]
 		replicas := func() string { return c.askSentinel(leader, "SENTINEL", "REPLICAS", "mymaster") }
 		c.Wait("two replicas", func() bool {
 			return strings.Count(replicas(), "flags slave master-host "+leader+" master-port 6379 master-link-status ok") == 2
