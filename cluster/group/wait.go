@@ -47,7 +47,7 @@ func (g *Group) submitWait(wait *Wait) {
 	replies, replied := g.machine.CachedReplies(wait.ProposerID, wait.Seq)
 	errReply := g.machine.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
-	ready := g.ready(w)
+	is := g.readinessOf(w)
 	// Check now that the caller's proposer ID is registered. Otherwise the entry that could serve the call
 	// would reject it and serve a younger waiter instead.
 	unknown := !wait.Ended && !g.machine.HasProposer(wait.ProposerID)
@@ -55,10 +55,10 @@ func (g *Group) submitWait(wait *Wait) {
 	var next followUp
 	switch {
 	case replied, unknown:
-	case wait.Call.Queued && ready && !rejected && !wait.Ended:
-		next = g.waiters.addReady(w)
+	case wait.Call.Queued && is == servable && !rejected && !wait.Ended:
+		next = g.waiters.addReady(w, is)
 	default:
-		next = g.waiters.add(w, ready, rejected)
+		next = g.waiters.add(w, is, rejected)
 	}
 	g.mu.RUnlock()
 	switch {
@@ -74,7 +74,7 @@ func (g *Group) submitWait(wait *Wait) {
 		g.readIndex(false, func(err error) { wait.Reply(errReply, err) })
 	case full != nil:
 		wait.Reply(noReply, full)
-	case ready:
+	case is == servable:
 		g.queue.addReadyKeys(w.keys...)
 	}
 	if g.lead.Load() == nil {
@@ -93,16 +93,15 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	g.mu.RLock()
 	replies, replied := g.machine.CachedReplies(w.id.proposerID, w.id.seq)
 	errReply := g.machine.ErrorReply(w.call)
-	ready := g.ready(w)
 	var next followUp
-	if !replied && ready {
-		next = g.waiters.addReady(w)
+	if is := g.readinessOf(w); !replied && is != blocked {
+		next = g.waiters.addReady(w, is)
 	}
 	g.mu.RUnlock()
 	switch {
 	case replied:
 		w.wait.Reply(replies[0], nil)
-	case ready:
+	case next.known:
 		g.followUp(next)
 	case errReply.IsError():
 		w.wait.Reply(errReply, nil)
@@ -111,27 +110,54 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	}
 }
 
-// ready reports whether a blocked call can be served. A call that waits for a lock must also be first in the
-// queues of all its keys. Older calls of the same client are ignored, so that a client retrying through another
-// node does not wait behind itself. g.mu must be held.
-func (g *Group) ready(w *waiter) bool {
+// readiness says whether a blocked call can be served.
+type readiness uint8
+
+const (
+	blocked readiness = iota
+	// behindGrant: the lock is free, but is about to be granted to an older waiter. That grant may still fail,
+	// so a timeout would not be linearizable yet.
+	behindGrant
+	servable
+)
+
+// readinessOf reports whether a blocked call can be served. A call that waits for a lock must also be first in
+// the queues of all its keys. g.mu must be held.
+func (g *Group) readinessOf(w *waiter) readiness {
 	if !g.machine.Ready(w.call) {
-		return false
+		return blocked
 	}
+	ahead := g.waitersAhead(w)
+	stuck := func(o *waiter) bool { return !g.machine.Ready(o.call) || len(g.waitersAhead(o)) > 0 }
+	switch {
+	case len(ahead) == 0:
+		return servable
+	case slices.ContainsFunc(ahead, stuck), g.spaceFull() != nil:
+		return blocked
+	}
+	return behindGrant
+}
+
+// waitersAhead returns the waiters that must be served before w. Older calls of the same client are ignored, so
+// that a client retrying through another node does not wait behind itself. g.mu must be held.
+func (g *Group) waitersAhead(w *waiter) (ahead []*waiter) {
 	if !w.call.Queued || g.machine.Holds(w.call) {
-		return true
+		return nil
 	}
 	if g.machine.Misrouted([]command.Call{w.call.Call}) != nil {
-		return true // ready to be redirected: the key and its queue belong to another group
+		return nil // ready to be redirected: the key and its queue belong to another group
 	}
 	if g.machine.Fenced(w.call.Call) {
-		return true
+		return nil
 	}
 	holds := memoize(g.machine.Holds)
-	return !slices.ContainsFunc(w.keys, func(k dbKey) bool {
+	for _, k := range w.keys {
 		next := g.waiters.next(k, holds)
-		return next != nil && next != w && next.call.Identity != w.call.Identity
-	})
+		if next != nil && next != w && next.call.Identity != w.call.Identity && !slices.Contains(ahead, next) {
+			ahead = append(ahead, next)
+		}
+	}
+	return ahead
 }
 
 // memoize caches a predicate's result per waiter, since one waiter can head the queues of a thousand keys.
@@ -162,35 +188,41 @@ func (g *Group) EndWait(wait *Wait) {
 	var next followUp
 	g.mu.RLock()
 	if w := g.waiters.find(wait); w != nil {
-		ready := g.ready(w)
-		next = g.waiters.endWait(wait, ready)
-		next.overtaken = !ready && g.machine.Ready(w.call)
+		next = g.waiters.endWait(wait, g.readinessOf(w))
 	}
 	g.mu.RUnlock()
 	g.followUp(next)
 }
 
+// decideDeferred retries the ended calls that were behind a pending grant.
+func (g *Group) decideDeferred() {
+	for _, w := range g.waiters.listDeferred() {
+		g.mu.RLock()
+		next := g.waiters.endAgain(w, g.readinessOf(w))
+		g.mu.RUnlock()
+		g.deliver(next)
+	}
+}
+
 // CancelWait ends a blocking call whose client can no longer receive a reply. Unlike EndWait it does not try to
 // serve the call, although an entry already in flight still may.
-func (g *Group) CancelWait(wait *Wait) { g.followUp(g.waiters.endWait(wait, false)) }
+func (g *Group) CancelWait(wait *Wait) { g.followUp(g.waiters.endWait(wait, blocked)) }
 
 // followUp does the work that is left after a change to the waiter table: it sends replies and proposes a call.
 // No lock may be held.
 func (g *Group) followUp(next followUp) {
+	g.deliver(next)
+	if next.known || next.cancelled != nil {
+		g.serveReadyKeys()
+	}
+}
+
+// deliver is [Group.followUp] without the recheck of other waiters.
+func (g *Group) deliver(next followUp) {
 	if next.replaced != nil {
 		next.replaced.Reply(noReply, ErrUncertain)
 	}
-	switch {
-	case next.cancelled == nil:
-	case next.overtaken:
-		// The older waiter may get an error instead of the lock, so the call is tried again afterwards.
-		g.readThroughLog(func(err error) {
-			if err != nil && !errors.Is(err, ErrNotLeader) {
-				err = ErrCancelled
-			}
-			g.replyToEnded(newWaiter(next.cancelled), err)
-		})
-	default:
+	if next.cancelled != nil {
 		next.cancelled.Reply(noReply, ErrCancelled)
 	}
 	if w := next.propose; w != nil {
@@ -199,9 +231,6 @@ func (g *Group) followUp(next followUp) {
 		} else if err := g.queue.addProposal(g.proposal(w)); err != nil {
 			g.entryDone(w, nil, err)
 		}
-	}
-	if next.known || next.cancelled != nil {
-		g.serveReadyKeys()
 	}
 }
 
@@ -288,6 +317,7 @@ func (g *Group) serveReadyKeys() {
 	g.mu.RUnlock()
 	g.queue.addReadyKeys(left...)
 	g.replyToReaders(false, readers...)
+	g.decideDeferred()
 }
 
 // sessionChanged is called when an entry has opened, updated or closed a session.

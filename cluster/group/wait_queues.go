@@ -52,6 +52,10 @@ func (t *waiterTable) dequeue(w *waiter) {
 		w.urgent = false
 		t.urgent--
 	}
+	if w.deferred {
+		w.deferred = false
+		t.deferred = slices.DeleteFunc(t.deferred, func(o *waiter) bool { return o == w })
+	}
 }
 
 // removeFrom removes a waiter from the list with the key k, and reports whether other waiters are

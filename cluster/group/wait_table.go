@@ -34,6 +34,7 @@ type waiter struct {
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
 	served        bool               // an entry in flight serves the call, as a [preview] has shown
 	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
+	deferred      bool               // listed in waiterTable.deferred
 	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
 	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [waiterTable.keepIntent]
 }
@@ -84,6 +85,7 @@ type waiterTable struct {
 	bySession  map[string][]*waiter // the waiters whose calls name a session
 	positions  map[positionID]*queuePosition
 	marked     map[dbKey]struct{} // keys whose waiters must be rechecked: see [Group.serveReadyKeys]
+	deferred   []*waiter          // ended calls whose replies depend on a pending grant: see behindGrant
 	urgent     int                // number of waiters that must be served out of turn
 	selections uint64             // how many times waiters have been selected for an entry
 }
@@ -93,18 +95,16 @@ type followUp struct {
 	known     bool    // the waiter is in the table and will get a reply
 	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
 	cancelled *Wait   // the attempt to fail with ErrCancelled
-	overtaken bool    // the lock is free but goes to an older waiter; decide this call only once that grant is committed
 	propose   *waiter // the waiter to include in the next entry
 }
 
 // add puts a waiter in the table, unless its client has stopped waiting or the call was rejected. If a waiter
-// with the same ID exists, its reply is redirected to the new attempt instead. ready is true if the call can be
-// served.
-func (t *waiterTable) add(w *waiter, ready, rejected bool) followUp {
+// with the same ID exists, its reply is redirected to the new attempt instead.
+func (t *waiterTable) add(w *waiter, is readiness, rejected bool) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old := t.byID[w.id]; old != nil {
-		return t.replace(old, w.wait, ready)
+		return t.replace(old, w.wait, is)
 	}
 	if !w.wait.Ended && !rejected {
 		t.enter(w)
@@ -112,16 +112,18 @@ func (t *waiterTable) add(w *waiter, ready, rejected bool) followUp {
 	return followUp{}
 }
 
-// addReady is like add for a waiter that can be served. A new waiter's call goes into the next entry.
-func (t *waiterTable) addReady(w *waiter) followUp {
+// addReady is like add for a waiter that is not blocked. If it is servable, its call goes into the next entry.
+// Otherwise its client must have stopped waiting.
+func (t *waiterTable) addReady(w *waiter, is readiness) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old := t.byID[w.id]; old != nil {
-		return t.replace(old, w.wait, true)
+		return t.replace(old, w.wait, is)
 	}
 	t.enter(w)
-	w.joinEntry()
-	return followUp{known: true, propose: w}
+	next := followUp{known: true}
+	t.end(w, is, &next)
+	return next
 }
 
 // enter inserts a new waiter. t.mu must be held.
@@ -135,7 +137,7 @@ func (t *waiterTable) enter(w *waiter) {
 }
 
 // replace redirects a waiter's reply to a new attempt of the same call. t.mu must be held.
-func (t *waiterTable) replace(w *waiter, receiver *Wait, ready bool) followUp {
+func (t *waiterTable) replace(w *waiter, receiver *Wait, is readiness) followUp {
 	next := followUp{known: true}
 	if w.state == stateAnswered {
 		w.wait, w.state = receiver, stateInFlight
@@ -145,19 +147,25 @@ func (t *waiterTable) replace(w *waiter, receiver *Wait, ready bool) followUp {
 		w.keepAge()
 	}
 	if receiver.Ended {
-		t.end(w, ready, &next)
+		t.end(w, is, &next)
 	}
 	return next
 }
 
 // end handles a client that has stopped waiting. If its call is in flight, the entry's outcome is the reply.
-// Otherwise the call is proposed if it can be served, and cancelled if not. t.mu must be held.
-func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
+// Otherwise the call is proposed if it can be served, and cancelled if it is blocked. t.mu must be held.
+func (t *waiterTable) end(w *waiter, is readiness, next *followUp) {
 	switch {
 	case w.state == stateInFlight:
-	case ready:
+	case is == servable:
 		w.joinEntry()
 		next.propose = w
+	case is == behindGrant:
+		if !w.deferred {
+			w.deferred, t.deferred = true, append(t.deferred, w)
+			t.mark(w.keys[0]) // the older waiter may have left since the caller looked
+			next.known = true
+		}
 	default:
 		t.leavePosition(w, true)
 		next.cancelled = t.remove(w)
@@ -165,12 +173,29 @@ func (t *waiterTable) end(w *waiter, ready bool, next *followUp) {
 }
 
 // endWait ends the blocked call whose client has stopped waiting. It does nothing if the call was resent since.
-func (t *waiterTable) endWait(wait *Wait, ready bool) (next followUp) {
+func (t *waiterTable) endWait(wait *Wait, is readiness) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.waiterOf(wait); w != nil && !wait.Ended {
 		wait.Ended = true
-		t.end(w, ready, &next)
+		t.end(w, is, &next)
+	}
+	return next
+}
+
+// listDeferred returns the ended calls that were behind a pending grant, and still have no reply.
+func (t *waiterTable) listDeferred() []*waiter {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.deferred)
+}
+
+// endAgain repeats end for a deferred waiter, unless it has left the table.
+func (t *waiterTable) endAgain(w *waiter, is readiness) (next followUp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[w.id] == w && w.deferred && w.wait.Ended {
+		t.end(w, is, &next)
 	}
 	return next
 }
@@ -234,7 +259,7 @@ func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, reche
 			}
 		}
 	}
-	return t.remove(w), recheck || unserved
+	return t.remove(w), recheck || unserved || len(t.deferred) > 0
 }
 
 // remove takes a waiter out of its queues, and out of the table unless its call is still in flight. It returns
@@ -277,7 +302,7 @@ func (t *waiterTable) clear() []*Wait {
 			left = append(left, w.wait)
 		}
 	}
-	t.byID, t.pops, t.streams, t.queued, t.bySession, t.positions, t.marked, t.urgent = nil, nil, nil, nil, nil, nil, nil, 0
+	t.byID, t.pops, t.streams, t.queued, t.bySession, t.positions, t.marked, t.deferred, t.urgent = nil, nil, nil, nil, nil, nil, nil, nil, 0
 	t.count.Store(0)
 	return left
 }

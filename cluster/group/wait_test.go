@@ -22,7 +22,7 @@ func TestSwapDBRechecksBlockedPopsInBothDatabases(t *testing.T) {
 	for db, key := range []string{"a", "b", "c"} {
 		c := call("BLPOP", key, "0")
 		c.DB = db
-		w.add(newWaiter(&Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}), false, false)
+		w.add(newWaiter(&Wait{ProposerID: 1, Seq: uint64(db), Call: fsm.ParseBlocking(c)}), blocked, false)
 	}
 	w.changed(2, "c")
 	w.swapped(0, 2)
@@ -395,7 +395,7 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 	for _, over := range []bool{false, true} {
 		g := &Group{}
 		first := newWait(1, "BLPOP", "k", "0")
-		g.waiters.add(newWaiter(first.Wait), false, false)
+		g.waiters.add(newWaiter(first.Wait), blocked, false)
 		g.queue = newQueue(1 << 20)
 		var entries [][]*proposal
 		for range 2 {
@@ -406,7 +406,7 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 			t.Fatalf("first attempt = %+v, want ErrUnknownProposer", out)
 		}
 		again := newWait(1, "BLPOP", "k", "0")
-		if next := g.waiters.add(newWaiter(again.Wait), false, false); !next.known {
+		if next := g.waiters.add(newWaiter(again.Wait), blocked, false); !next.known {
 			t.Fatal("waiter left the table while its call was in flight")
 		}
 		if over {
@@ -525,7 +525,7 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 	g := &Group{queue: newQueue(1 << 20)}
 	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), false, false)
+		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), blocked, false)
 	}
 	var calls []*proposal
 	for range 4000 {
@@ -548,7 +548,7 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
 	g := &Group{queue: newQueue(1 << 20)}
 	for i := range 10_000 {
-		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), false, false)
+		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), blocked, false)
 	}
 	calls := []*proposal{{Calls: oneCall("SET", "k", "v")}}
 	for b.Loop() {

@@ -15,7 +15,7 @@ func (g *Group) waitToRead(wait *Wait) {
 	g.mu.RLock()
 	_, added.ready = g.machine.ReadNow(wait.Call, true)
 	// As in [Group.submitWait], the waiter must be in the table before another entry is applied.
-	next := g.waiters.add(added, false, false)
+	next := g.waiters.add(added, blocked, false)
 	g.mu.RUnlock()
 	g.followUp(next)
 	if w := g.waiters.find(wait); added.ready && w != nil {

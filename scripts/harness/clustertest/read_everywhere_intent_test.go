@@ -172,3 +172,30 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 		}
 	}, Region{"east", 3}, Region{"west", 1})
 }
+
+// TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails delays the grant of a read-everywhere lock by a partition.
+// The session of the first waiter ends meanwhile, so the lock is free throughout and the second waiter must get it.
+func TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails(t *testing.T) {
+	for _, tc := range []struct {
+		name, meanwhile, holder string
+	}{{"first waiter fails", "SESSION.CLOSE", "late"}, {"first waiter is served", "SESSION.KEEPALIVE", "first"}} {
+		t.Run(tc.name, func(t *testing.T) {
+			withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
+				session := c.home.run("SESSION.OPEN 60000").Str
+				first, late := c.connect(c.follower()), c.connect(c.follower())
+				c.Net.Cut("east", "west")
+				var blocked sync.WaitGroup
+				var granted bool
+				blocked.Go(func() { first.Do("LOCK.ACQUIRE", "config:k", "first", "0", "SESSION", session, "WAIT", "10000") })
+				time.Sleep(50 * time.Millisecond)
+				blocked.Go(func() { granted = len(late.run("LOCK.ACQUIRE config:k late 60000 WAIT 100").Elems) > 0 })
+				time.Sleep(500 * time.Millisecond)
+				c.home.run(tc.meanwhile + " " + session)
+				blocked.Wait()
+				if holder := c.home.run("GET config:k").Str; holder != tc.holder || granted != (tc.holder == "late") {
+					t.Errorf("holder = %q, second waiter granted = %v; want holder %q", holder, granted, tc.holder)
+				}
+			})
+		})
+	}
+}
