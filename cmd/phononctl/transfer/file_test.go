@@ -136,8 +136,15 @@ func TestImportFromFile(t *testing.T) {
 		if code != 0 || r.Copied != 1 || r.Gone != 1 || !strings.Contains(stderr, "no checksum") {
 			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 		}
-		if at := pipe(t, target, [][]string{{"select", "0"}, {"pexpiretime", "new"}})[1].Int; at != 4102444800123 {
-			t.Errorf("the key expires at %d", at)
+		// Only Redis keeps the exact time. A cluster slews its wall time, which moves PEXPIRETIME by a millisecond.
+		exact := proctest.RunRedis(t)
+		_, err := copyFile(t.Context(), t, filepath.Join(dir, "dump.rdb"), exact, filepath.Join(dir, "state"), nil)
+		must(t, err)
+		if at := pipe(t, dial(t, exact), [][]string{{"pexpiretime", "new"}})[0].Int; at != 4102444800123 {
+			t.Errorf("in Redis, the key expires at %d", at)
+		}
+		if at := pipe(t, target, [][]string{{"select", "0"}, {"expiretime", "new"}})[1].Int; at != 4102444800 {
+			t.Errorf("in the cluster, the key expires at %d", at)
 		}
 	})
 }
