@@ -8,13 +8,19 @@ import (
 	"io"
 	"slices"
 	"time"
+
+	"phonond/cmd/cli"
 )
 
-const commandUsage = `Usage: phonond config check --config FILE
-
-Loads a node's configuration as "phonond server" would, from the file, PHONOND_
-variables and flags, and reports all errors. It starts nothing.
-`
+var commandHelp = cli.Page{
+	Usage: []string{"phonond config check --config FILE [flags]"},
+	About: "Check a node's configuration, certificates and data directory, and report all errors. It starts nothing. The exit code is 1 if the node would not start.\n" +
+		`It reads the file, PHONOND_ variables and flags as "phonond server" would; "phonond server --help" lists the flags.`,
+	Sections: []cli.Section{{Title: "Flags", Items: []cli.Item{configFlag}}},
+	Examples: []cli.Example{
+		{Comment: "Check a file before you restart the node", Command: "phonond config check --config /etc/phonond/phonond.yaml"},
+	},
+}
 
 // DataCheck compares a configuration with its data directory. It returns a warning for each setting that the
 // existing cluster ignores, and an error if the node would not start.
@@ -23,14 +29,16 @@ type DataCheck func(*Config) (ignored []string, err error)
 // Command runs "phonond config" and returns the exit code: 0 for a valid configuration, 1 for an invalid one, 2
 // for a usage error.
 func Command(args, environ []string, stdout, stderr io.Writer, existing DataCheck) int {
-	if len(args) == 0 || args[0] != "check" {
-		fmt.Fprint(stderr, commandUsage)
+	switch {
+	case len(args) > 0 && args[0] == "check":
+		args = args[1:]
+	case len(args) == 0 || !slices.Contains([]string{"--help", "-help", "-h"}, args[0]):
+		fmt.Fprint(stderr, commandHelp)
 		return 2
 	}
-	warnings, err := Check(args[1:], environ, existing)
+	warnings, err := Check(args, environ, existing)
 	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprint(stdout, commandUsage, "\nFlags:\n")
-		Usage(stdout) // a write error on stdout cannot be reported anywhere
+		fmt.Fprint(stdout, commandHelp)
 		return 0
 	}
 	if err != nil {

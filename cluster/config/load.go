@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config/input"
+	"phonond/cmd/cli"
 )
 
 // Problem is one error in a configuration.
@@ -197,24 +198,24 @@ func fromKubernetes(variable string) bool {
 		strings.HasSuffix(variable, "_PORT") || strings.Contains(variable, "_PORT_")
 }
 
+var configFlag = cli.Item{Term: "--config FILE", Text: "The configuration file; also PHONOND_CONFIG."}
+
 // Usage writes a description of all flags.
 func Usage(w io.Writer) error {
-	var b strings.Builder
-	describe := func(indent, name string, s Setting) {
-		fmt.Fprintf(&b, "%s%s (%s", indent, name, s.Kind())
+	describe := func(name string, s Setting) cli.Item {
+		text := s.Help + " (" + s.Kind()
 		if s.Default != "" {
-			fmt.Fprintf(&b, "; default %s", s.Default)
+			text += "; default: " + s.Default
 		}
-		fmt.Fprintf(&b, ")\n\t%s\n", s.Help)
+		return cli.Item{Term: name, Text: text + ")"}
 	}
-	b.WriteString("  --config FILE\n\tThe configuration file; PHONOND_CONFIG.\n")
+	flags, mirror := []cli.Item{configFlag}, []cli.Item(nil)
 	for _, s := range Settings() {
-		describe("  --", s.Flag(), s)
+		flags = append(flags, describe("--"+s.Flag(), s))
 	}
-	b.WriteString("\nMirror settings, per region:\n")
 	for _, s := range new(Mirror).settings() {
-		describe("  ", s.Key, s)
+		mirror = append(mirror, describe(s.Key, s))
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := fmt.Fprint(w, cli.List(flags), "\nMirror settings, per region:\n", cli.List(mirror))
 	return err
 }

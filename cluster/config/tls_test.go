@@ -276,7 +276,8 @@ cluster:
 		{"check --config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "this node is phonond://phonond/east/n2\nresp.tls: "},
 		{"check --config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "resp.password_file: stat /nowhere: no such file or directory\nresp.tls: open /nowhere"},
 		{"check --config " + file + " --region west --log-level loud", 1, "", `log.level: "loud" is not debug or info or warn or error` + "\nregion: west is not in regions"},
-		{"check --help", 0, "--resp-max-clients (number, 1 to 1000000; default 10000)", ""},
+		{"check --help", 0, "Usage: phonond config check", ""},
+		{"--help", 0, "Usage: phonond config check", ""},
 		{"", 2, "", "Usage: phonond config check"},
 		{"chek", 2, "", "Usage: phonond config check"},
 	} {

@@ -21,14 +21,19 @@ import (
 	"phonond/cluster/membership"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
+	"phonond/cmd/cli"
 )
 
-const devUsage = `Usage: phonond dev [flags]
-
-Runs a whole cluster in this process, on loopback, until ctrl-C. It reads these commands from standard input, and
-keeps running if standard input is closed:
-
-`
+var devHelp = cli.Page{
+	Usage:    []string{"phonond dev [flags]"},
+	About:    "Run a whole cluster in this process, on loopback, until ctrl-C. It keeps running if standard input is closed.",
+	Sections: []cli.Section{{Title: "Type while it runs", Items: devCommands}},
+	Examples: []cli.Example{
+		{Comment: "Run four nodes in two regions", Command: "phonond dev"},
+		{Comment: "Simulate the distance between two regions", Command: "phonond dev --topology east=3,west=2 --latency east:west=70ms"},
+		{Comment: "Keep the data, and mirror payloads to a Redis", Command: "phonond dev --dir data --mirror 127.0.0.1:6400"},
+	},
+}
 
 // Node i listens for RESP on port+i. Its other ports have the same offsets from that as the default ports.
 const (
@@ -71,34 +76,25 @@ type devRegion struct {
 func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	d := devCluster{latency: map[[2]string]time.Duration{}, mirrors: map[string]string{}, stdout: stdout, stderr: stderr, events: make(chan nodeEvent)}
 	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() {
-		fmt.Fprint(stderr, devUsage, devCommands, "\nFlags:\n")
-		fs.PrintDefaults()
-	}
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
-	fs.IntVar(&d.port, "port", 6379, "RESP `port` of the first node; node i uses port+i for clients, +1000 for peers, +1567 for gossip, +2000 for HTTP and +20000 for Sentinel")
-	fs.StringVar(&d.dir, "dir", "", "`directory` for the data; by default, data is kept in memory and lost on exit")
+	fs.IntVar(&d.port, "port", 6379, "client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 for HTTP and 20000 for Sentinel")
+	fs.StringVar(&d.dir, "dir", "", "`DIRECTORY` for the data; by default, data is kept in memory and lost on exit")
 	fs.StringVar(&d.goal, "goal", string(placement.GoalNode), "failure to survive: any one `node|region`")
-	fs.StringVar(&d.keys, "default-placement", "", "keep keys in the first region, or spread them over all: `primary|spread` (default: as stored in --dir, or primary)")
-	fs.Var(&d.rules, "placement-rules", "regions for key prefixes, such as `eu:=eu-west-1;jobs:=spread`")
+	fs.StringVar(&d.keys, "default-placement", "", "`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over all (default: as stored in --dir, or primary)")
+	fs.Var(&d.rules, "placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread")
 	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")
 	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn")
-	fs.Func("latency", "simulated round trip between two regions, `A:B=70ms`; may be repeated", d.setLatency)
-	fs.Func("mirror", "`REGION=HOST:PORT` of a Redis to mirror the region's payloads to; may be repeated", d.setMirror)
-	if err := fs.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return 0
-		}
-		return 2
+	fs.Func("latency", "simulated round trip between two regions, as `A:B=TIME`; may be repeated", d.setLatency)
+	fs.Func("mirror", "`HOST:PORT` of a Redis that the first region copies payloads to, or REGION=HOST:PORT; may be repeated", d.setMirror)
+	rest, code, exit := cli.Parse(fs, devHelp, args, stdout, stderr)
+	if exit {
+		return code
+	}
+	if len(rest) > 0 {
+		return cli.UsageError(stderr, fs.Name(), fmt.Errorf("unexpected argument %q", rest[0]))
 	}
 	if err := d.setTopology(*topology); err != nil {
-		fmt.Fprintln(stderr, "phonond dev:", err)
-		return 2
-	}
-	if fs.NArg() > 0 {
-		fmt.Fprintf(stderr, "phonond dev: unexpected argument %q\n", fs.Arg(0))
-		return 2
+		return cli.UsageError(stderr, fs.Name(), err)
 	}
 	if err := d.run(ctx, stdin); err != nil {
 		fmt.Fprintln(stderr, "phonond dev:", err)
@@ -130,6 +126,14 @@ func (d *devCluster) setTopology(s string) error {
 			return fmt.Errorf("--latency %s:%s: unknown region", pair[0], pair[1])
 		}
 	}
+	if addr, ok := d.mirrors[""]; ok {
+		first := d.topology[0].name
+		if d.mirrors[first] != "" {
+			return fmt.Errorf("--mirror %s: region %s already has a mirror; write REGION=%[1]s", addr, first)
+		}
+		d.mirrors[first] = addr
+		delete(d.mirrors, "")
+	}
 	for region := range d.mirrors {
 		if d.region(region) < 0 {
 			return fmt.Errorf("--mirror %s: unknown region", region)
@@ -154,11 +158,18 @@ func (d *devCluster) setLatency(s string) error {
 	return nil
 }
 
-// setMirror parses "us-east-1=127.0.0.1:6400".
+// setMirror parses "us-east-1=127.0.0.1:6400". An address without a region is stored under "", for setTopology
+// to resolve.
 func (d *devCluster) setMirror(s string) error {
-	region, addr, ok := strings.Cut(s, "=")
-	if !ok || region == "" || addr == "" {
-		return errors.New("want REGION=HOST:PORT")
+	region, addr, named := strings.Cut(s, "=")
+	if !named {
+		region, addr = "", s
+	}
+	if named && region == "" || addr == "" {
+		return errors.New("want HOST:PORT or REGION=HOST:PORT")
+	}
+	if region == "" && d.mirrors[""] != "" {
+		return errors.New("with several mirrors, write REGION=HOST:PORT")
 	}
 	d.mirrors[region] = addr
 	return nil
@@ -191,10 +202,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		}
 		d.nodes = append(d.nodes, n)
 	}
-	for _, n := range d.nodes {
-		fmt.Fprintln(d.stdout, n)
-	}
-	d.printSentinels()
+	d.printAddresses()
 	fmt.Fprintln(d.stdout, devBanner)
 	var commands <-chan string // nil until the cluster is ready
 	for {
@@ -230,17 +238,33 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 	}
 }
 
-// printSentinels prints what a Sentinel client must be configured with.
-func (d *devCluster) printSentinels() {
-	var addrs []string
+// printAddresses prints where clients reach the nodes, the console, Sentinel and the mirrors.
+func (d *devCluster) printAddresses() {
+	var sentinels []string
 	for _, n := range d.nodes {
+		fmt.Fprintf(d.stdout, "node %-14s region %-12s redis-cli -p %s\n", n.conf.Node, n.conf.Region, n.port())
 		if addr := n.conf.SentinelAddr(); addr != "" {
-			addrs = append(addrs, addr)
+			sentinels = append(sentinels, addr)
 		}
 	}
-	if len(addrs) > 0 {
-		fmt.Fprintf(d.stdout, "sentinel %s at %s\n", d.nodes[0].conf.Sentinel.Names[0], strings.Join(addrs, " "))
+	first := d.nodes[0].conf
+	d.print("console  ", "http://"+first.HTTP.Listen)
+	if len(sentinels) > 0 {
+		d.print("sentinel ", first.Sentinel.Names[0]+" at "+strings.Join(sentinels, " "))
 	}
+	for _, r := range d.topology {
+		if addr, ok := d.mirrors[r.name]; ok {
+			d.print("mirror   ", "from "+r.name+" to the Redis at "+addr)
+		}
+	}
+	if len(d.mirrors) == 0 {
+		d.print("mirror   ", "none; --mirror HOST:PORT copies payloads to a Redis")
+	}
+}
+
+// print prints a label, and wraps text to its right.
+func (d *devCluster) print(label, text string) {
+	fmt.Fprintln(d.stdout, label+cli.Hang(text, len(label), cli.Columns))
 }
 
 // count returns the number of nodes in the given state.

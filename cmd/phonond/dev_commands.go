@@ -10,16 +10,19 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"phonond/cmd/cli"
 )
 
-const devBanner = `type "kill NODE", "stop NODE", "start NODE", "nodes" or "help" here; ctrl-C exits`
+const devBanner = `type "kill NODE", "stop NODE", "start NODE", "nodes" or "help"; ctrl-C exits`
 
-const devCommands = `  kill NODE    crash a node; the groups that it leads elect new leaders
-  stop NODE    stop a node gracefully; it transfers its leadership first
-  start NODE   restart a killed or stopped node, with the data that it had
-  nodes        list the nodes, their state and the groups that they lead
-  help         list these commands
-`
+var devCommands = []cli.Item{
+	{Term: "kill NODE", Text: "crash a node; the groups that it leads elect new leaders"},
+	{Term: "stop NODE", Text: "stop a node gracefully, after a leadership transfer"},
+	{Term: "start NODE", Text: "restart a killed or stopped node, with its data"},
+	{Term: "nodes", Text: "list the nodes, their state and the groups they lead"},
+	{Term: "help", Text: "list these commands"},
+}
 
 // execute runs one command line from standard input.
 func (d *devCluster) execute(ctx context.Context, line string) error {
@@ -36,7 +39,7 @@ func (d *devCluster) execute(ctx context.Context, line string) error {
 			return fmt.Errorf("%s takes no arguments", command)
 		}
 		if command == "help" {
-			fmt.Fprint(d.stdout, devCommands)
+			fmt.Fprint(d.stdout, cli.List(devCommands))
 		} else {
 			d.printNodes()
 		}
@@ -94,7 +97,7 @@ func (d *devCluster) printNodes() {
 		if len(leads) > 0 {
 			state += ", leader of " + strings.Join(leads, " and ")
 		}
-		fmt.Fprintf(d.stdout, "%s  %s\n", n, state)
+		d.print(fmt.Sprintf("node %-14s redis-cli -p %s  ", n.conf.Node, n.port()), state)
 	}
 }
 

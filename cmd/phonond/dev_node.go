@@ -43,9 +43,10 @@ type nodeEvent struct {
 	err     error           // nil if the node is ready
 }
 
-func (n *devNode) String() string {
+// port returns the node's port for clients.
+func (n *devNode) port() string {
 	_, port, _ := net.SplitHostPort(n.conf.RESP.Listen)
-	return fmt.Sprintf("node %-14s region %-12s redis-cli -p %s", n.conf.Node, n.conf.Region, port)
+	return port
 }
 
 // memoryStorage returns the in-memory storage of a replica. It survives restarts, because a Raft member must not

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/clienttest"
 )
 
 // Nodes that stop together must not log each other's connection errors.
@@ -218,12 +220,36 @@ func TestDevClusterStartsIfSentinelPortIsTaken(t *testing.T) {
 	}
 }
 
+func TestDevClusterPrintsItsAddressesAndMirrorsTheFirstRegion(t *testing.T) {
+	target := clienttest.Start(t, nil)
+	port := freeDevPort(t)
+	d := startDev(t, port, "--mirror", target.Addr)
+	d.await("^console +http://" + loopback(port+httpPorts) + "$")
+	d.await("^sentinel mymaster at " + loopback(port+sentinelPorts))
+	d.await("^mirror +from a to the Redis at " + target.Addr + "$")
+	d.await("^ready$")
+	if status := fmt.Sprint(d.retry("PHONON.MIRROR", "STATUS", "a")); !strings.Contains(status, target.Addr) {
+		t.Errorf("the mirror of region a does not use %s: %s", target.Addr, status)
+	}
+}
+
+func TestDevClusterRejectsAmbiguousMirrors(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, args := range []string{"--mirror 127.0.0.1:1 --mirror 127.0.0.1:2", "--mirror 127.0.0.1:1 --mirror us-east-1=127.0.0.1:2", "--mirror =127.0.0.1:1"} {
+		var out strings.Builder
+		if code := runDev(ctx, strings.Fields(args), nil, &out, &out); code != 2 || !strings.Contains(out.String(), "REGION=") {
+			t.Errorf("%s: exit code %d\n%s", args, code, &out)
+		}
+	}
+}
+
 // freeDevPort returns a value for --port that leaves room for the listeners of three nodes.
 func freeDevPort(t *testing.T) int {
 	for port := 23000; port < 31000; port += 10 {
 		var held []net.Listener
 		for i := range 3 {
-			for _, p := range []int{port, port + clusterPorts, port + gossipPorts, port + sentinelPorts} {
+			for _, p := range []int{port, port + clusterPorts, port + gossipPorts, port + httpPorts, port + sentinelPorts} {
 				if ln, err := net.Listen("tcp", loopback(p+i)); err == nil {
 					held = append(held, ln)
 				}
@@ -232,7 +258,7 @@ func freeDevPort(t *testing.T) int {
 		for _, ln := range held {
 			ln.Close()
 		}
-		if len(held) == 12 {
+		if len(held) == 15 {
 			return port
 		}
 	}

@@ -3,33 +3,23 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"phonond/cluster"
 	"phonond/cluster/config"
+	"phonond/cmd/cli"
 	"phonond/cmd/phonond/provision"
 	"phonond/cmd/release"
 )
 
 // version is set by the linker. If it is empty, [release.Version] derives one from the build info.
 var version string
-
-const usage = `Usage: phonond COMMAND [flags]
-
-  server --config FILE    run one node of a cluster
-  dev                     run a whole cluster in this process, and kill or restart its nodes
-  init REGION=HOST,...    generate configuration and certificates for all nodes and clients
-  install DIRECTORY       install a node's files on this machine, and start the node
-  config check            check a configuration
-  cert REGION/NODE ...    generate only the certificates, keys and password
-  version                 print the version
-
-"phonond COMMAND --help" lists the flags.
-`
 
 func main() {
 	// The first signal starts a graceful shutdown; a second one kills the process.
@@ -41,30 +31,86 @@ func main() {
 // run runs a command until it finishes or ctx is done. It returns the exit code: 0 for success, 1 for failure,
 // 2 for a usage error.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
-	command := "help"
-	if len(args) > 0 {
-		command, args = args[0], args[1:]
+	groups := commands(ctx, environ, stdout, stderr)
+	switch {
+	case len(args) > 1 && args[0] == "help":
+		args = append(slices.Clone(args[1:]), "--help")
+	case len(args) == 1 && args[0] == "--version":
+		args = []string{"version"}
 	}
-	switch command {
-	case "server":
-		return runServer(ctx, args, environ, stdout, stderr)
-	case "dev":
-		return runDev(ctx, args, os.Stdin, stdout, stderr)
-	case "config":
-		return config.Command(args, environ, stdout, stderr, cluster.CheckData)
-	case "cert":
-		return provision.Cert(args, stdout, stderr)
-	case "init":
-		return provision.Init(args, stdout, stderr)
-	case "install":
-		return provision.Install(args, stdout, stderr, cluster.CheckData)
-	case "version", "--version":
-		fmt.Fprintln(stdout, "phonond", release.Version(version))
-		return 0
-	case "help", "--help", "-h":
-		fmt.Fprint(stdout, usage)
+	if len(args) == 0 || slices.Contains([]string{"help", "--help", "-help", "-h"}, args[0]) {
+		fmt.Fprint(stdout, rootHelp(groups))
 		return 0
 	}
-	fmt.Fprintf(stderr, "phonond: unknown command %q\n\n%s", command, usage)
-	return 2
+	for _, group := range groups {
+		for _, c := range group.commands {
+			if c.name == args[0] {
+				return c.run(args[1:])
+			}
+		}
+	}
+	return cli.UsageError(stderr, "phonond", fmt.Errorf("unknown command %q", args[0]))
+}
+
+type commandGroup struct {
+	title    string
+	commands []command
+}
+
+type command struct {
+	name, summary string
+	run           func(args []string) int
+}
+
+// commands returns the commands in the order of the help page.
+func commands(ctx context.Context, environ []string, stdout, stderr io.Writer) []commandGroup {
+	return []commandGroup{
+		{"Run commands", []command{
+			{"dev", "Run a whole cluster on this machine, to try it out", func(args []string) int { return runDev(ctx, args, os.Stdin, stdout, stderr) }},
+			{"server", "Run one node of a cluster", func(args []string) int { return runServer(ctx, args, environ, stdout, stderr) }},
+		}},
+		{"Setup commands", []command{
+			{"init", "Generate configuration and certificates for all nodes and clients", func(args []string) int { return provision.Init(args, stdout, stderr) }},
+			{"install", "Install a node's files on this machine, and start the node", func(args []string) int { return provision.Install(args, stdout, stderr, cluster.CheckData) }},
+			{"config", "Check a node's configuration", func(args []string) int { return config.Command(args, environ, stdout, stderr, cluster.CheckData) }},
+			{"cert", "Generate only the certificates, keys and password", func(args []string) int { return provision.Cert(args, stdout, stderr) }},
+		}},
+		{"Other commands", []command{
+			{"version", "Show the version of phonond", func(args []string) int { return runVersion(args, stdout, stderr) }},
+		}},
+	}
+}
+
+func rootHelp(groups []commandGroup) cli.Page {
+	page := cli.Page{
+		Usage: []string{"phonond COMMAND [flags]"},
+		About: "Run a replicated coordination service that speaks the Redis protocol.",
+		Examples: []cli.Example{
+			{Comment: "Try four nodes in two regions", Command: "phonond dev"},
+			{Comment: "Run a node of a real cluster", Command: "phonond server --config /etc/phonond/phonond.yaml"},
+		},
+		Footer: `"phonond help COMMAND" describes a command. To inspect and administer a running cluster, use phononctl.`,
+	}
+	for _, group := range groups {
+		section := cli.Section{Title: group.title}
+		for _, c := range group.commands {
+			section.Items = append(section.Items, cli.Item{Term: c.name, Text: c.summary})
+		}
+		page.Sections = append(page.Sections, section)
+	}
+	return page
+}
+
+var versionHelp = cli.Page{
+	Usage:    []string{"phonond version"},
+	About:    `Show the version of this binary. "phononctl members" shows those of the running nodes.`,
+	Examples: []cli.Example{{Comment: "Check which release is installed", Command: "phonond version"}},
+}
+
+func runVersion(args []string, stdout, stderr io.Writer) int {
+	if _, code, exit := cli.Parse(flag.NewFlagSet("phonond version", flag.ContinueOnError), versionHelp, args, stdout, stderr); exit {
+		return code
+	}
+	fmt.Fprintln(stdout, "phonond", release.Version(version))
+	return 0
 }

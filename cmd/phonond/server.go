@@ -21,6 +21,7 @@ import (
 	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/membership"
+	"phonond/cmd/cli"
 	"phonond/cmd/release"
 )
 
@@ -50,13 +51,23 @@ func configureGC(log *slog.Logger) {
 	}
 }
 
+var serverHelp = cli.Page{
+	Usage: []string{"phonond server --config FILE [flags]"},
+	About: "Run one node of a cluster, until SIGTERM or ctrl-C.\n" +
+		"Each setting of the file is also a flag and an environment variable: log.level is --log-level and PHONOND_LOG_LEVEL. Flags override variables, which override the file.",
+	Examples: []cli.Example{
+		{Comment: "Run a node", Command: "phonond server --config /etc/phonond/phonond.yaml"},
+		{Comment: "Override a setting of the file", Command: "phonond server --config phonond.yaml --log-level debug"},
+	},
+}
+
 // runServer runs one node.
 func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	args, profileFile := cutHiddenFlag(args, "cpuprofile")
 	args, wallFile := cutHiddenFlag(args, "wall-file")
 	conf, err := config.Load(args, environ)
 	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprint(stdout, "Usage: phonond server --config FILE [flags]\n\n")
+		fmt.Fprint(stdout, serverHelp, "\nFlags:\n")
 		if err := config.Usage(stdout); err != nil {
 			return 1
 		}

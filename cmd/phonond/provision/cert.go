@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -15,18 +16,19 @@ import (
 
 	"phonond/cluster/transport"
 	"phonond/cluster/transport/pki"
+	"phonond/cmd/cli"
 )
 
-const certUsage = `Usage: phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ...
-
-Generates the CAs, certificates, gossip key and password of a cluster. HOST is a name or address that clients use to reach
-the node, and defaults to the node's name. Each node gets a directory: copy its files to /etc/phonond on that node.
-
-Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for the listed
-nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its cluster name and hosts.
-"phonond init" does the same, and also writes the configuration files.
-
-`
+var certHelp = cli.Page{
+	Usage: []string{"phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ..."},
+	About: "Generate the CAs, certificates, gossip key and password of a cluster. \"phonond init\" does the same, and also writes the configuration files.\n" +
+		"HOST is a name or address that clients use to reach the node, and defaults to the node's name. Each node gets a directory: copy its files to /etc/phonond on that node.\n" +
+		"Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for the listed nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its cluster name and hosts.",
+	Examples: []cli.Example{
+		{Comment: "Issue certificates for three nodes", Command: "phonond cert --cluster prod east/a=10.0.0.1 east/b=10.0.0.2 west/c=10.1.0.1"},
+		{Comment: "Renew one node's certificates", Command: "phonond cert east/a"},
+	},
+}
 
 const (
 	day        = 24 * time.Hour
@@ -73,13 +75,13 @@ type node struct {
 // Cert runs "phonond cert", and returns its exit code.
 func Cert(args []string, stdout, stderr io.Writer) int {
 	var m certGenerator
-	flags := newFlags("cert", certUsage, stderr)
-	flags.StringVar(&m.dir, "dir", "phonond-certs", "`directory` for the files")
-	flags.StringVar(&m.cluster, "cluster", "", "cluster `name`, as in cluster.name (default: taken from existing certificates, or phonond)")
-	flags.IntVar(&m.days, "days", defaultDays, "certificate validity in `days`")
+	flags := flag.NewFlagSet("phonond cert", flag.ContinueOnError)
+	flags.StringVar(&m.dir, "dir", "phonond-certs", "`DIRECTORY` for the files")
+	flags.StringVar(&m.cluster, "cluster", "", "cluster `NAME`, as in cluster.name (default: taken from existing certificates, or phonond)")
+	flags.IntVar(&m.days, "days", defaultDays, "certificate validity, as a `NUMBER` of days")
 	flags.BoolVar(&m.force, "force", false, forceUsage)
-	clients := flags.String("clients", defaultClient, "`names` of clients that get a certificate, such as billing,reports")
-	return execute(flags, args, func(args []string) error {
+	clients := flags.String("clients", defaultClient, "`NAMES` of clients that get a certificate, such as billing,reports")
+	return execute(flags, certHelp, args, stdout, stderr, func(args []string) error {
 		m.clients = splitList(*clients)
 		nodes, err := parseCertNodes(args)
 		if err != nil {

@@ -8,44 +8,27 @@ import (
 	"fmt"
 	"io"
 	"strings"
-)
 
-// newFlags returns a flag set whose help begins with usage.
-func newFlags(command, usage string, stderr io.Writer) *flag.FlagSet {
-	flags := flag.NewFlagSet("phonond "+command, flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	flags.Usage = func() { fmt.Fprint(stderr, usage, "Flags:\n"); flags.PrintDefaults() }
-	return flags
-}
+	"phonond/cmd/cli"
+)
 
 // usageError is an invalid command line.
 type usageError struct{ error }
 
-// execute parses flags, which may be mixed with positional arguments, calls do with the positional arguments,
-// and returns the exit code.
-func execute(flags *flag.FlagSet, args []string, do func(args []string) error) int {
-	var rest []string
-	for {
-		switch err := flags.Parse(args); {
-		case errors.Is(err, flag.ErrHelp):
-			return 0
-		case err != nil:
-			return 2
-		}
-		if flags.NArg() == 0 {
-			break
-		}
-		rest, args = append(rest, flags.Arg(0)), flags.Args()[1:]
+// execute parses the command line, calls do with the positional arguments, and returns the exit code.
+func execute(flags *flag.FlagSet, help cli.Page, args []string, stdout, stderr io.Writer, do func(args []string) error) int {
+	rest, code, exit := cli.Parse(flags, help, args, stdout, stderr)
+	if exit {
+		return code
 	}
-	err := do(rest)
-	if err == nil {
-		return 0
+	switch err := do(rest); {
+	case errors.As(err, new(usageError)):
+		return cli.UsageError(stderr, flags.Name(), err)
+	case err != nil:
+		fmt.Fprintf(stderr, "%s: %v\n", flags.Name(), err)
+		return 1
 	}
-	fmt.Fprintf(flags.Output(), "%s: %v\n", flags.Name(), err)
-	if errors.As(err, new(usageError)) {
-		return 2
-	}
-	return 1
+	return 0
 }
 
 // splitList splits a,b or "a, b".

@@ -3,6 +3,7 @@ package provision
 import (
 	"cmp"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -13,21 +14,19 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/transport/pki"
+	"phonond/cmd/cli"
 )
 
-const initUsage = `Usage: phonond init [flags] [REGION=HOST,HOST ...]
-
-Writes a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a
-node's directory to its machine, and run "phonond install" there.
-
-An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {"us-east-1": ["host1", "host2:6380"]},
-or a file that contains it. A port is the client port. A node's id is the first label of its host name;
-REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.
-
-The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates,
-and keeps the CAs, the gossip key and the password.
-
-`
+var initHelp = cli.Page{
+	Usage: []string{"phonond init [flags] [REGION=HOST,HOST ...]"},
+	About: "Write a directory for each node of a cluster, with its configuration, certificates and secrets, and one for clients. Copy a node's directory to its machine, and run \"phonond install\" there.\n" +
+		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": [\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use to reach the node.\n" +
+		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the certificates, and keeps the CAs, the gossip key and the password.",
+	Examples: []cli.Example{
+		{Comment: "Set up three nodes in two regions", Command: "phonond init east=a.example.com,b.example.com west=c.example.com"},
+		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
+	},
+}
 
 // extraDir holds operator-supplied files to copy to every node, such as resp.users_file.
 const extraDir = "extra"
@@ -43,19 +42,19 @@ type initOptions struct {
 // Init runs "phonond init", and returns its exit code.
 func Init(args []string, stdout, stderr io.Writer) int {
 	var o initOptions
-	flags := newFlags("init", initUsage, stderr)
-	flags.StringVar(&o.dir, "dir", "phonond-cluster", "`directory` for the files")
-	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `name` (default phonond)")
-	flags.IntVar(&o.days, "days", 0, "certificate validity in `days` (default 365)")
+	flags := flag.NewFlagSet("phonond init", flag.ContinueOnError)
+	flags.StringVar(&o.dir, "dir", "phonond-cluster", "`DIRECTORY` for the files")
+	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `NAME` (default: phonond)")
+	flags.IntVar(&o.days, "days", 0, "certificate validity, as a `NUMBER` of days (default: 365)")
 	flags.BoolVar(&o.force, "force", false, forceUsage+"; also overwrite edited configuration files")
 	repeated := func(to *[]string, name, usage string) {
 		flags.Func(name, usage, func(s string) error { *to = append(*to, s); return nil })
 	}
-	repeated(&o.nodes, "regions", "`REGION=HOST,HOST;REGION=HOST`, or any other form allowed for arguments")
+	repeated(&o.nodes, "regions", "`NODES` as REGION=HOST,HOST;REGION=HOST, or in any other form allowed for arguments")
 	repeated(&o.set, "set", "`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
-	repeated(&o.remove, "remove", "forget a `node` that has left the cluster, and delete its directory")
-	repeated(&o.clients, "clients", "`names` of additional clients that get a directory, such as billing,reports")
-	return execute(flags, args, func(args []string) error {
+	repeated(&o.remove, "remove", "forget a `NODE` that has left the cluster, and delete its directory")
+	repeated(&o.clients, "clients", "`NAMES` of additional clients that get a directory, such as billing,reports")
+	return execute(flags, initHelp, args, stdout, stderr, func(args []string) error {
 		o.nodes = append(o.nodes, args...)
 		var report strings.Builder // printed only if the run succeeds
 		err := o.run(&report, stderr)

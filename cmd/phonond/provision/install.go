@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -16,14 +17,17 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/transport"
+	"phonond/cmd/cli"
 )
 
-const installUsage = `Usage: phonond install [flags] DIRECTORY
-
-Installs a node directory written by "phonond init" on this machine. Run it as root. It validates the files, copies them
-to /etc/phonond for the user phonond, and enables and starts the systemd unit. A running node reloads its certificates and secrets.
-
-`
+var installHelp = cli.Page{
+	Usage: []string{"phonond install [flags] DIRECTORY"},
+	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
+		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the systemd unit. A running node reloads its certificates and secrets.",
+	Examples: []cli.Example{
+		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
+	},
+}
 
 // service is the name of the systemd unit, and of the user and group that run it.
 const service = "phonond"
@@ -39,10 +43,10 @@ type installer struct {
 // Install runs "phonond install", and returns its exit code.
 func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
 	in := installer{to: installDir, existing: existing}
-	flags := newFlags("install", installUsage, stderr)
+	flags := flag.NewFlagSet("phonond install", flag.ContinueOnError)
 	flags.BoolVar(&in.force, "force", false, "overwrite files from another node or CA, newer certificates, and an edited configuration")
 	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
-	return execute(flags, args, func(args []string) error {
+	return execute(flags, installHelp, args, stdout, stderr, func(args []string) error {
 		if len(args) != 1 {
 			return usageError{errors.New("want exactly one node directory")}
 		}
