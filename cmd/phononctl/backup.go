@@ -19,13 +19,13 @@ import (
 )
 
 func (a *app) backup() *cobra.Command {
-	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Short: "back up the whole cluster to a file, or to standard output if FILE is -", Args: argCount(1, 1)}
+	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Args: argCount(1, 1)}
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		ctx, stop := interruptible(ctx)
 		defer stop()
 		return a.makeBackup(ctx, args[0])
 	})
-	verify := &cobra.Command{Use: "verify FILE", Short: "verify a backup and show its contents", Args: argCount(1, 1)}
+	verify := &cobra.Command{Use: "verify FILE", Args: argCount(1, 1)}
 	verify.RunE = a.untimed(func(ctx context.Context, args []string) error {
 		in, err := openBackup(args[0])
 		if err != nil {
@@ -108,10 +108,10 @@ func (a *app) makeBackup(ctx context.Context, name string) error {
 		return fmt.Errorf("backup failed: %w", err)
 	}
 	if err := j.Done(context.WithoutCancel(ctx), s); err != nil {
-		fmt.Fprintf(a.stderr, "phononctl: the backup is complete, but recording its time in the cluster failed: %v\n", err)
+		a.notify("phononctl: the backup is complete, but recording its time in the cluster failed: %v", err)
 	}
 	if name == "-" {
-		return printer{a.stderr, a.out.json}.summary(s)
+		return newPrinter(a.stderr, a.format).summary(s)
 	}
 	return a.out.summary(s)
 }
@@ -151,7 +151,7 @@ func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-
 
 // summary prints the contents of a backup.
 func (p printer) summary(s backup.Summary) error {
-	return p.view(s, []string{"REGION", "KEYS", "LOCKS", "SEMAPHORES", "REFERENCES", "AS OF"}, func() (rows [][]string) {
+	return p.view(s, backupTable, func() (rows [][]string) {
 		for _, g := range s.Groups {
 			rows = append(rows, []string{g.Group.Group, strconv.Itoa(g.Keys), strconv.Itoa(g.Locks), strconv.Itoa(g.Semaphores), strconv.Itoa(g.References), formatTime(g.TimeMs)})
 		}
@@ -161,7 +161,7 @@ func (p printer) summary(s backup.Summary) error {
 
 func (a *app) restore() *cobra.Command {
 	cancel, inPlace := false, replaceFlags{}
-	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Short: "restore a backup into an empty cluster, or replace the existing keys", Args: argCount(0, 1), Annotations: mutating}
+	c := &cobra.Command{Use: "restore FILE | restore --replace FILE | restore --cancel", Args: argCount(0, 1), Annotations: mutating}
 	c.Flags().BoolVar(&cancel, "cancel", false, "roll back a running or interrupted restore")
 	c.Flags().BoolVar(&inPlace.wanted, "replace", false, "replace the cluster's existing keys with those in the backup")
 	c.Flags().StringVar(&inPlace.prefix, "prefix", "", "with --replace: replace only keys that start with `TEXT`")

@@ -54,7 +54,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	done()
 	if saved {
 		r.Saved = o.save
-		fmt.Fprintf(a.stderr, "phononctl: saved the previous keys to %s\n", o.save)
+		a.notify("phononctl: saved the previous keys to %s", o.save)
 	}
 	switch {
 	case err == nil:
@@ -150,11 +150,11 @@ func unchanged(ctx context.Context, j *backup.Job, err error) error {
 
 // replaced prints the result of an in-place restore.
 func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
-	deleted, stored := "DELETED", "STORED"
+	t := replacedTable
 	if o.dryRun {
-		deleted, stored = "TO DELETE", "TO STORE"
+		t = toReplaceTable
 	}
-	if err := a.out.view(r, []string{"REGION", "DATABASE", deleted, stored}, func() (rows [][]string) {
+	if err := a.out.view(r, t, func() (rows [][]string) {
 		for _, p := range r.Places {
 			rows = append(rows, []string{p.Region, strconv.Itoa(p.Database), strconv.Itoa(p.Deleted), strconv.Itoa(p.Stored)})
 		}
@@ -163,10 +163,10 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		return err
 	}
 	if r.Kept > 0 {
-		fmt.Fprintf(a.stderr, "phononctl: locks and resources left unchanged because clients hold them: %d\n", r.Kept)
+		a.notify("phononctl: locks and resources left unchanged because clients hold them: %d", r.Kept)
 	}
 	if n := len(r.Skipped); n > 0 {
-		fmt.Fprintf(a.stderr, "phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again\n", n, r.Skipped[:min(n, 5)])
+		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again", n, r.Skipped[:min(n, 5)])
 	}
 	return nil
 }

@@ -12,13 +12,13 @@ import (
 )
 
 func (a *app) clocks() *cobra.Command {
-	c := &cobra.Command{Use: "clock", Short: "compare the wall clocks of the nodes and the cluster wall time of the groups", Args: argCount(0, 0)}
+	c := &cobra.Command{Use: "clock", Args: argCount(0, 0)}
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		clocks, err := a.client.Admin().Clocks(ctx)
 		if err != nil {
 			return err
 		}
-		return a.out.view(clocks, []string{"CLOCK OF", "AHEAD", "ERROR", "WRONG"}, func() [][]string { return clockRows(clocks) })
+		return a.out.view(clocks, clockTable, func() [][]string { return clockRows(clocks) })
 	})
 	c.AddCommand(a.setTime())
 	return c
@@ -46,7 +46,7 @@ func inMs(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond 
 
 func (a *app) setTime() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "set", Short: "correct the groups' wall time to that of the majority of nodes", Args: argCount(0, 0), Annotations: mutating}
+	c := &cobra.Command{Use: "set", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "only show the effect on keys")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
@@ -58,7 +58,7 @@ func (a *app) setTime() *cobra.Command {
 			return a.out.message(wrong, timeChanges(wrong)...)
 		}
 		if !yes {
-			fmt.Fprintln(a.stderr, strings.Join(timeChanges(wrong), "\n"))
+			a.notify("%s", strings.Join(timeChanges(wrong), "\n"))
 			if err := a.confirm("Type yes to set the time: "); err != nil {
 				return err
 			}

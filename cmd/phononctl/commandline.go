@@ -19,6 +19,7 @@ type commandLine struct {
 	flags       []string       // the given flags, each as --NAME=VALUE
 	unusedFlags []string       // given flags that this command does not have
 	child       []string       // the command to run under a lock: the words after --, or after "lock NAME"; nil if absent
+	dashes      bool           // the line contains --
 }
 
 // parseCommandLine parses args. On error, the result holds what was parsed before it.
@@ -32,7 +33,7 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		args = []string{"version"}
 	}
 	if i := slices.Index(args, "--"); i >= 0 {
-		args, l.child = args[:i], args[i+1:]
+		args, l.child, l.dashes = args[:i], args[i+1:], true
 	}
 	given, err := l.scan(args, flagsOf(root))
 	wantsHelp := errors.Is(err, pflag.ErrHelp)
@@ -41,13 +42,16 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 	}
 	l.findCommand()
 	switch {
-	case err != nil && !wantsHelp:
-		return l, usageError{err}
 	case l.command == root && len(l.positional) > 0:
 		return l, usageError{unknownCommandError(root, l.positional[0])}
+	case err != nil && !wantsHelp:
+		return l, usageError{err}
 	case wantsHelp:
 		l.flags, l.positional = []string{"--help"}, nil
 		return l, nil
+	}
+	if given, err = translateRedisFlags(l.command, given); err != nil {
+		return l, usageError{err}
 	}
 	for _, g := range given {
 		if l.command.Flag(g.Name) == nil {
@@ -79,6 +83,10 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 		}
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
 		f := l.flag(name, flags)
+		// -h asks for help only at the end of the line. Anywhere else, exit code 0 would hide that the command did not run.
+		if r := redisFlag(name); r != nil && arg[1] != '-' && (r != hostFlag || hasValue || len(args) > 0 || l.dashes) {
+			f = r
+		}
 		switch {
 		case name == "" || name[0] == '-':
 			return nil, fmt.Errorf("bad flag syntax: %s", arg)
@@ -175,54 +183,6 @@ func flagsOf(c *cobra.Command) map[string]*pflag.Flag {
 	return flags
 }
 
-// commandSuggestions maps command names from Consul, etcd, redis-cli and CockroachDB to ours.
-var commandSuggestions = map[string]string{
-	"nodes": "members", "peers": "members", "servers": "members",
-	"cluster": "status", "endpoint": "status", "health": "status", "info": "status", "ping": "status",
-	"leader": "groups", "leaders": "groups", "raft": "groups", "replicas": "groups",
-	"failover": "transfer-leader", "move-leader": "transfer-leader",
-	"leave": "node leave", "decommission": "node leave", "drain": "node leave", "forget": "node remove",
-	"snapshot": "backup", "save": "backup", "bgsave": "backup",
-	"lease": "sessions", "leases": "sessions", "unlock": "lock force",
-}
-
-// flagSuggestions maps flag names from Consul, etcd, redis-cli and CockroachDB to ours.
-var flagSuggestions = map[string]string{
-	"json": "-o json", "yaml": "-o json", "format": "-o json",
-	"endpoints": "--addr HOST:PORT", "host": "--addr HOST:PORT", "http-addr": "--addr HOST:PORT", "port": "--addr HOST:PORT", "p": "--addr HOST:PORT",
-}
-
-func unknownCommandError(root *cobra.Command, name string) error {
-	root.SuggestionsMinimumDistance = 2
-	return withSuggestion(fmt.Sprintf("unknown command %q", name), commandSuggestions[strings.ToLower(name)], root.SuggestionsFor(name))
-}
-
-func unknownFlagError(c *cobra.Command, name string) error {
-	// Cobra suggests only command names, so present the flags as commands. Allow one typo per three letters.
-	flags := &cobra.Command{SuggestionsMinimumDistance: len(name) / 3}
-	add := func(f *pflag.Flag) {
-		flags.AddCommand(&cobra.Command{Use: "--" + f.Name, Run: func(*cobra.Command, []string) {}})
-	}
-	c.NonInheritedFlags().VisitAll(add)
-	c.InheritedFlags().VisitAll(add)
-	var near []string
-	if len(name) > 1 { // a single letter would match every flag that starts with it
-		near = flags.SuggestionsFor("--" + name)
-	}
-	return withSuggestion("flag provided but not defined: -"+name, flagSuggestions[strings.ToLower(name)], near)
-}
-
-// withSuggestion returns an error that asks "did you mean" known or, if that is "", the names in near.
-func withSuggestion(text, known string, near []string) error {
-	if known != "" {
-		near = []string{known}
-	}
-	if len(near) > 0 {
-		text += "; did you mean " + strings.Join(near, " or ") + "?"
-	}
-	return errors.New(text)
-}
-
 // argCount validates the number of positional arguments.
 func argCount(least, most int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
@@ -233,10 +193,10 @@ func argCount(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// usageOf returns a usage error that shows the synopsis of c's top-level command.
+// usageOf returns a usage error that shows the synopsis of c.
 func usageOf(c *cobra.Command, _ []string) error {
-	for c.Parent().HasParent() {
-		c = c.Parent()
-	}
-	return usageError{fmt.Errorf("usage: phononctl %s", c.Use)}
+	return usageError{fmt.Errorf("usage: phononctl %s", synopsis(c))}
 }
+
+// synopsis returns the path of a command with its arguments, such as "lock info KEY".
+func synopsis(c *cobra.Command) string { return strings.TrimSpace(pathOf(c.Parent()) + " " + c.Use) }

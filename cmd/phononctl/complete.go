@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cmd/cli"
 )
 
 const (
@@ -52,7 +53,7 @@ func (a *app) completer(sources []source) cobra.CompletionFunc {
 			name, about, _ := strings.Cut(word, "\t")
 			// Offer only shell-safe names: clients choose them, and a shell would execute part of "a;reboot".
 			if name != "" && strings.HasPrefix(name, typed) && isShellSafe(name) && len(offered) < maxCompletions {
-				offered = append(offered, strings.TrimSuffix(name+"\t"+sanitize(about), "\t"))
+				offered = append(offered, strings.TrimSuffix(name+"\t"+cli.Escape(about), "\t"))
 			}
 		}
 		return offered, cobra.ShellCompDirectiveNoFileComp

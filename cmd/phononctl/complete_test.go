@@ -47,7 +47,7 @@ func TestShellCompletionQueriesCluster(t *testing.T) {
 		"place eu: ":                  "us-east-1 us-west-1 spread default everywhere home",
 		"lock info ":                  "nightly",
 		"lock info job-":              "job-1 job-2.lock",
-		"lock force job-1 ":           "281474976710658\tworker?7",
+		"lock force job-1 ":           "281474976710658\tworker\\n7",
 		"lock info job$(":             "",
 		"references im":               "images",
 		"refs im":                     "images",

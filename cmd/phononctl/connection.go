@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,13 +36,17 @@ type connection struct {
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-const defaultAddr = "127.0.0.1:6379"
+const (
+	defaultHost = "127.0.0.1"
+	defaultPort = "6379"
+	defaultAddr = defaultHost + ":" + defaultPort
+)
 
 // defaultTimeout exceeds the time for which a node retries a command during an election.
 const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
-	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST:PORT[,HOST:PORT]` of nodes, tried in order (env PHONONCTL_ADDR); default: from --config, or "+defaultAddr)
+	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"), "`HOST[:PORT]` of a node, or several separated by commas, tried in order (env PHONONCTL_ADDR); default: from --config, or "+defaultAddr)
 	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"), "client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: /etc/phonond")
 	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "ACL user `NAME` (env PHONONCTL_USER)")
 	fs.StringVar(&o.password, "password", "", "the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
@@ -104,7 +109,9 @@ func (o *connection) config() (cfg client.Config, err error) {
 	o.addr = cmp.Or(o.addr, defaultAddr)
 	addrs := strings.Split(o.addr, ",")
 	for i := range addrs {
-		addrs[i] = strings.TrimSpace(addrs[i])
+		if addrs[i], err = withPort(strings.TrimSpace(addrs[i])); err != nil {
+			return cfg, err
+		}
 	}
 	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2, Dial: o.dial}
 	if cfg.Password, err = o.findPassword(); err != nil {
@@ -135,6 +142,21 @@ func (o *connection) config() (cfg client.Config, err error) {
 		cfg.TLS.Certificates = []tls.Certificate{pair}
 	}
 	return cfg, nil
+}
+
+// withPort adds the default port to a host name or IP address. It leaves other text for the client to validate.
+func withPort(addr string) (string, error) {
+	host := strings.TrimSuffix(strings.TrimPrefix(addr, "["), "]")
+	_, notIP := netip.ParseAddr(host)
+	switch {
+	case strings.Contains(addr, "://"): // do not echo the URL: it may contain a password
+		return "", errors.New("the address is a URL: use " + urlSuggestion)
+	case isPort(addr):
+		return "", fmt.Errorf("the address %s has no host; did you mean -p %[1]s?", addr)
+	case notIP == nil, addr != "" && !strings.ContainsAny(addr, ":[]"):
+		return net.JoinHostPort(host, defaultPort), nil
+	}
+	return addr, nil
 }
 
 // defaultsFile is the name of the file with defaults for the connection flags. "phonond init" writes it.

@@ -4,68 +4,85 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"phonond/cmd/cli"
 )
 
-// helpWidth is the width at which flag descriptions wrap.
-const helpWidth = 110
+// topic is the help text of a command.
+type topic struct {
+	summary  string   // one line in the list of commands
+	about    string   // paragraphs, one per line; by default, the summary
+	usage    []string // synopses without "phononctl"; by default, the command's Use
+	examples []string // pairs of a comment and a command
+}
 
-// help prints the help of a command, with its subcommands and flags.
+// flagsTopic is the help page that describes the flags of all commands.
+const flagsTopic = "flags"
+
+// help prints the help page of a command.
 func help(w io.Writer, c *cobra.Command) {
-	root := c.Root()
-	if c == root {
-		fmt.Fprint(w, "Usage: phononctl [flags] COMMAND\n")
-	} else {
-		use := c.Use
-		if c.Parent().HasParent() {
-			use = pathOf(c.Parent()) + " " + use
+	t := topics[pathOf(c)]
+	page := cli.Page{
+		About:  cmp.Or(t.about, t.summary+"."),
+		Footer: `For --addr HOST:PORT, -o json and other common flags: "phononctl help flags".`,
+	}
+	if t.usage == nil {
+		t.usage = []string{synopsis(c)}
+	}
+	page.Usage = mapStrings(t.usage, func(usage string) string { return "phononctl " + usage })
+	for i := 0; i < len(t.examples); i += 2 {
+		page.Examples = append(page.Examples, cli.Example{Comment: t.examples[i], Command: t.examples[i+1]})
+	}
+	switch pathOf(c) {
+	case "":
+		for _, group := range commandGroups {
+			section := cli.Section{Title: group.title}
+			for _, name := range group.names {
+				section.Items = append(section.Items, cli.Item{Term: name, Text: topics[name].summary})
+			}
+			page.Sections = append(page.Sections, section)
 		}
-		text := strings.ToUpper(c.Short[:1]) + c.Short[1:] + "."
-		fmt.Fprintf(w, "Usage: phononctl [flags] %s\n\n%s\n", use, strings.TrimSpace(cmp.Or(c.Long, text)))
-	}
-	if c.Example != "" {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", c.Example)
-	}
-	var rows [][]string
-	for _, sub := range c.Commands() {
-		if !sub.Hidden {
-			rows = append(rows, []string{"  " + sub.Use, sub.Short})
+		page.Footer = "For a command's flags and examples: \"phononctl help COMMAND\".\n" + page.Footer
+	case flagsTopic:
+		page.Sections, page.Footer = []cli.Section{flagSection(c.Root().PersistentFlags()), redisFlags}, ""
+	default:
+		subcommands := cli.Section{Title: "Commands"}
+		for _, sub := range c.Commands() {
+			subcommands.Items = append(subcommands.Items, cli.Item{Term: sub.Use, Text: sub.Short})
 		}
+		page.Sections = []cli.Section{subcommands, flagSection(c.LocalNonPersistentFlags())}
 	}
-	if rows != nil {
-		fmt.Fprint(w, "\nCommands:\n")
-		printer{w, false}.table(nil, rows)
-	}
-	if c != root {
-		describe(w, "Flags of "+pathOf(c), c.LocalNonPersistentFlags())
-	}
-	describe(w, "Global flags", root.PersistentFlags())
-	if c == root {
-		fmt.Fprint(w, "\n\"phononctl help COMMAND\" describes a command and its flags.\n")
-	}
+	fmt.Fprint(w, page)
 }
 
-func describe(w io.Writer, title string, flags *pflag.FlagSet) {
-	if flags.HasAvailableFlags() {
-		fmt.Fprintf(w, "\n%s:\n%s", title, flags.FlagUsagesWrapped(helpWidth))
-	}
+func flagSection(flags *pflag.FlagSet) cli.Section {
+	section := cli.Section{Title: "Flags"}
+	flags.VisitAll(func(f *pflag.Flag) {
+		name := "--" + f.Name
+		if f.Shorthand != "" {
+			name = "-" + f.Shorthand + ", " + name
+		}
+		argument, usage := pflag.UnquoteUsage(f)
+		section.Items = append(section.Items, cli.Flag(name, argument, usage, f.DefValue))
+	})
+	return section
 }
 
-// addHelpers adds the help and completion commands. It disables file name completion everywhere except after
-// "lock NAME --".
+// addHelpers adds the help and completion commands, and gives each command its summary. It disables file name
+// completion everywhere except after "lock NAME --".
 func addHelpers(root *cobra.Command) {
+	root.AddCommand(&cobra.Command{Use: flagsTopic}) // cobra prints the help of a command that has no action
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for _, c := range root.Commands() {
 		switch c.Name() {
 		case "help":
-			c.Use, c.Short = "help [COMMAND]", "describe a command and its flags"
+			c.Use = "help [COMMAND]"
 		case "completion":
-			c.Use, c.Short, c.Long = "completion bash|zsh|fish|powershell", "print a shell completion script", ""
-			c.Args, c.RunE = nil, usageOf
+			c.Use, c.Args, c.RunE = "completion bash|zsh|fish|powershell", nil, usageOf
 		case lockName:
 			c.ValidArgsFunction = func(_ *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
 				if len(words) > 0 {
@@ -75,6 +92,7 @@ func addHelpers(root *cobra.Command) {
 			}
 		}
 		for _, c := range append(c.Commands(), c) {
+			c.Short = topics[pathOf(c)].summary
 			if c.ValidArgsFunction == nil {
 				c.ValidArgsFunction = cobra.NoFileCompletions
 			}

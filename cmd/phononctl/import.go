@@ -61,7 +61,7 @@ func (m *copyFlags) flags(fs *pflag.FlagSet) {
 
 func (a *app) importKeys() *cobra.Command {
 	var m copyFlags
-	c := &cobra.Command{Use: "import --from URL|FILE", Short: "copy the keys and functions of a Redis or an RDB file into the cluster", Args: argCount(0, 0), Annotations: mutating}
+	c := &cobra.Command{Use: "import --from URL|FILE", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().StringVar(&m.url, "from", "", "an RDB file, or a Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
@@ -80,7 +80,7 @@ func (a *app) importKeys() *cobra.Command {
 
 func (a *app) exportKeys() *cobra.Command {
 	var m copyFlags
-	c := &cobra.Command{Use: "export --to URL", Short: "copy the keys and functions of the cluster to a Redis", Args: argCount(0, 0), Annotations: mutating}
+	c := &cobra.Command{Use: "export --to URL", Args: argCount(0, 0), Annotations: mutating}
 	c.Flags().StringVar(&m.url, "to", "", "Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; the password may also be given in "+redisPassword)
 	m.flags(c.Flags())
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.copyKeys(ctx, "export", &m) })

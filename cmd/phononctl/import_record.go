@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -142,6 +141,6 @@ func (a *app) cancelImports(ctx context.Context) error {
 	if err := (&importRecord{a: a}).do(ctx, "END"); err != nil {
 		return err
 	}
-	fmt.Fprintln(a.stderr, "All import records were deleted. Keys already copied stay, and a running phononctl import continues.")
+	a.notify("All import records were deleted. Keys already copied stay, and a running phononctl import continues.")
 	return nil
 }

@@ -33,29 +33,20 @@ const supervisorPipeEnv = "PHONONCTL_KEEPER_PIPE"
 const lockName = "lock"
 
 func (a *app) lock() *cobra.Command {
-	c := &cobra.Command{
-		Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Short: "run a command while holding a lock, or inspect locks", Args: argCount(1, math.MaxInt),
-		Long: "Wait for the lock NAME, run CMD, and release the lock when CMD exits. CMD receives the fencing token in the\n" +
-			"environment variable PHONOND_LOCK_TOKEN. The exit code is CMD's, or 123 if the lock was lost, 124 if it was not\n" +
-			"acquired in time, 125 if phononctl failed, 126 if CMD cannot be executed, 127 if CMD does not exist.\n" +
-			"The -- is optional unless CMD itself contains --.",
-		Example: "  phononctl lock nightly -- ./backup.sh\n" +
-			"  phononctl lock nightly --try -- ./backup.sh         # do not wait\n" +
-			"  phononctl lock uploads --limit 3 -- ./upload.sh     # three at a time",
-	}
+	c := &cobra.Command{Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Args: argCount(1, math.MaxInt)}
 	j := lockJob{app: a, lockFlags: newLockFlags(c.Flags())}
 	c.RunE = a.untimed(func(ctx context.Context, words []string) error {
-		if err := j.check(words, a.line.child); err != nil {
+		if err := j.check(words, a.line.child, a.line.dashes); err != nil {
 			return exitCode{exitInternal, err.Error()}
 		}
 		j.name, j.child = words[0], a.line.child
 		return runLocked(ctx, &j)
 	})
-	info := &cobra.Command{Use: "info KEY", Short: "show the holders and waiters of a lock", Args: argCount(1, 1)}
+	info := &cobra.Command{Use: "info KEY", Args: argCount(1, 1)}
 	info.RunE = a.timed(func(ctx context.Context, words []string) error { return lockInfo(ctx, a, words[0]) })
-	audit := &cobra.Command{Use: "audit", Short: "list forced lock releases", Args: argCount(0, 0)}
+	audit := &cobra.Command{Use: "audit", Args: argCount(0, 0)}
 	audit.RunE = a.timed(func(ctx context.Context, _ []string) error { return lockAudit(ctx, a) })
-	force := &cobra.Command{Use: "force KEY TOKEN", Short: "release a lock by force", Args: argCount(2, 2), Annotations: mutating}
+	force := &cobra.Command{Use: "force KEY TOKEN", Args: argCount(2, 2), Annotations: mutating}
 	reason := force.Flags().String("reason", "", "`TEXT` to record for lock audit")
 	force.RunE = a.timed(func(ctx context.Context, words []string) error { return lockForce(ctx, a, words[0], words[1], *reason) })
 	c.AddCommand(info, force, audit)
@@ -96,8 +87,10 @@ type lockJob struct {
 }
 
 // check validates the arguments and flags of "lock NAME -- CMD", and derives the unset durations.
-func (f *lockFlags) check(words, child []string) error {
-	switch {
+func (f *lockFlags) check(words, child []string, dashes bool) error {
+	switch hint := lockVerbHint(words[0]); {
+	case hint != "" && (!dashes || len(words) > 1):
+		return fmt.Errorf("%q is not a subcommand, so nothing was run: %s.\nTo take a lock of that name: phononctl lock %[1]s -- CMD", words[0], hint)
 	case len(child) == 0:
 		return errors.New("missing command: use phononctl lock NAME -- CMD [ARG ...]; \"phononctl locks\" lists the locks")
 	case len(words) != 1:

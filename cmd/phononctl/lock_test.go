@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -227,4 +228,14 @@ func startCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
 		t.Fatal(err, c.Logs())
 	}
 	return c
+}
+
+// The lock's name is a verb, which is accepted before --.
+func TestLockRunsItsCommandWithHostFlag(t *testing.T) {
+	r := newLockHarness(t)
+	host, port, _ := net.SplitHostPort(r.addr)
+	cmd := exec.Command(r.program, "-h", host, "-p", port, "lock", "release", "--", "sh", "-c", "echo ran; exit 7")
+	if out, _ := cmd.CombinedOutput(); string(out) != "ran\n" || cmd.ProcessState.ExitCode() != 7 {
+		t.Errorf("exit code %d\n%s", cmd.ProcessState.ExitCode(), out)
+	}
 }

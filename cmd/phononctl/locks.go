@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -17,7 +18,7 @@ import (
 
 func (a *app) locks() *cobra.Command {
 	var filter client.LockFilter
-	c := &cobra.Command{Use: "locks", Short: "list the locks and semaphores", Args: argCount(0, 0)}
+	c := &cobra.Command{Use: "locks", Args: argCount(0, 0)}
 	c.Flags().StringVar(&filter.Match, "match", "", "only keys that match a `PATTERN` (default: keys of LOCK commands, and *.lock)")
 	timeVar(c.Flags(), &filter.Older, "older", 0, "only locks that have been held for this long")
 	c.Flags().BoolVar(&filter.NoTTL, "no-ttl", false, "only locks that never expire")
@@ -33,8 +34,7 @@ func (a *app) locks() *cobra.Command {
 		slices.SortFunc(locks, func(x, y client.LockInfo) int {
 			return cmp.Or(cmp.Compare(heldFor(y), heldFor(x)), cmp.Compare(x.Key, y.Key))
 		})
-		header := []string{"KEY", "MODE", "OWNER", "TOKEN", "HELD", "EXPIRES", "SESSION", "CLIENT", "WAITING"}
-		return a.out.view(locks, header, func() (rows [][]string) {
+		return a.out.view(locks, locksTable, func() (rows [][]string) {
 			for _, l := range locks {
 				waiting := "" // stays empty if there are no waiters, or if --client has filtered the queue
 				if filter.Client == "" && len(l.Queue) > 0 {
@@ -117,7 +117,7 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 	if err != nil {
 		return err
 	}
-	return a.out.view(l, []string{"", "OWNER", "TOKEN", "TIME", "EXPIRES", "RENEWED", "SESSION", "CLIENT", "META"}, func() (rows [][]string) {
+	return a.out.view(l, lockInfoTable, func() (rows [][]string) {
 		for _, h := range l.Holders {
 			rows = append(rows, []string{mode(l, h), h.Owner, strconv.FormatUint(h.Token, 10), ago(h.HeldMs), until(h.ExpiresMs, h.Session), strconv.FormatInt(h.Renewals, 10), h.Session, h.Client, h.Meta})
 		}
@@ -153,7 +153,7 @@ func lockAudit(ctx context.Context, a *app) error {
 		return err
 	}
 	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) }) // the entries are sorted only within each group
-	return a.out.view(list, []string{"TIME", "KEY", "OWNER", "TOKEN", "HOLDER", "REASON", "BY"}, func() (rows [][]string) {
+	return a.out.view(list, auditTable, func() (rows [][]string) {
 		for _, e := range list {
 			rows = append(rows, []string{
 				time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339), e.Key, e.Owner, strconv.FormatUint(e.Token, 10), e.Holder, e.Reason, e.Client,
@@ -164,9 +164,9 @@ func lockAudit(ctx context.Context, a *app) error {
 }
 
 func (a *app) sessions() *cobra.Command {
-	c := &cobra.Command{Use: "sessions [close ID]", Short: "list the sessions, or close one", Args: argCount(0, 0)}
+	c := &cobra.Command{Use: "sessions [close ID]", Args: argCount(0, 0)}
 	c.AddCommand(&cobra.Command{
-		Use: "close ID", Short: "close a session, immediately releasing everything it holds", Args: argCount(1, 1), Annotations: mutating,
+		Use: "close ID", Args: argCount(1, 1), Annotations: mutating,
 		RunE: a.timed(func(ctx context.Context, args []string) error {
 			done, err := a.client.Admin().CloseSession(ctx, args[0])
 			if err == nil && !done {
@@ -183,7 +183,7 @@ func (a *app) sessions() *cobra.Command {
 		slices.SortFunc(list, func(x, y client.SessionInfo) int {
 			return cmp.Or(cmp.Compare(y.OpenMs, x.OpenMs), cmp.Compare(x.ID, y.ID))
 		})
-		return a.out.view(list, []string{"SESSION", "NAME", "TTL", "OPEN", "LOSSES", "CLIENT", "META"}, func() (rows [][]string) {
+		return a.out.view(list, sessionsTable, func() (rows [][]string) {
 			for _, s := range list {
 				rows = append(rows, []string{s.ID, s.Name, ago(s.TTLMs), ago(s.OpenMs), strconv.FormatInt(s.Losses, 10), s.Client, s.Meta})
 			}
@@ -193,45 +193,72 @@ func (a *app) sessions() *cobra.Command {
 	return c
 }
 
-func (a *app) refs() *cobra.Command {
-	short := "list the processes that reference a resource, or the resources with unclaimed completions"
-	return &cobra.Command{Use: "refs [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
-		if len(args) == 0 {
-			list, err := a.client.Admin().Pending(ctx)
-			if err != nil {
-				return err
-			}
-			slices.Sort(list)
-			return a.out.view(list, []string{"RESOURCE"}, func() [][]string { return lines(list) })
+func (a *app) references() *cobra.Command {
+	c := &cobra.Command{Use: "references [RESOURCE]", Args: argCount(0, 1)}
+	pending := c.Flags().Bool("pending", false, "list the resources with a completion that no process executes")
+	limit := c.Flags().Int("limit", 1000, "list at most `NUMBER` referenced resources; 0 lists all")
+	c.RunE = a.timed(func(ctx context.Context, args []string) error {
+		switch {
+		case *limit < 0:
+			return usageError{fmt.Errorf("--limit %d: must not be negative", *limit)}
+		case *pending && len(args) > 0, c.Flags().Changed("limit") && (*pending || len(args) > 0):
+			return usageError{errors.New("use only one of RESOURCE, --pending and --limit")}
+		case *pending:
+			return a.listPending(ctx)
+		case len(args) > 0:
+			return a.showReferences(ctx, args[0])
 		}
-		return a.showReferences(ctx, args[0])
-	})}
+		return a.listResources(ctx, *limit)
+	})
+	return c
 }
 
-func (a *app) references() *cobra.Command {
-	short := "list the referenced resources, or the processes that reference one"
-	return &cobra.Command{Use: "references [RESOURCE]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+// refs is the released name of references. Scripts rely on it to list the pending completions.
+func (a *app) refs() *cobra.Command {
+	return &cobra.Command{Use: "refs [RESOURCE]", Hidden: true, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			return a.showReferences(ctx, args[0])
 		}
-		list, err := a.client.Admin().Resources(ctx, maxResources)
-		if err != nil {
-			return err
+		if isTerminal(a.stderr) {
+			a.notify(`phononctl: refs is the older name of "phononctl references --pending"`)
 		}
-		slices.SortFunc(list, func(x, y client.Resource) int {
-			return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource))
-		})
-		return a.out.view(list, []string{"RESOURCE", "REFERENCES"}, func() (rows [][]string) {
-			for _, r := range list {
-				rows = append(rows, []string{r.Resource, strconv.FormatInt(r.References, 10)})
-			}
-			return rows
-		})
+		return a.listPending(ctx)
 	})}
 }
 
-// maxResources limits the resource list, which starts with the most referenced.
-const maxResources = 1000
+func (a *app) listPending(ctx context.Context) error {
+	list, err := a.client.Admin().Pending(ctx)
+	if err != nil {
+		return err
+	}
+	slices.Sort(list)
+	return a.out.view(list, pendingTable, func() [][]string { return lines(list) })
+}
+
+// listResources lists the most referenced resources, or all if limit is 0.
+func (a *app) listResources(ctx context.Context, limit int) error {
+	if limit == 0 || limit == math.MaxInt {
+		limit = math.MaxInt - 1
+	}
+	list, err := a.client.Admin().Resources(ctx, limit+1) // one more shows whether the list is cut
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(list, func(x, y client.Resource) int {
+		return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource))
+	})
+	shown := list[:min(limit, len(list))]
+	err = a.out.view(shown, resourcesTable, func() (rows [][]string) {
+		for _, r := range shown {
+			rows = append(rows, []string{r.Resource, strconv.FormatInt(r.References, 10)})
+		}
+		return rows
+	})
+	if len(list) > limit {
+		a.notify("phononctl: the list is cut after %s; --limit 0 lists all", plural(limit, "resource"))
+	}
+	return err
+}
 
 func (a *app) showReferences(ctx context.Context, resource string) error {
 	r, err := a.client.Admin().References(ctx, resource)
@@ -241,7 +268,7 @@ func (a *app) showReferences(ctx context.Context, resource string) error {
 	slices.SortFunc(r.Processes, func(x, y client.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(y.HeldMs, x.HeldMs), cmp.Compare(x.Process, y.Process))
 	})
-	return a.out.view(r, []string{"", "PROCESS", "GENERATION", "HELD", "SESSION", "CLIENT"}, func() (rows [][]string) {
+	return a.out.view(r, referencesTable, func() (rows [][]string) {
 		for _, p := range r.Processes {
 			rows = append(rows, []string{"reference", p.Process, strconv.FormatUint(r.Generation, 10), ago(p.HeldMs), p.Session, p.Client})
 		}

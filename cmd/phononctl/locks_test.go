@@ -3,6 +3,7 @@ package main
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -48,7 +49,7 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 
 func TestReferencesCommandListsResourcesAndTheirHolders(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
-		"REF.LIST COUNT 1000": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
+		"REF.LIST COUNT 1001": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
 		"REF.INFO many":       m{"count", 1, "generation", 4, "processes", l{m{"process", "worker", "client", "10.0.0.1:5"}}},
 	})
 	for args, want := range map[string][]string{"references": {"many", "3", "few", "1"}, "references many": {"reference", "worker", "4"}} {
@@ -60,6 +61,37 @@ func TestReferencesCommandListsResourcesAndTheirHolders(t *testing.T) {
 				t.Fatalf("%s: exit code %d, %q is missing in\n%s%s", args, code, word, stdout, stderr)
 			}
 			at += i
+		}
+	}
+}
+
+func TestReferencesSaysWhenItsListIsCut(t *testing.T) {
+	var all l
+	for i := range 1001 {
+		all = append(all, m{"resource", "r" + strconv.Itoa(i), "references", 1})
+	}
+	node := clienttest.Start(t, map[string]any{"REF.LIST": func(args []string) any {
+		count, _ := strconv.Atoi(args[2])
+		return all[:min(count, len(all))]
+	}})
+	for args, want := range map[string]int{"": 1000, "--limit 2": 2, "--limit 1001": 1001, "--limit 0": 1001} {
+		for _, format := range []string{"table", "json"} {
+			code, stdout, stderr := run(strings.Fields("references --addr " + node.Addr + " -o " + format + " " + args)...)
+			rows := len(regexp.MustCompile(`\br\d+`).FindAllString(stdout, -1))
+			if code != exitOK || rows != want || strings.Contains(stderr, "--limit 0 lists all") != (want < len(all)) {
+				t.Errorf("%q as %s: exit code %d, %d rows, want %d\n%s", args, format, code, rows, want, stderr)
+			}
+		}
+	}
+}
+
+func TestRefsIsAnOlderNameOfReferences(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{"REF.PENDING": l{"views"}, "REF.INFO views": m{"processes", l{m{"process", "views-worker"}}}})
+	t.Setenv("PHONONCTL_ADDR", node.Addr)
+	for old, current := range map[string]string{"refs": "references --pending", "refs -o json": "references --pending -o json", "refs views": "references views"} {
+		_, want, _ := run(strings.Fields(current)...)
+		if code, got, stderr := run(strings.Fields(old)...); code != exitOK || got != want || !strings.Contains(got, "views") || stderr != "" {
+			t.Errorf("%s: exit code %d\n%s%s\n%s prints:\n%s", old, code, got, stderr, current, want)
 		}
 	}
 }

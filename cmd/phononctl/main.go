@@ -87,9 +87,9 @@ func (a *app) commands() *cobra.Command {
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { help(a.stdout, c) })
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	a.connection.flags(root.PersistentFlags())
-	root.PersistentFlags().StringVarP(&a.format, "output", "o", "table", "`FORMAT` of the output: table or json")
-	root.PersistentFlags().BoolP("help", "h", false, "describe the command and its flags")
-	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	root.PersistentFlags().StringVarP(&a.format, "output", "o", "table", "`FORMAT` of the output: table, wide for tables that are not fitted to the terminal, or json")
+	root.PersistentFlags().BoolP("help", "h", false, "describe the command; -h HOST names a node instead")
+	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 	root.AddCommand(
 		a.members(), a.regions(), a.groups(), a.status(), a.digest(), a.transferLeader(),
 		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(), a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
@@ -136,23 +136,23 @@ func (a *app) connect(c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if a.format != "table" && a.format != "json" {
-		return fmt.Errorf("-o %s: must be table or json", a.format)
+	if !slices.Contains(formats, a.format) {
+		return fmt.Errorf("-o %s: must be table, wide or json", a.format)
 	}
-	a.out = printer{a.stdout, a.format == "json"}
+	a.out = newPrinter(a.stdout, a.format)
 	logging.Disable() // go-redis would log errors that report prints anyway
 	if a.client, err = client.New(cfg); err != nil {
 		return err
 	}
 	if os.Getenv(supervisorPipeEnv) == "" { // in the lock supervisor, the parent has already printed the warnings
 		for _, w := range a.connection.warnings {
-			fmt.Fprintln(a.stderr, "phononctl: warning:", w)
+			a.notify("phononctl: warning: %s", w)
 		}
 		for _, name := range a.line.unusedFlags {
 			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
 				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name) // ignoring --dry-run, --cancel or --force could do what the user did not intend
 			}
-			fmt.Fprintf(a.stderr, "phononctl: %s ignores --%s\n", pathOf(c), name)
+			a.notify("phononctl: %s ignores --%s", pathOf(c), name)
 		}
 	}
 	return nil
@@ -167,21 +167,21 @@ func (a *app) report(err error) int {
 	case err == nil:
 		return exitOK
 	case errors.As(err, &usage):
-		fmt.Fprintf(a.stderr, "phononctl: %v\nRun \"phononctl %s\" for the commands and flags.\n", err, strings.TrimSpace("help "+pathOf(a.line.command)))
+		a.notify("phononctl: %v\nRun \"phononctl %s\" for usage.", err, strings.TrimSpace("help "+pathOf(a.line.command)))
 		return a.line.usageCode()
 	case errors.As(err, &code):
 		if code.text != "" {
-			fmt.Fprintf(a.stderr, "phononctl: %s: %v\n", name, err)
+			a.notify("phononctl: %s: %v", name, err)
 		}
 		return code.code
 	}
-	fmt.Fprintf(a.stderr, "phononctl: %s: %v\n", name, err)
+	a.notify("phononctl: %s: %v", name, err)
 	hint := advice(err)
 	if errors.Is(err, client.ErrUnknownOutcome) && a.line.command.Annotations[mutatesAnnotation] == "" {
 		hint = "This command changes nothing, so it is safe to retry, or to try other nodes with --addr."
 	}
 	if hint != "" {
-		fmt.Fprintln(a.stderr, hint)
+		a.notify("%s", hint)
 	}
 	return exitFailed
 }
@@ -237,7 +237,7 @@ func pathOf(c *cobra.Command) string {
 var version string
 
 func (a *app) version() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "show the version of phononctl; members shows the nodes' versions", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
+	return &cobra.Command{Use: "version", Args: argCount(0, 0), RunE: a.timed(func(context.Context, []string) error {
 		v := struct {
 			Version string `json:"version"`
 			Commit  string `json:"commit"`

@@ -20,14 +20,14 @@ var (
 )
 
 func (a *app) mirror() *cobra.Command {
-	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", Short: "show, resync or verify the regions' Redis mirrors", RunE: usageOf}
+	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", RunE: usageOf}
 	region := func(do func(ctx context.Context, a *app, region string) error) action {
 		return func(ctx context.Context, words []string) error { return do(ctx, a, strings.Join(words, "")) }
 	}
 	c.AddCommand(
-		&cobra.Command{Use: "status [REGION]", Short: "show the mirror state of each group on each node", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
-		&cobra.Command{Use: "resync [REGION]", Short: "compare all keys and resend them", Args: argCount(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: mutating},
-		&cobra.Command{Use: "verify [REGION]", Short: "compare key by key; fails if any differs", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
+		&cobra.Command{Use: "status [REGION]", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
+		&cobra.Command{Use: "resync [REGION]", Args: argCount(0, 1), RunE: a.timed(region(mirrorResync)), Annotations: mutating},
+		&cobra.Command{Use: "verify [REGION]", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
 	)
 	return c
 }
@@ -37,8 +37,7 @@ func mirrorStatus(ctx context.Context, a *app, region string) error {
 	if err != nil {
 		return err
 	}
-	header := []string{"REGION", "GROUP", "NODE", "STATE", "TARGET", "LAG", "ENTRIES", "WAITING", "COPIED", "DELETED", "LAST ERROR"}
-	return a.out.view(list, header, func() (rows [][]string) {
+	return a.out.view(list, mirrorTable, func() (rows [][]string) {
 		for _, s := range list {
 			if s.Group == "" { // the node is unreachable
 				rows = append(rows, []string{s.Region, "", s.Node, s.State, "", "", "", "", "", "", s.Error})
@@ -162,8 +161,7 @@ func reason(s client.MirrorStatus) string {
 }
 
 func showComparisons(a *app, list []client.MirrorComparison) error {
-	header := []string{"REGION", "GROUP", "NODE", "KEYS", "MISSING", "EXTRA", "DIFFERENT", "TTL", "TOOK"}
-	err := a.out.view(list, header, func() (rows [][]string) {
+	err := a.out.view(list, comparisonTable, func() (rows [][]string) {
 		for _, c := range list {
 			row := []string{c.Region, c.Group, c.Node}
 			for _, n := range []uint64{c.Compared, c.Missing, c.Extra, c.Different, c.TTL} {
@@ -186,7 +184,7 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 		return nil
 	}
 	fmt.Fprintln(a.stdout)
-	return a.out.table([]string{"REGION", "FOR EXAMPLE"}, examples)
+	return a.out.table(differencesTable, examples)
 }
 
 // warnUncovered lists cached values that the mirror's include and exclude patterns do not cover. That may be
@@ -203,8 +201,8 @@ func warnUncovered(a *app, list []client.MirrorComparison) error {
 	if total == 0 {
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "phononctl: warning: payloads that the mirror's settings do not cover: %d. If that is intended, add them to exclude.\n", total)
-	return printer{a.stderr, false}.table([]string{"REGION", "NOT COPIED"}, examples)
+	a.notify("phononctl: warning: payloads that the mirror's settings do not cover: %d. If that is intended, add them to exclude.", total)
+	return newPrinter(a.stderr, a.format).table(uncoveredTable, examples)
 }
 
 // comparisonError returns an error unless all keys were compared and found equal.

@@ -91,8 +91,8 @@ func TestMirrorVerifyWarnsOfCachedKeysThatAreNotMirrored(t *testing.T) {
 }
 
 func TestMirrorRejectsInvalidArguments(t *testing.T) {
-	for _, args := range []string{"mirror", "mirror start", "mirror status a b", "mirror verify a b"} {
-		if code, stdout, stderr := run(strings.Fields(args)...); code != exitUsage || stdout != "" || !strings.Contains(stderr, "usage: phononctl mirror status|resync|verify [REGION]") {
+	for args, verb := range map[string]string{"mirror": "status|resync|verify", "mirror start": "status|resync|verify", "mirror status a b": "status", "mirror verify a b": "verify"} {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitUsage || stdout != "" || !strings.Contains(stderr, "usage: phononctl mirror "+verb+" [REGION]") {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 		}
 	}

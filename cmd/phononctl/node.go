@@ -9,11 +9,11 @@ import (
 )
 
 func (a *app) node() *cobra.Command {
-	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", Short: "remove a node, check whether it can be restarted, or pause membership changes", RunE: usageOf}
+	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", RunE: usageOf}
 	var cancel bool
 	m := &placementChange{a: a}
-	sub := func(name, short string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
-		s := &cobra.Command{Use: name, Short: short, Args: argCount(least, most), Annotations: mutating, RunE: a.timed(run)}
+	sub := func(name string, least, most int, run func(ctx context.Context, args []string) error) *cobra.Command {
+		s := &cobra.Command{Use: name, Args: argCount(least, most), Annotations: mutating, RunE: a.timed(run)}
 		c.AddCommand(s)
 		return s
 	}
@@ -31,17 +31,17 @@ func (a *app) node() *cobra.Command {
 			return m.do(ctx, changeResult{Node: args[0]}, did, "PHONON.NODE", verb, args[0])
 		}
 	}
-	leave := sub("leave NODE", "move the replicas of a node to other nodes, then remove it", 1, 1, change("LEAVE"))
+	leave := sub("leave NODE", 1, 1, change("LEAVE"))
 	leave.Flags().BoolVar(&cancel, "cancel", false, "cancel the removal")
-	remove := sub("remove NODE", "remove a node that is permanently down", 1, 1, change("REMOVE"))
+	remove := sub("remove NODE", 1, 1, change("REMOVE"))
 	for _, s := range []*cobra.Command{leave, remove} {
 		m.addFlags(s)
 	}
-	for _, s := range []struct{ name, short, done string }{
-		{"pause", "pause all Raft membership changes", "Replica changes are paused until you run \"phononctl node resume\"."},
-		{"resume", "resume Raft membership changes", "Replica changes are resumed; \"phononctl status\" shows the progress."},
+	for _, s := range []struct{ name, done string }{
+		{"pause", "Replica changes are paused until you run \"phononctl node resume\"."},
+		{"resume", "Replica changes are resumed; \"phononctl status\" shows the progress."},
 	} {
-		sub(s.name, s.short, 0, 0, func(ctx context.Context, _ []string) error {
+		sub(s.name, 0, 0, func(ctx context.Context, _ []string) error {
 			return a.setPaused(ctx, "PHONON.NODE", s.name, s.done)
 		})
 	}
@@ -50,7 +50,7 @@ func (a *app) node() *cobra.Command {
 }
 
 func (a *app) transferLeader() *cobra.Command {
-	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Short: "transfer a group's leadership to another voter", Args: argCount(1, 2), Annotations: mutating}
+	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Args: argCount(1, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		result := struct {
 			Group  string `json:"group"`

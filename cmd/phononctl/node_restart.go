@@ -29,11 +29,7 @@ type restartResult struct {
 
 func (a *app) mayRestart() *cobra.Command {
 	wait := false
-	c := &cobra.Command{
-		Use: "may-restart NODE", Short: "check whether a node can be restarted safely", Args: argCount(1, 1),
-		Long: "Check whether a node can be stopped or restarted safely, and if not, which group would become unavailable and why.\n" +
-			"The exit code is 0 for yes, 1 for no, and 3 if the cluster gave no verdict.",
-	}
+	c := &cobra.Command{Use: "may-restart NODE", Args: argCount(1, 1)}
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the restart is safe, for at most --timeout if that is given")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.untimed(func(ctx context.Context, args []string) error {
@@ -102,7 +98,7 @@ func (a *app) pollRestart(ctx context.Context, node string, wait bool) (answer r
 		}
 		if why != said && !a.out.json {
 			said = why
-			fmt.Fprintln(a.stderr, "waiting:", sanitize(why))
+			a.notify("waiting: %s", sanitize(why))
 		}
 		select {
 		case <-ctx.Done():

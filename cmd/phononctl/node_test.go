@@ -53,9 +53,9 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 		{"leave use1-x", exitFailed, `there is no node "use1-x", only use1-a, use1-b`},
 		{"leave use1-c", exitFailed, "Nothing was done: try again."},
 		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel cannot be combined"},
-		{"leave", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
+		{"leave", exitUsage, "usage: phononctl node leave NODE"},
 		{"leav use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
-		{"pause use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
+		{"pause use1-a", exitUsage, "usage: phononctl node pause"},
 	} {
 		expectRun(t, node, "node "+tt.args, tt.code, tt.want)
 	}

@@ -3,24 +3,50 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"io"
+	"os"
 	"strings"
+
+	"golang.org/x/term"
+
+	"phonond/cmd/cli"
 )
 
-// printer writes results as tables or as JSON.
+// formats are the values of -o.
+var formats = []string{"table", "wide", "json"}
+
+// printer writes results as tables or as JSON. Scripts parse JSON and the tables in a pipe, so only the output
+// to a terminal is adapted to readers.
 type printer struct {
-	w    io.Writer
-	json bool
+	w        io.Writer
+	json     bool
+	terminal bool
+	columns  int // the width to fit into; 0 for no limit
+}
+
+func newPrinter(w io.Writer, format string) printer {
+	p := printer{w: w, json: format == "json", terminal: isTerminal(w)}
+	if p.terminal && format != "wide" {
+		p.columns, _, _ = term.GetSize(int(w.(*os.File).Fd())) // 0 if the size is unknown
+	}
+	return p
+}
+
+// isTerminal reports whether w is a terminal.
+func isTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // view writes v as JSON, or as the table that rows returns.
-func (p printer) view(v any, header []string, rows func() [][]string) error {
+func (p printer) view(v any, t table, rows func() [][]string) error {
 	if p.json {
 		enc := json.NewEncoder(p.w)
 		enc.SetIndent("", "  ")
 		return enc.Encode(v)
 	}
-	return p.table(header, rows())
+	return p.table(t, rows())
 }
 
 // message writes v as JSON, or else the given lines.
@@ -28,42 +54,81 @@ func (p printer) message(v any, texts ...string) error {
 	return p.view(v, nil, func() [][]string { return lines(texts) })
 }
 
-// gap is the number of spaces between columns.
-const gap = 2
+// lines converts texts to single-cell rows.
+func lines(texts []string) (rows [][]string) {
+	for _, text := range texts {
+		rows = append(rows, []string{text})
+	}
+	return rows
+}
 
 // table writes aligned columns without trailing spaces. An empty cell is printed as a dash, so that scripts can
-// split lines into fields. A single-cell row is free text. A table with a header is fitted to the terminal.
-func (p printer) table(header []string, rows [][]string) error {
+// split lines into fields. A single-cell row is free text. If t is nil, there is no header, and a row is a name
+// and its value.
+func (p printer) table(t table, rows [][]string) error {
 	var all [][]string
-	if header != nil {
-		all = append(all, header)
+	if t != nil {
+		all = append(all, mapStrings(t, func(c column) string { return c.name }))
+	}
+	clean := sanitize
+	if p.terminal {
+		clean = cli.Escape
 	}
 	for _, row := range rows {
-		cells := make([]string, len(row))
-		for i, cell := range row {
-			cells[i] = sanitize(cmp.Or(cell, "-"))
+		cells := mapStrings(row, func(cell string) string { return clean(cmp.Or(cell, "-")) })
+		if p.terminal && len(cells) == len(t) {
+			all = append(all, t.readable(cells)...)
+		} else {
+			all = append(all, cells)
 		}
-		all = append(all, cells)
-	}
-	if header != nil {
-		all = fit(all, columnsOf(p.w))
 	}
 	widths := widthsOf(all)
+	if p.columns > 0 && len(t) > 1 && tableWidth(widths) > p.columns {
+		all, widths = t.fit(all, widths, p.columns)
+	}
 	var b strings.Builder
 	for _, row := range all {
-		for i, cell := range row {
-			b.WriteString(cell)
-			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", widths[i]-widthOf(cell)+gap))
-			}
-		}
+		b.WriteString(p.align(row, widths))
 		b.WriteByte('\n')
 	}
 	_, err := io.WriteString(p.w, b.String())
 	return err
 }
 
-// sanitize replaces control characters, so that untrusted text cannot move the cursor or break the alignment.
+// align formats a row. As in df(1), the row continues on the next line after a cell that is wider than its column.
+func (p printer) align(row []string, widths []int) string {
+	var b strings.Builder
+	at, start := 0, 0 // the cursor's position, and that of the current column
+	for i, cell := range row {
+		if i > 0 {
+			start += widths[i-1] + gap
+		}
+		if cell == "" {
+			continue
+		}
+		if at > 0 && at+gap > start {
+			b.WriteByte('\n')
+			at = 0
+		}
+		switch end := start + cli.Width(cell); {
+		case p.columns == 0 || end <= p.columns:
+			b.WriteString(strings.Repeat(" ", start-at) + cell)
+			at = end
+		case start <= p.columns/2:
+			b.WriteString(strings.Repeat(" ", start-at) + cli.Hang(cell, start, p.columns))
+			at = end
+		default: // too little room to wrap in place
+			if at > 0 {
+				b.WriteByte('\n')
+			}
+			b.WriteString(strings.Repeat(" ", gap) + cli.Hang(cell, gap, p.columns))
+			at = end
+		}
+	}
+	return b.String()
+}
+
+// sanitize replaces control characters in text that must remain one line or field, also in a pipe.
 func sanitize(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 {
@@ -71,4 +136,17 @@ func sanitize(s string) string {
 		}
 		return r
 	}, s)
+}
+
+// notify writes a message to standard error. It may have several lines, and contain untrusted names.
+func (a *app) notify(format string, args ...any) {
+	var b strings.Builder
+	columns := newPrinter(a.stderr, a.format).columns
+	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
+		if line = cli.Escape(line); columns > 0 {
+			line = cli.Hang(line, 0, columns)
+		}
+		b.WriteString(line + "\n")
+	}
+	io.WriteString(a.stderr, b.String())
 }

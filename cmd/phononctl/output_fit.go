@@ -1,88 +1,158 @@
 package main
 
 import (
-	"io"
-	"os"
+	"cmp"
 	"slices"
-	"unicode"
+	"strings"
 
-	"golang.org/x/term"
-	"golang.org/x/text/width"
+	"phonond/cmd/cli"
 )
 
-// minColumnWidth is the narrowest that a column is truncated to. Anything less would make names
-// indistinguishable.
-const minColumnWidth = 8
+// table declares the columns of a table, in the order of its cells.
+type table []column
 
-// truncateLast lists the columns to truncate last: users copy them into other commands, or would misread a
-// partial time.
-var truncateLast = []string{"TOKEN", "SESSION", "NODE", "GROUP", "REGION", "HELD", "EXPIRES", "TIME", "OPEN", "TTL"}
-
-// columnsOf returns the terminal width of w, or 0 if w is not a terminal.
-func columnsOf(w io.Writer) int {
-	f, ok := w.(*os.File)
-	if !ok {
-		return 0
-	}
-	columns, _, err := term.GetSize(int(f.Fd()))
-	if err != nil {
-		return 0
-	}
-	return columns
+// column declares how a column is shown on a terminal.
+type column struct {
+	name       string
+	importance importance
+	// elastic allows shortening the cells. Keys, ids, addresses and numbers are never elastic: users copy them
+	// into other commands, or would misread a part.
+	elastic bool
+	// readable, if set, rewrites a cell for readers, as one or more lines.
+	readable func(cell string) []string
 }
 
-// fit narrows a table to the available width by dropping empty columns and then truncating the widest ones. If
-// that is not enough, it returns the table unchanged. The first row is the header.
-func fit(rows [][]string, available int) [][]string {
-	if available == 0 || len(rows) == 1 || tableWidth(widthsOf(rows)) <= available {
-		return rows
-	}
-	fitted := withoutEmpty(rows)
-	header, widths := fitted[0], widthsOf(fitted)
-	for tableWidth(widths) > available {
-		widest := -1
-		for _, last := range []bool{false, true} {
-			for i, w := range widths {
-				if slices.Contains(truncateLast, header[i]) == last && w > max(minColumnWidth, widthOf(header[i])) && (widest < 0 || w > widths[widest]) {
-					widest = i
-				}
-			}
-			if widest >= 0 {
-				break
-			}
+// importance is the order in which columns get room on a narrow terminal.
+type importance int
+
+const (
+	essential importance = iota // never dropped
+	high
+	medium
+	low
+)
+
+const (
+	// gap is the number of spaces between columns.
+	gap = 2
+	// An elastic column needs minElasticWidth to tell names apart. It gets more than fairElasticWidth only if no
+	// other column can use the room.
+	minElasticWidth, fairElasticWidth = 12, 20
+)
+
+// readable returns the lines of a row on a terminal.
+func (t table) readable(cells []string) [][]string {
+	rows := [][]string{cells}
+	for i, c := range t {
+		if c.readable == nil || cells[i] == "-" {
+			continue
 		}
-		if widest < 0 {
-			return rows
-		}
-		widths[widest]--
-	}
-	for _, row := range fitted {
-		for i := range row {
-			if len(row) > 1 {
-				row[i] = shorten(row[i], widths[i])
+		for n, line := range c.readable(cells[i]) {
+			if n == len(rows) {
+				rows = append(rows, make([]string, len(t)))
 			}
+			rows[n][i] = line
 		}
 	}
-	return fitted
+	return rows
 }
 
-// withoutEmpty returns a copy of a table without its empty columns.
-func withoutEmpty(rows [][]string) [][]string {
-	full := make([]bool, len(rows[0]))
-	for _, row := range rows[1:] {
-		for i, cell := range row {
-			full[i] = full[i] || cell != "-"
+// fit drops and shortens columns until the table fits into the available width, and appends a note that names
+// them. The first row is the header, and full holds the widths that the columns would need.
+func (t table) fit(rows [][]string, full []int, available int) (fitted [][]string, widths []int) {
+	allotted := t.allot(rows, full, available)
+	var dropped, shortened []string
+	for i, c := range t {
+		switch {
+		case allotted[i] == 0 && hasValues(rows, i):
+			dropped = append(dropped, c.name)
+		case allotted[i] > 0 && allotted[i] < full[i] && c.elastic:
+			shortened = append(shortened, c.name)
 		}
 	}
-	copied := make([][]string, len(rows))
-	for r, row := range rows {
+	for _, row := range rows {
+		if len(row) == 1 {
+			fitted = append(fitted, row)
+			continue
+		}
+		var cells []string
 		for i, cell := range row {
-			if full[i] {
-				copied[r] = append(copied[r], cell)
+			if allotted[i] > 0 && t[i].elastic {
+				cell = cli.Shorten(cell, allotted[i])
+			}
+			if allotted[i] > 0 {
+				cells = append(cells, cell)
 			}
 		}
+		if strings.Join(cells, "") != "" { // else it continues a dropped column
+			fitted = append(fitted, cells)
+		}
 	}
-	return copied
+	note := ""
+	if dropped != nil {
+		note += "Not shown: " + strings.Join(dropped, ", ") + ". "
+	}
+	if shortened != nil {
+		note += "Shortened: " + strings.Join(shortened, ", ") + ". "
+	}
+	if note != "" {
+		fitted = append(fitted, nil, []string{note + "Use -o wide to see all."})
+	}
+	return fitted, slices.DeleteFunc(allotted, func(w int) bool { return w == 0 })
+}
+
+// allot returns the width of each column, or 0 to drop it.
+func (t table) allot(rows [][]string, full []int, available int) []int {
+	widths := make([]int, len(t))
+	room := func() int { return available - tableWidth(widths) }
+	least := func(i int) int {
+		if t[i].elastic {
+			return min(full[i], max(minElasticWidth, len(t[i].name)))
+		}
+		return full[i]
+	}
+	order := make([]int, len(t))
+	for i, c := range t {
+		if order[i] = i; c.importance == essential {
+			widths[i] = least(i)
+		}
+	}
+	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(t[i].importance, t[j].importance) })
+
+	// If even the essential columns do not fit, the longest cells get lines of their own.
+	for room() < 0 {
+		widest := slices.Index(widths, slices.Max(widths))
+		narrower := max(len(t[widest].name), 1)
+		for _, row := range rows {
+			if len(row) > 1 && cli.Width(row[widest]) <= widths[widest]+room() {
+				narrower = max(narrower, cli.Width(row[widest]))
+			}
+		}
+		if narrower >= widths[widest] || t[widest].elastic {
+			return widths
+		}
+		widths[widest] = narrower
+	}
+	grow := func(i, most int) {
+		if t[i].elastic && widths[i] > 0 {
+			widths[i] = max(widths[i], min(full[i], most, widths[i]+room()))
+		}
+	}
+	for _, i := range order {
+		if widths[i] == 0 && least(i)+gap <= room() && hasValues(rows, i) {
+			widths[i] = least(i)
+		}
+		grow(i, fairElasticWidth)
+	}
+	for _, i := range order {
+		grow(i, available)
+	}
+	return widths
+}
+
+// hasValues reports whether a column has a cell that is not empty. In a table without rows, all columns count.
+func hasValues(rows [][]string, column int) bool {
+	return len(rows) == 1 || slices.ContainsFunc(rows[1:], func(row []string) bool { return len(row) > 1 && row[column] != "-" && row[column] != "" })
 }
 
 // widthsOf returns the column widths, ignoring single-cell rows.
@@ -94,59 +164,20 @@ func widthsOf(rows [][]string) []int {
 				widths = append(widths, 0)
 			}
 			if len(row) > 1 {
-				widths[i] = max(widths[i], widthOf(cell))
+				widths[i] = max(widths[i], cli.Width(cell))
 			}
 		}
 	}
 	return widths
 }
 
+// tableWidth returns the width of a table without its dropped columns.
 func tableWidth(widths []int) int {
-	sum := gap * (len(widths) - 1)
+	sum := -gap
 	for _, w := range widths {
-		sum += w
+		if w > 0 {
+			sum += w + gap
+		}
 	}
 	return sum
-}
-
-// shorten elides the middle of s, because names often differ only at their ends.
-func shorten(s string, most int) string {
-	if widthOf(s) <= most {
-		return s
-	}
-	runes := []rune(s)
-	head, tail, available := 0, len(runes), most-1
-	for left := available / 2; runeWidth(runes[head]) <= left; head++ {
-		left -= runeWidth(runes[head])
-	}
-	available -= widthOf(string(runes[:head]))
-	for runeWidth(runes[tail-1]) <= available {
-		tail--
-		available -= runeWidth(runes[tail])
-	}
-	for runeWidth(runes[tail]) == 0 { // skip a combining mark whose base letter was elided
-		tail++
-	}
-	return string(runes[:head]) + "…" + string(runes[tail:])
-}
-
-// widthOf returns the display width of s in terminal columns.
-func widthOf(s string) (sum int) {
-	for _, r := range s {
-		sum += runeWidth(r)
-	}
-	return sum
-}
-
-func runeWidth(r rune) int {
-	if r < 0x300 { // fast path: the Unicode tables are slow
-		return 1
-	}
-	switch kind := width.LookupRune(r).Kind(); {
-	case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf):
-		return 0
-	case kind == width.EastAsianWide, kind == width.EastAsianFullwidth:
-		return 2
-	}
-	return 1
 }

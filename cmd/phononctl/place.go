@@ -21,15 +21,7 @@ func (a *app) place() *cobra.Command {
 	var p placeFlags
 	m := &placementChange{a: a}
 	m.announce = true
-	c := &cobra.Command{
-		Use: "place PREFIX REGION|spread|default|everywhere|home", Short: "choose the region of a key prefix, or make it readable in every region", Args: argCount(0, 2), Annotations: mutating,
-		Example: "  phononctl place eu: eu-west-1       store keys that start with eu: in Europe\n" +
-			"  phononctl place eu: default         remove the rule for eu:\n" +
-			"  phononctl place config: everywhere  serve reads of these keys locally in every region\n" +
-			"  phononctl place config: home        serve them only from their home region\n" +
-			"  phononctl place --default spread    spread keys without a rule over all regions\n" +
-			"  phononctl place --cancel            cancel the current migration and move its keys back",
-	}
+	c := &cobra.Command{Use: "place PREFIX REGION|spread|default|everywhere|home", Args: argCount(0, 2), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		switch {
 		case len(args) == 2 && p == (placeFlags{}):
@@ -72,7 +64,7 @@ func (a *app) listPlaces(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.out.view(places, []string{"PREFIX", "REGION"}, func() (rows [][]string) {
+	return a.out.view(places, placesTable, func() (rows [][]string) {
 		for _, r := range places.Rules {
 			rows = append(rows, []string{r.Prefix, r.Region})
 		}

@@ -75,24 +75,16 @@ func (m *placementChange) changes(ctx context.Context, command ...any) ([]string
 	return append([]string{}, mapStrings(list, func(line any) string { return fmt.Sprint(line) })...), err // never return nil, so that JSON shows [] rather than null
 }
 
-// lines converts texts to single-cell rows.
-func lines(texts []string) (rows [][]string) {
-	for _, text := range texts {
-		rows = append(rows, []string{text})
-	}
-	return rows
-}
-
 func (a *app) region() *cobra.Command {
-	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", Short: "add or remove a region, or change its role", RunE: usageOf}
-	for _, s := range []struct{ name, short, did string }{
-		{"add", "add a region, so that nodes can join there", "Region %s exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
-		{"remove", "remove a region's nodes, and give its keys another home region", "Region %s is removed. Its nodes exit once they have left; \"phononctl status\" shows the progress."},
-		{"primary", "make a region the home of the system group and of keys without a rule", "Region %s is the primary region."},
-		{"witness", "make a region a witness, which votes but owns no keys", "Region %s is a witness region."},
+	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", RunE: usageOf}
+	for _, s := range []struct{ name, did string }{
+		{"add", "Region %s exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
+		{"remove", "Region %s is removed. Its nodes exit once they have left; \"phononctl status\" shows the progress."},
+		{"primary", "Region %s is the primary region."},
+		{"witness", "Region %s is a witness region."},
 	} {
 		m := &placementChange{a: a}
-		sub := &cobra.Command{Use: s.name + " REGION", Short: s.short, Args: argCount(1, 1), Annotations: mutating, RunE: a.timed(func(ctx context.Context, args []string) error {
+		sub := &cobra.Command{Use: s.name + " REGION", Args: argCount(1, 1), Annotations: mutating, RunE: a.timed(func(ctx context.Context, args []string) error {
 			return m.do(ctx, changeResult{Region: args[0]}, strings.ReplaceAll(s.did, "%s", args[0]), "PHONON.REGION", strings.ToUpper(s.name), args[0])
 		})}
 		m.addFlags(sub)
@@ -103,7 +95,7 @@ func (a *app) region() *cobra.Command {
 
 func (a *app) survive() *cobra.Command {
 	m := &placementChange{a: a}
-	c := &cobra.Command{Use: "survive node|region", Short: "set the survival goal: the loss of any one node, or of any one region", Args: argCount(1, 1), Annotations: mutating}
+	c := &cobra.Command{Use: "survive node|region", Args: argCount(1, 1), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		goal := strings.ToLower(args[0])
 		return m.do(ctx, changeResult{Goal: goal}, "When its replicas have moved, the cluster survives the loss of any "+goal+". \"phononctl status\" shows the progress.", "PHONON.REGION", "SURVIVE", goal)

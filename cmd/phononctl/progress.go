@@ -3,13 +3,11 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/term"
-
+	"phonond/cmd/cli"
 	"phonond/cmd/phononctl/transfer"
 )
 
@@ -31,16 +29,10 @@ func newProgress(w io.Writer) *progress {
 	return p
 }
 
-// isTerminal reports whether w is a terminal.
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
 // progress overwrites the progress line, if stderr is a terminal.
 func (a *app) progress(text string) {
 	if isTerminal(a.stderr) {
-		fmt.Fprint(a.stderr, clearLine, text)
+		fmt.Fprint(a.stderr, clearLine, noWrap, cli.Escape(text), wrap)
 	}
 }
 
@@ -60,7 +52,7 @@ func (p *progress) println(text string) {
 		io.WriteString(p.w, clearLine)
 		p.drawn = false
 	}
-	fmt.Fprintln(p.w, sanitize(text))
+	fmt.Fprintln(p.w, cli.Escape(text))
 }
 
 // follow displays the progress reported by now until done is called.

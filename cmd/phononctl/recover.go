@@ -15,7 +15,7 @@ import (
 
 func (a *app) recoverGroup() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "recover GROUP", Short: "force a group that has lost its quorum back into service; may lose writes", Args: argCount(1, 1), Annotations: mutating}
+	c := &cobra.Command{Use: "recover GROUP", Args: argCount(1, 1), Annotations: mutating}
 	c.Flags().BoolVar(&dry, "dry-run", false, "only show the group's surviving replicas")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
@@ -37,7 +37,7 @@ func (a *app) recoverGroup() *cobra.Command {
 		}
 		if !yes {
 			if a.out.json { // the prompt needs context, but stdout is reserved for JSON
-				fmt.Fprintln(a.stderr, strings.Join(describeRecovery(left), "\n"))
+				a.notify("%s", strings.Join(describeRecovery(left), "\n"))
 			}
 			if err := a.confirm("Type yes to recover group " + left.Group + ": "); err != nil {
 				return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,8 +20,7 @@ import (
 var errUnhealthy = errors.New("the cluster is not healthy")
 
 func (a *app) status() *cobra.Command {
-	short := "show the cluster's health as seen by one node; fails if it is unhealthy"
-	return &cobra.Command{Use: "status", Short: short, Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "status", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		s, err := a.client.Admin().Status(ctx)
 		if err != nil {
 			return err
@@ -40,9 +40,7 @@ func (a *app) status() *cobra.Command {
 			if s.DefaultPlacement != "" {
 				rows = append(rows, []string{"placement", s.DefaultPlacement})
 			}
-			if s.PlacementRules != "" {
-				rows = append(rows, []string{"placement rules", s.PlacementRules})
-			}
+			rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
 			if s.LastBackup != 0 {
 				rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
 			}
@@ -64,6 +62,22 @@ func (a *app) status() *cobra.Command {
 		return err
 	})}
 }
+
+// ruleRows returns the rows of status for placement rules such as "eu:=eu-west-1;jobs:=spread".
+func ruleRows(rules string, terminal bool) (rows [][]string) {
+	switch {
+	case rules == "":
+		return nil
+	case !terminal:
+		return [][]string{{"placement rules", rules}}
+	}
+	for _, m := range placementRule.FindAllStringSubmatch(rules, -1) {
+		rows = append(rows, []string{"placement rule", fmt.Sprintf("prefix %q: %s", m[1], m[2])})
+	}
+	return rows
+}
+
+var placementRule = regexp.MustCompile(`(?s)(.*?)=([^=;]+)(?:;|$)`)
 
 // groupHealth describes a group's availability and how many more failures it tolerates.
 func groupHealth(g client.GroupHealth) string {
@@ -87,14 +101,13 @@ func plural[N int | int64](n N, thing string) string {
 }
 
 func (a *app) members() *cobra.Command {
-	return &cobra.Command{Use: "members", Short: "list the nodes and their liveness", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "members", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		members, err := a.client.Admin().Members(ctx)
 		if err != nil {
 			return err
 		}
 		slices.SortFunc(members, func(x, y client.Member) int { return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID)) })
-		header := []string{"NODE", "REGION", "STATUS", "CLUSTER", "RESP", "GOSSIP", "VERSION"}
-		return a.out.view(members, header, func() (rows [][]string) {
+		return a.out.view(members, membersTable, func() (rows [][]string) {
 			for _, m := range members {
 				rows = append(rows, []string{mark(m.ID, m.Self), m.Region, m.Status, m.ClusterAddr, m.RespAddr, m.GossipAddr, m.Version})
 			}
@@ -112,13 +125,12 @@ func mark(name string, yes bool) string {
 }
 
 func (a *app) groups() *cobra.Command {
-	return &cobra.Command{Use: "groups", Short: "list the Raft groups and their replicas; * marks the leader", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "groups", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		groups, err := a.client.Admin().Groups(ctx)
 		if err != nil {
 			return err
 		}
-		header := []string{"GROUP", "HOME", "TERM", "NODE", "REGION", "SUFFRAGE", "STATE", "APPLIED", "LAG", "CONTACT"}
-		return a.out.view(groups, header, func() (rows [][]string) {
+		return a.out.view(groups, groupsTable, func() (rows [][]string) {
 			for _, g := range groups {
 				term := strconv.FormatUint(g.Term, 10)
 				if len(g.Replicas) == 0 {
@@ -145,13 +157,12 @@ func replicaCells(r client.Replica, leads bool) []string {
 }
 
 func (a *app) regions() *cobra.Command {
-	return &cobra.Command{Use: "regions", Short: "list the regions with their leaders and round-trip times", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
+	return &cobra.Command{Use: "regions", Args: argCount(0, 0), RunE: a.timed(func(ctx context.Context, _ []string) error {
 		regions, err := a.client.Admin().Regions(ctx)
 		if err != nil {
 			return err
 		}
-		header := []string{"REGION", "GOAL", "EPOCH", "SLOTS", "LEADER", "NODES", "HOME", "REMOTE", "LOCAL READS", "ROUND TRIPS"}
-		return a.out.view(regions, header, func() (rows [][]string) {
+		return a.out.view(regions, regionsTable, func() (rows [][]string) {
 			for _, r := range regions {
 				epoch, home := strconv.FormatUint(r.Epoch, 10), r.Home
 				if r.Witness {
@@ -203,8 +214,7 @@ func isShellSafe(word string) bool {
 var errDiverged = errors.New("replicas differ")
 
 func (a *app) digest() *cobra.Command {
-	short := "compare the replicas' checksums; fails if two differ at the same log index"
-	return &cobra.Command{Use: "digest [GROUP]", Short: short, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+	return &cobra.Command{Use: "digest [GROUP]", Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
 		group := ""
 		if len(args) > 0 {
 			group = args[0]
@@ -213,8 +223,7 @@ func (a *app) digest() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		header := []string{"GROUP", "NODE", "INDEX", "DIGEST"}
-		err = a.out.view(digests, header, func() (rows [][]string) {
+		err = a.out.view(digests, digestTable, func() (rows [][]string) {
 			for _, d := range digests {
 				rows = append(rows, []string{d.Group, d.Node, strconv.FormatUint(d.Index, 10), d.Digest})
 			}

@@ -23,10 +23,10 @@ func (a *app) upgrade() *cobra.Command {
 			return a.out.message(u, progressOf(u)...)
 		})
 	}
-	c := &cobra.Command{Use: "upgrade [hold|finish]", Short: "show the state of an upgrade, keep rollback possible, or finalize it", Args: argCount(0, 0), RunE: do("STATUS")}
+	c := &cobra.Command{Use: "upgrade [hold|finish]", Args: argCount(0, 0), RunE: do("STATUS")}
 	c.AddCommand(
-		&cobra.Command{Use: "hold", Short: "keep rollback to the old release possible until \"upgrade finish\"", Args: argCount(0, 0), Annotations: mutating, RunE: do("HOLD")},
-		&cobra.Command{Use: "finish", Short: "enable all features of the new release; rollback becomes impossible", Args: argCount(0, 0), Annotations: mutating, RunE: do("FINISH")},
+		&cobra.Command{Use: "hold", Args: argCount(0, 0), Annotations: mutating, RunE: do("HOLD")},
+		&cobra.Command{Use: "finish", Args: argCount(0, 0), Annotations: mutating, RunE: do("FINISH")},
 	)
 	return c
 }

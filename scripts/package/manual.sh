@@ -4,27 +4,26 @@ set -eu
 
 program=$1
 
-# about COMMAND prints a section about a command, unless its help is no longer than its summary. help2man needs a description on the
-# line of its flag, and a $ before an example.
-about() {
-	text=$("$program" "$@" --help 2>&1 | sed -e '/^Flags of all commands:/,$d' -e '/^Usage of /d' -e 's/^Usage: //' \
-		-e 's/^Examples:/For example:\n/' -e 's/^  phononctl /  $ phononctl /' | sed -e '$!N;s/\n *\t/   /;P;D')
-	if [ "$(echo "$text" | grep -c .)" -gt 2 ]; then
-		printf '\n*%s*\n\n%s\n' "$(basename "$program") $*" "$text"
-	fi
+# page [COMMAND] prints a help page without its footer. help2man would move examples to a section of their own.
+page() {
+	"$program" "$@" --help | sed -e '/^For --addr /d' -e 's/^Examples:/For example:\n/' -e 's/^  # \(.*\)/\1:\n/'
 }
 
-# below [COMMAND] prints sections about all subcommands of a phononctl command, recursively.
+# about COMMAND prints a section about a command.
+about() {
+	printf '\n*%s*\n\n' "$(basename "$program") $*"
+	page "$@" | sed -e 's/^Usage: //' -e 's/^   or: /\n/'
+}
+
+# below [COMMAND] prints sections about all subcommands of a command, recursively.
 below() {
-	"$program" "$@" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\).*/\1/p' | while read -r name; do
+	"$program" "$@" --help | sed -n '/[Cc]ommands:$/,/^$/s/^  \([a-z][a-z-]*\).*/\1/p' | while read -r name; do
 		case $name in help | completion) continue ;; esac
 		about "$@" "$name"
 		below "$@" "$name"
 	done
 }
 
-"$program" --help
-case $program in
-*phononctl) below ;;
-*) for name in server dev init install config cert; do about "$name"; done ;;
-esac
+page
+case $program in *phononctl) about flags ;; esac
+below

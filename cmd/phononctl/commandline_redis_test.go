@@ -1,0 +1,76 @@
+package main
+
+import (
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/client/clienttest"
+)
+
+func TestConnectionFlagsOfRedisCLIWork(t *testing.T) {
+	node := clienttest.Start(t, cluster, clienttest.Password("secret"))
+	host, port, _ := net.SplitHostPort(node.Addr)
+	for _, args := range []string{"-h " + host + " -p " + port + " -a secret members", "members -a secret -p " + port, "members -a=secret -h " + node.Addr} {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || !strings.Contains(stdout, "use1-a") || stderr != "" {
+			t.Errorf("%s: exit code %d\n%s%s", args, code, stdout, stderr)
+		}
+	}
+}
+
+func TestAddressesDefaultToTheRedisPort(t *testing.T) {
+	for args, want := range map[string]string{
+		"--addr localhost": "localhost:6379", "--addr ::1": "[::1]:6379", "--addr [::1]": "[::1]:6379", "--addr [::1]:7": "[::1]:7", "--addr fe80::1%eth0": "[fe80::1%eth0]:6379",
+		"--addr a,b:7": "a:6379 b:7", "-h a": "a:6379", "-h ::1 -p 7": "[::1]:7", "-p 7 -h [::1]": "[::1]:7", "-p 7": "127.0.0.1:7",
+	} {
+		a := &app{}
+		line, err := parseCommandLine(a.commands(), strings.Fields("status --config none "+args))
+		mustSucceed(t, err)
+		mustSucceed(t, line.command.ParseFlags(line.flags))
+		if cfg, err := a.config(); err != nil || !slices.Equal(cfg.Addrs, strings.Fields(want)) {
+			t.Errorf("%s: addresses %q, %v; want %s", args, cfg.Addrs, err, want)
+		}
+	}
+}
+
+func TestOtherHabitsGetAHintAndFail(t *testing.T) {
+	node := clienttest.Start(t, cluster)
+	t.Setenv("PHONONCTL_ADDR", node.Addr)
+	for _, tt := range []struct {
+		args string
+		code int
+		hint string
+	}{
+		{"-n 1 locks", exitUsage, "did you mean --db NUMBER?"},
+		{"-u redis://:secret@a:1 status", exitUsage, "--addr HOST:PORT, with --user"},
+		{"--addr redis://:secret@a:1 status", exitUsage, "--addr HOST:PORT, with --user"},
+		{"--addr 6380 status", exitUsage, "did you mean -p 6380?"},
+		{"-p status", exitUsage, "want a port"},
+		{"-h a:1 -p 2 status", exitUsage, "without a port"},
+		{"-h a --addr b status", exitUsage, "not both"},
+		{"GET k", exitUsage, "redis-cli"},
+		{"set k -1", exitUsage, "redis-cli"},
+		{"LOCK.INFO k", exitUsage, "redis-cli"},
+		{"LOCKS", exitUsage, "did you mean locks?"},
+		// The host is an unset shell variable.
+		{"-h status", exitUsage, "-h status names a host"},
+		{"-h lock nightly -- job", exitInternal, "unknown command"},
+		{"-h --tls lock nightly -- job", exitInternal, "-h needs a host"},
+		{"lock nightly -h -- job", exitInternal, "needs an argument"},
+
+		{"lock release date", exitInternal, "phononctl lock force KEY TOKEN"},
+		{"lock Unlock --try date", exitInternal, "phononctl lock force KEY TOKEN"},
+		{"lock status date", exitInternal, "phononctl lock info KEY"},
+		{"lock list", exitInternal, "phononctl locks"},
+		{"lock acquire nightly -- date", exitInternal, "holds a lock while CMD runs"},
+	} {
+		code, stdout, stderr := run(strings.Fields(tt.args)...)
+		if code != tt.code || stdout != "" || !strings.Contains(stderr, tt.hint) || strings.Contains(stderr, "secret") {
+			t.Errorf("%s: exit code %d, want %d and the hint %q\n%s%s", tt.args, code, tt.code, tt.hint, stdout, stderr)
+		}
+	}
+	if got := node.Received(); len(got) > 0 {
+		t.Errorf("the node received %q", got)
+	}
+}

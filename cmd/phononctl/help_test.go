@@ -1,0 +1,73 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// commandPaths returns the paths of all commands, including the root's and hidden ones.
+func commandPaths() (paths []string) {
+	for queue := []*cobra.Command{(&app{}).commands()}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands()...) {
+		paths = append(paths, pathOf(queue[0]))
+	}
+	return paths
+}
+
+// listedCommands returns the commands that a help page lists.
+func listedCommands(page string) (names []string) {
+	for _, section := range regexp.MustCompile(`(?m)^.*[Cc]ommands:\n(  .*\n)+`).FindAllString(page, -1) {
+		names = append(names, mapStrings(regexp.MustCompile(`(?m)^  ([a-z-]+)`).FindAllStringSubmatch(section, -1), func(m []string) string { return m[1] })...)
+	}
+	return names
+}
+
+func TestFirstHelpPageListsEveryCommandOnce(t *testing.T) {
+	var want []string
+	for _, c := range (&app{}).commands().Commands() {
+		if !c.Hidden && c.Name() != flagsTopic {
+			want = append(want, c.Name())
+		}
+	}
+	_, page, _ := run("--help")
+	if got := slices.Sorted(slices.Values(listedCommands(page))); !slices.Equal(got, want) {
+		t.Errorf("the page lists %q, want %q", got, want)
+	}
+}
+
+func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
+	paths := commandPaths()
+	if len(topics) != len(paths) {
+		t.Errorf("there are %d topics for %d commands", len(topics), len(paths))
+	}
+	for _, path := range paths {
+		code, page, _ := run(strings.Fields(path + " --help")...)
+		if path == "help" {
+			code, page, _ = run("help", "help")
+		}
+		examples := regexp.MustCompile(`(?m)^  \$ .*?phononctl ([^|>)\n]*)`).FindAllStringSubmatch(page, -1)
+		if code != exitOK || len(examples) == 0 || !regexp.MustCompile(`\n\n[A-Z][^#$]+\.\n\n[^$]*Examples:`).MatchString(page) {
+			t.Errorf("%q lacks a sentence or an example: exit code %d\n%s", path, code, page)
+		}
+		if strings.Contains(page, "--cacert") != (path == flagsTopic) {
+			t.Errorf("only one page should describe the connection flags:\n%s", page)
+		}
+		for _, example := range examples {
+			args := mapStrings(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string { return strings.Trim(word, `"'`) })
+			line, err := parseCommandLine((&app{}).commands(), args)
+			if err == nil {
+				err = line.command.ParseFlags(line.flags)
+			}
+			if err == nil && path != "help" {
+				err = line.command.ValidateArgs(line.positional)
+			}
+			related := strings.HasPrefix(pathOf(line.command), path) || path == flagsTopic || path == "help"
+			if err != nil || line.unusedFlags != nil || !related {
+				t.Errorf("help %s: %s: %v; it runs %q and ignores %q", path, example[0], err, pathOf(line.command), line.unusedFlags)
+			}
+		}
+	}
+}
