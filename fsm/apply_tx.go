@@ -8,14 +8,28 @@ import (
 // View is the state as a read command sees it: one database at the current cluster clock. Expired keys are
 // invisible, even if they have not been deleted yet.
 type View struct {
-	m     *Machine
-	db    int
-	tx    *Tx        // set while a log entry is applied, nil for a read that is not in the log
-	local *localRead // records the keys looked up; set only by [Machine.ReadLocal]
+	m       *Machine
+	db      int
+	tx      *Tx        // set while a log entry is applied, nil for a read that is not in the log
+	local   *localRead // records the keys looked up; set only by [Machine.ReadLocal]
+	elapsed int64      // ms since the last entry: see [View.current]
 }
 
 // now returns the cluster clock in ms.
-func (v *View) now() int64 { return v.m.clock }
+func (v *View) now() int64 { return v.m.clock + v.elapsed }
+
+// current returns a view whose clock includes the time since the last entry, for reads that report ages without
+// the cost of a log entry. Their replies are not deterministic, so they must never be logged.
+func (v *View) current() *View {
+	return &View{m: v.m, db: v.db, elapsed: v.m.estimatedClock() - v.m.clock}
+}
+
+func (m *Machine) estimatedClock() int64 {
+	if m.cfg.Now == nil {
+		return m.clock
+	}
+	return max(m.cfg.Now(), m.clock)
+}
 
 // wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
 // it to decide whether something has expired.

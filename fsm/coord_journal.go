@@ -107,11 +107,17 @@ func (m *Machine) LockEvents(since uint64, f func(*LockEvent)) {
 // LastLockEvent returns the index of the last event. It must not run concurrently with Apply.
 func (m *Machine) LastLockEvent() uint64 { return m.journal.last }
 
-// Internal commands with which nodes implement EVENTS and LOCK.TOP.
+// Internal commands with which nodes implement EVENTS, LOCK.TOP, LOCK.STATS, LOCK.DEADLOCKS and REF.HELD.
 var journalCommands = group("lock",
 	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
 		flags(command.Internal|command.Tail),
-	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT]]]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+		flags(command.Internal|command.NeedsEveryKey),
+	read("lock.counts", 1, 0, lockCountsCmd, "", "Counts the sessions, and the keys, locks and references of each database.").
+		flags(command.Internal),
+	read("lock.waits", 2, 0, lockWaitsCmd, "milliseconds", "Lists the holders and waiters of contended locks, if they are at least this old.").
+		flags(command.Internal),
+	read("ref.holdings", 3, 0, refHoldingsCmd, "client count", "Lists the references of a client.").
 		flags(command.Internal|command.NeedsEveryKey),
 	read("hottest", 2, 0, hottestCmd, "count", "Lists the keys for which clients have waited longest, as this leader has measured.").
 		flags(command.Internal),

@@ -33,10 +33,13 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 	case "lock.list":
 		return resp.List(reply.Elems[0], filterList(reply.Elems[1], listed))
 	case "lock.top":
-		text := clientOption(args)
+		client := clientOption(args)
 		return filterList(reply, func(l resp.Value) (resp.Value, bool) {
 			l, ok := listed(l)
-			return l, ok && (text == "" || replyInvolvesClient(l, text)) // filter again after redaction, or the CLIENT option could probe hidden values
+			if !ok || client.Text == "" {
+				return l, ok
+			}
+			return client.filterReply(l) // filter again after redaction, or the option could probe hidden values
 		})
 	case "lock.audit": // older releases may have put the value of any string into an audit record
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
@@ -91,21 +94,31 @@ func withField(pairs resp.Value, name string, v resp.Value) resp.Value {
 	return pairs
 }
 
-// clientOption returns the text after CLIENT in a valid call of LOCK.TOP.
-func clientOption(args [][]byte) (text string) {
+// clientOption returns the option CLIENT or HOLDER of a valid call of LOCK.TOP.
+func clientOption(args [][]byte) (f ClientFilter) {
 	for i := 1; i+1 < len(args); i += 2 {
-		if is(args[i], "CLIENT") {
-			text = string(args[i+1])
+		if is(args[i], "CLIENT") || is(args[i], "HOLDER") {
+			f = ClientFilter{string(args[i+1]), is(args[i], "HOLDER")}
 		}
 	}
-	return text
+	return f
 }
 
-// replyInvolvesClient is like [involvesClient] for a lock description in a reply.
-func replyInvolvesClient(l resp.Value, text string) bool {
-	return slices.ContainsFunc(slices.Concat(l.Field("holders").Elems, l.Field("queue").Elems), func(c resp.Value) bool {
-		return strings.Contains(c.Field("owner").Str, text) || strings.Contains(c.Field("client").Str, text) || strings.Contains(c.Field("session").Str, text)
-	})
+// filterReply reports whether a lock description involves the client. An exact filter also removes other clients,
+// which leaders of older releases include.
+func (f ClientFilter) filterReply(l resp.Value) (_ resp.Value, involved bool) {
+	if !f.Exact && l.Field("native").Int == 1 {
+		return l, true // nothing was redacted, and the client may be among the omitted holders
+	}
+	for _, field := range []string{"holders", "queue"} {
+		own := filterList(l.Field(field), func(c resp.Value) (resp.Value, bool) {
+			return c, f.Matches(c.Field("owner").Str, c.Field("session").Str, c.Field("client").Str)
+		})
+		if involved = involved || len(own.Elems) > 0; f.Exact {
+			l = withField(l, field, own)
+		}
+	}
+	return l, involved
 }
 
 // Stricter variants that replace LOCK.FORCE, LOCK.RENEW and LOCK.RELEASE in the log from feature level 5: see

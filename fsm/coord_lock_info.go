@@ -37,6 +37,10 @@ func (v *View) lockPairs(e *record, l lock) []resp.Value {
 	for h := range l.holders.all {
 		holders = append(holders, v.holderPairs(h))
 	}
+	return v.lockPairsWith(e, l, holders)
+}
+
+func (v *View) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Value {
 	return []resp.Value{
 		resp.Str("mode"), resp.Str(l.mode.String()), resp.Str("native"), resp.Flag(e.lock() != nil), resp.Str("delay-ms"), resp.Int64(l.delay),
 		resp.Str("limit"), resp.Int64(l.limit), resp.Str("free-in-ms"), resp.Int64(remaining(v, e.deadline())), resp.Str("holders"), resp.List(holders...),
@@ -78,8 +82,12 @@ func (v *View) queue(key []byte) resp.Value {
 	if v.tx != nil || v.m.cfg.Queue == nil {
 		return resp.NullArray
 	}
+	return describeQueue(v.m.cfg.Queue(v.db, string(key)))
+}
+
+func describeQueue(queue []QueuedCall) resp.Value {
 	var list []resp.Value
-	for _, w := range v.m.cfg.Queue(v.db, string(key)) {
+	for _, w := range queue {
 		owner, session, wants := w.wants()
 		list = append(list, resp.Pairs(
 			resp.Str("owner"), resp.Str(owner), resp.Str("mode"), resp.Str(wants), resp.Str("age-ms"), resp.Int64(w.Age),

@@ -63,7 +63,10 @@ func CompletionsOf(key string) (completions string, ok bool) {
 
 // resourceOfNodelist returns the resource R of the key phonon_R.nodelist. ok is false for any other key.
 func resourceOfNodelist(key string) (r resource, ok bool) {
-	return resourceOf(key, nodelistSuffix), strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix)
+	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, nodelistSuffix) {
+		return "", false
+	}
+	return resourceOf(key, nodelistSuffix), true
 }
 
 // lockOfMode returns the lock record of a key if it has mode m, and otherwise an empty record of that mode.

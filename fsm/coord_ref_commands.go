@@ -1,11 +1,8 @@
 package fsm
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"strconv"
-	"strings"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -44,7 +41,7 @@ var refCommands = group("reference",
 	read("ref.info", 2, 1, refInfoCmd, "resource", "Returns the references to a resource, and its outstanding completions.").
 		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]", "Lists the referenced resources, with their reference counts.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(N)"),
+		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]", "Lists the resources whose completions have no executor.").
 		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
 )
@@ -433,29 +430,66 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// refListCmd implements REF.LIST. It scans all keys, because clients of the Python library phonon keep their
-// references in plain hashes, which are not indexed.
+// refListCmd implements REF.LIST.
 func refListCmd(v *View, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
 		return errReply
 	}
-	type held struct {
-		name  string
-		count int
-	}
-	var all []held
-	v.m.ks[v.db].keys.each(func(key string, e record) bool {
-		if strings.HasPrefix(key, phononPrefix) && strings.HasSuffix(key, nodelistSuffix) && !e.isString() && !v.m.expired(&e) && v.isListed(key) {
-			all = append(all, held{string(resourceOf(key, nodelistSuffix)), e.obj().len()})
+	list := []resp.Value{}
+	for r := range v.m.ks[v.db].rankings.resources.Scan {
+		if int64(len(list)) >= count {
+			break
 		}
-		return true
-	})
-	slices.SortFunc(all, func(a, b held) int { return cmp.Or(cmp.Compare(b.count, a.count), strings.Compare(a.name, b.name)) })
-	all = all[:min(int64(len(all)), count)]
-	list := make([]resp.Value, len(all))
-	for i, h := range all {
-		list[i] = resp.Fields("resource", h.name, "references", h.count)
+		if key := resource(r.name).nodelist(); v.find(key) != nil && v.isListed(string(key)) {
+			list = append(list, resp.Fields("resource", r.name, "references", -r.rank))
+		}
+	}
+	return resp.List(list...)
+}
+
+// refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD. It visits every resource,
+// because references are not indexed by process.
+func refHoldingsCmd(v *View, args [][]byte) resp.Value {
+	client := ClientFilter{string(args[1]), true}
+	count, ok := parseCount(args[2])
+	if !ok {
+		return resp.ErrNotInteger
+	}
+	v = v.current()
+	var list []resp.Value
+	add := func(key string, h *holder) {
+		if int64(len(list)) < count && v.isListed(key) {
+			list = append(list, resp.Fields("resource", string(resourceOf(key, nodelistSuffix)), "process", h.owner, "session", h.session, "held-ms", v.heldFor(h)))
+		}
+	}
+	d := &v.m.ks[v.db]
+	visit := func(key string, e record) bool {
+		processes, ok := e.obj().(hash)
+		if _, listed := resourceOfNodelist(key); !ok || !listed || v.m.expired(&e) {
+			return true
+		}
+		var inSessions holders
+		if e.lock() != nil {
+			inSessions = e.lock().holders
+		}
+		for h := range inSessions.all {
+			if client.Matches(h.owner, h.session, h.client) {
+				add(key, h)
+			}
+		}
+		if processes.len() > inSessions.len() && processes.has(args[1]) && inSessions.byName(client.Text) == nil {
+			add(key, &holder{owner: client.Text})
+		}
+		return int64(len(list)) < count
+	}
+	if d.keys.len() < 8*d.rankings.resources.Len() { // visiting every key is then cheaper than looking up every resource
+		d.keys.each(visit)
+	} else {
+		d.rankings.resources.Scan(func(r ranked) bool {
+			n := d.keys.get(resource(r.name).nodelist())
+			return visit(n.key, n.val)
+		})
 	}
 	return resp.List(list...)
 }

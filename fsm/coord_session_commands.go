@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 	"strconv"
 
@@ -33,6 +34,8 @@ var sessionCommands = group("session",
 		flags(command.Internal),
 	read("session.all", 2, 0, sessionAllCmd, "cursor", "Returns the next cursor (0 at the end), and a page of this group's sessions and of the sub-sessions that have lost a grant.").
 		flags(command.Internal|command.Clock).scatter(command.AllGroups),
+	read(sessionOldest, 3, 0, sessionOldestCmd, "count client", "Returns this group's oldest sessions, of one client if it is not empty, and the sub-sessions that have lost a grant.").
+		flags(command.Internal).scatter(command.AllGroups),
 )
 
 func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
@@ -280,5 +283,32 @@ func sessionAllCmd(v *View, args [][]byte) resp.Value {
 		}
 	})
 	list[0] = resp.Str(strconv.FormatUint(next, 10))
+	return resp.List(list...)
+}
+
+const sessionOldest = "session.oldest"
+
+// sessionOldestCmd implements SESSION.OLDEST. It visits every session, but describes only those that it returns.
+func sessionOldestCmd(v *View, args [][]byte) resp.Value {
+	count, ok := parseCount(args[1])
+	if !ok {
+		return resp.ErrNotInteger
+	}
+	v = v.current()
+	client, oldest := ClientFilter{string(args[2]), true}, topList{n: int(min(count, math.MaxInt32))}
+	var list []resp.Value
+	for id, s := range v.m.sessions.each {
+		switch {
+		case !v.m.isHomeOf(id):
+			if s.losses > 0 {
+				list = append(list, v.sessionPairs(v.session(id)))
+			}
+		case client.Text == "" || client.Matches(s.name, id, s.client):
+			oldest.offer(ranked{s.opened, id})
+		}
+	}
+	for _, r := range oldest.sorted() {
+		list = append(list, v.sessionPairs(v.session(r.name)))
+	}
 	return resp.List(list...)
 }

@@ -123,6 +123,9 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 	for range d.count() {
 		v := d.session()
 		d.ordered(d.err != nil || m.sessions.load(v.id, v), "session")
+		if m.isHomeOf(v.id) {
+			m.ownSessions++
+		}
 		if d.err != nil {
 			return nil, d.err
 		}

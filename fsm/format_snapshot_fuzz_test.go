@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -93,10 +94,18 @@ func checkInvariants(t *testing.T, m *Machine) {
 			t.Fatalf("database %d takes %d bytes, but its counter says %d", db, bytes, d.keys.bytes)
 		}
 		held := database{holderDeadlines: newDeadlines(), sessionKeys: newSessionKeys()}
+		ranks := newRankings(d.keys.hash)
 		d.keys.each(func(key string, e record) bool {
 			held.indexHolders(key, nil, &e)
+			ranks.replace(key, nil, &e)
 			return true
 		})
+		describe := func(r rankings) string {
+			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.completions.len(), r.heldLocks, r.references, r.pendingCompletions)
+		}
+		if got, want := describe(d.rankings), describe(ranks); got != want {
+			t.Fatalf("database %d: rankings %s, want %s", db, got, want)
+		}
 		if !slices.Equal(held.holderDeadlines.Items(), d.holderDeadlines.Items()) || !slices.Equal(held.sessionKeys.tree.Items(), d.sessionKeys.tree.Items()) {
 			t.Fatalf("database %d: session index %v and holder deadlines %v, want %v and %v",
 				db, d.sessionKeys.tree.Items(), d.holderDeadlines.Items(), held.sessionKeys.tree.Items(), held.holderDeadlines.Items())

@@ -58,6 +58,10 @@ type Config struct {
 	EncodingLimits func() *EncodingLimits
 	// Queue returns the waiters of a key, oldest first, for LOCK.INFO.
 	Queue func(db int, key string) []QueuedCall
+	// Now estimates the cluster clock, which otherwise advances only with entries. It may return 0.
+	Now func() int64
+	// Contended returns the keys that have waiters. It requires Queue.
+	Contended func() []ContendedKey
 	// Hottest describes the n keys for which clients have waited longest, for LOCK.TOP.
 	Hottest func(n int) []resp.Value
 	// OpenBackup retains a backup until it has been read, and returns a reply that tells the client how to
@@ -120,6 +124,7 @@ type Machine struct {
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
 	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [collection]
 
+	ownSessions int   // number of sessions whose home is this group
 	expiredKeys int64 // number of expired keys, for INFO
 }
 

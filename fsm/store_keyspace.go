@@ -106,7 +106,8 @@ type database struct {
 	holderDeadlines *btree.BTreeG[deadline] // index of each key's first grant expiry, if earlier than the key's own
 	sessionKeys     sessionKeys
 	locks           *dict[struct{}] // the names of keys for which isLock is true
-	streams         int             // number of keys that hold a stream
+	rankings        rankings
+	streams         int // number of keys that hold a stream
 }
 
 // deadline is an entry of an expiry index: the time at which a key or one of its grants expires.
@@ -131,7 +132,7 @@ func newKeyspace(h hasher) *keyspace {
 }
 
 func newDatabase(h hasher) database {
-	return database{newDict(h, keyWeight), newDeadlines(), newDeadlines(), newSessionKeys(), newDict(h, func(*item[struct{}]) int64 { return 0 }), 0}
+	return database{newDict(h, keyWeight), newDeadlines(), newDeadlines(), newSessionKeys(), newDict(h, func(*item[struct{}]) int64 { return 0 }), newRankings(h), 0}
 }
 
 func newDeadlines() *btree.BTreeG[deadline] {
@@ -143,7 +144,7 @@ func (ks *keyspace) clone() *keyspace {
 	c := *ks
 	for i := range c {
 		if d := &c[i]; d.keys.len() > 0 {
-			*d = database{d.keys.clone(), d.keyDeadlines.Copy(), d.holderDeadlines.Copy(), d.sessionKeys.clone(), d.locks.clone(), d.streams}
+			*d = database{d.keys.clone(), d.keyDeadlines.Copy(), d.holderDeadlines.Copy(), d.sessionKeys.clone(), d.locks.clone(), d.rankings.clone(), d.streams}
 		}
 	}
 	return &c
@@ -201,6 +202,7 @@ func (d *database) index(key string, old, e *record) {
 	if old != nil && old.lock() != nil || e != nil && e.lock() != nil {
 		d.indexHolders(key, old, e)
 	}
+	d.rankings.replace(key, old, e)
 }
 
 // indexHolders is the part of index that updates holderDeadlines and sessionKeys.

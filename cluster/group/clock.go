@@ -69,6 +69,14 @@ func (g *Group) Now() int64 {
 	return g.estimateClock()
 }
 
+// leaderClock returns the cluster clock in ms, or 0 if this replica is not the leader. It takes no lock.
+func (g *Group) leaderClock() int64 {
+	if lead := g.lead.Load(); lead != nil {
+		return lead.now()
+	}
+	return 0
+}
+
 // estimateClock returns this replica's estimate of the cluster clock, in ms. g.mu must be held.
 func (g *Group) estimateClock() int64 {
 	return g.machine.Clock() + time.Since(g.clockRef.arrived).Milliseconds()

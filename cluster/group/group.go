@@ -146,7 +146,6 @@ type Group struct {
 	armedFor     atomic.Int64 // the key deadline for which the proposer's timer is set
 	uniqueTimes  uniqueTimes
 	stats        counters
-	census       census
 
 	reloading sync.Mutex // held while raft's configuration is changed
 
@@ -163,7 +162,6 @@ func Open(cfg Config) (*Group, error) {
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
 		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), membershipLock: make(chan struct{}, 1),
 		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{pacer: pacer{minSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
-		census: census{wanted: make(chan struct{}, 1)},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
 	if g.cfg.CheckFeatureLevel == nil {
@@ -183,6 +181,8 @@ func Open(cfg Config) (*Group, error) {
 	g.cfg.Machine.Replaced = g.changeBatch.replaced
 	g.cfg.Machine.SessionChanged = g.sessionChanged
 	g.cfg.Machine.Queue = g.waiters.inQueue
+	g.cfg.Machine.Contended = g.waiters.contended
+	g.cfg.Machine.Now = g.leaderClock
 	g.cfg.Machine.Hottest = g.hottest
 	g.machine = fsm.New(g.cfg.Machine)
 	g.stopped, g.stop = context.WithCancel(context.Background())
@@ -215,7 +215,6 @@ func Open(cfg Config) (*Group, error) {
 	g.loops.Go(g.maintainLease)
 	g.loops.Go(g.renewLease)
 	g.loops.Go(g.watchForFailover)
-	g.loops.Go(g.takeCensus)
 	return g, nil
 }
 

@@ -198,3 +198,11 @@ func (g *Group) hottest(n int) []resp.Value {
 	}
 	return replies
 }
+
+// Counts returns the numbers of locks and references in this replica's state, and of the sessions whose home is this
+// group.
+func (g *Group) Counts() (stats fsm.Stats, sessions int) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.machine.Stats(), g.machine.OwnSessions()
+}

@@ -142,6 +142,17 @@ func (t *waiterTable) inQueue(db int, key string) (list []fsm.QueuedCall) {
 	return list
 }
 
+// contended lists the keys for which inQueue returns calls.
+func (t *waiterTable) contended() []fsm.ContendedKey {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list := make([]fsm.ContendedKey, 0, len(t.queued))
+	for k, queue := range t.queued {
+		list = append(list, fsm.ContendedKey{DB: k.db, Key: k.key, Waiters: len(queue)})
+	}
+	return list
+}
+
 // sessionEnded lets the blocked calls of a closed session skip their queues, since they can only get an error.
 func (t *waiterTable) sessionEnded(id string) {
 	if t.count.Load() == 0 {

@@ -16,7 +16,7 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 			},
 		}
 	}
-	list := row("list", 1, "O(M)", "", "Describes all sessions.", (*Sessions).List)
+	list := row("list", -1, "O(N)", "[COUNT count] [HOLDER name]", "Describes all sessions, or the oldest, or those with exactly this id, name, address or connection name.", (*Sessions).List)
 	list.Flags |= command.NeedsEveryKey
 	end := row("close", 2, "O(M)", "id", "Closes a session and releases its grants. Returns 1, or 0 if it does not exist.", (*Sessions).CloseSession)
 	info := row("info", 2, "O(M)", "id", "Describes a session and the grants that it holds.", (*Sessions).Info)

@@ -281,34 +281,3 @@ func addLosses(shown, sub resp.Value) {
 		}
 	}
 }
-
-// List executes SESSION.LIST.
-func (s *Sessions) List(c Conn, _ [][]byte) resp.Value {
-	ctx, cancel := s.withTimeout(c)
-	defer cancel()
-	list, subsessions := []resp.Value{}, map[string][]resp.Value{}
-	for _, g := range s.cfg.Groups() {
-		for cursor := "0"; ; {
-			v := s.do(ctx, g, "session.all", cursor)
-			if v.IsError() || len(v.Elems) == 0 {
-				return v
-			}
-			for _, shown := range v.Elems[1:] {
-				if id := shown.Field("id").Str; fsm.SessionGroup(id) == g {
-					list = append(list, shown)
-				} else {
-					subsessions[id] = append(subsessions[id], shown)
-				}
-			}
-			if cursor = v.Elems[0].Str; cursor == "0" {
-				break
-			}
-		}
-	}
-	for _, shown := range list {
-		for _, sub := range subsessions[shown.Field("id").Str] {
-			addLosses(shown, sub)
-		}
-	}
-	return resp.List(list...)
-}

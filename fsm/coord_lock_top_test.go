@@ -21,15 +21,19 @@ func TestTopLocksRanksByHoldTimeWaitTimeAndWaiters(t *testing.T) {
 		}
 		return list
 	}
+	r.m.cfg.Contended = func() []ContendedKey { return []ContendedKey{{0, "lock:1", 1}, {0, "lock:3", 3}, {5, "lock:1", 1}} }
+	r.do("LOCK.ACQUIRE", "lock:9", "owner-20", "100000")
 	for call, want := range map[string]string{
-		"HELD 2":           "lock:0 lock:1",
-		"held 1000000":     "lock:0 lock:1 lock:2 lock:3 lock:4 phonon_x.lock",
-		"WANTED 10":        "lock:3 lock:1",
-		"WAITED 10":        "lock:1 lock:3",
-		"HELD 10 owner-2":  "lock:2",
-		"HELD 10 waiter":   "lock:1 lock:3",
-		"HELD 10 somebody": "phonon_x.lock",
-		"HELD 0":           "",
+		"HELD 2":                  "lock:0 lock:1",
+		"held 1000000":            "lock:0 lock:1 lock:2 lock:3 lock:4 lock:9 phonon_x.lock",
+		"WANTED 10":               "lock:3 lock:1",
+		"WAITED 10":               "lock:1 lock:3",
+		"HELD 10 owner-2":         "lock:2 lock:9",
+		"HELD 10 owner-2 1 EXACT": "lock:2",
+		"WANTED 10 owner-1":       "lock:1",
+		"HELD 10 waiter":          "lock:1 lock:3",
+		"HELD 10 somebody":        "phonon_x.lock",
+		"HELD 0":                  "",
 	} {
 		var keys []string
 		for _, l := range r.m.Read(callOf(0, append([]string{"foremost"}, strings.Fields(call)...)...)).Elems {
@@ -53,13 +57,7 @@ func TestLockStatsCountsHeldLocks(t *testing.T) {
 	)
 	r.clock += 5000 // the first grant expires
 	r.run(callOf(0, "SET", "other", "text"))
-	var c LockStats
-	for db := range Databases {
-		for cursor, more := uint64(0), true; more; more = cursor != 0 {
-			cursor = c.Count(r.m, db, cursor, 2)
-		}
-	}
-	if want := (LockStats{Locks: 3, Longest: 5000}); c != want {
-		t.Errorf("LockStats = %+v, want %+v", c, want)
+	if got, want := r.m.Stats(), (Stats{Keys: 6, Locks: 3, Longest: 5000}); got != want {
+		t.Errorf("Stats = %+v, want %+v", got, want)
 	}
 }

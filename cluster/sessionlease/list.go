@@ -1,0 +1,87 @@
+package sessionlease
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+// List executes SESSION.LIST.
+func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
+	count, client, ok := parseListOptions(args[1:])
+	if !ok {
+		return resp.ErrSyntax
+	}
+	ctx, cancel := s.withTimeout(c)
+	defer cancel()
+	list, subsessions := []resp.Value{}, map[string][]resp.Value{}
+	for _, g := range s.cfg.Groups() {
+		var v resp.Value
+		if len(args) > 1 {
+			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), client.Text)
+		}
+		if len(args) == 1 || v.IsError() && ctx.Err() == nil { // leaders of older releases lack SESSION.OLDEST
+			v = s.listAll(ctx, g)
+		}
+		if v.IsError() {
+			return v
+		}
+		for _, shown := range v.Elems {
+			switch id := shown.Field("id").Str; {
+			case fsm.SessionGroup(id) != g:
+				subsessions[id] = append(subsessions[id], shown)
+			case client.Text == "" || client.Matches(shown.Field("name").Str, id, shown.Field("client").Str):
+				list = append(list, shown)
+			}
+		}
+	}
+	if len(args) > 1 {
+		slices.SortStableFunc(list, func(a, b resp.Value) int { return cmp.Compare(b.Field("open-ms").Int, a.Field("open-ms").Int) })
+		list = list[:min(count, len(list))]
+	}
+	for _, shown := range list {
+		for _, sub := range subsessions[shown.Field("id").Str] {
+			addLosses(shown, sub)
+		}
+	}
+	return resp.List(list...)
+}
+
+func parseListOptions(args [][]byte) (count int, client fsm.ClientFilter, ok bool) {
+	count = math.MaxInt32
+	for ; len(args) >= 2; args = args[2:] {
+		switch option, value := strings.ToUpper(string(args[0])), string(args[1]); {
+		case option == "HOLDER" && value != "":
+			client = fsm.ClientFilter{Text: value, Exact: true}
+		case option == "COUNT":
+			var err error
+			if count, err = strconv.Atoi(value); err != nil || count < 0 {
+				return 0, client, false
+			}
+		default:
+			return 0, client, false
+		}
+	}
+	return count, client, len(args) == 0
+}
+
+// listAll returns a group's sessions, and its sub-sessions that have lost a grant.
+func (s *Sessions) listAll(ctx context.Context, group string) resp.Value {
+	var all []resp.Value
+	for cursor := "0"; ; {
+		v := s.do(ctx, group, "session.all", cursor)
+		if v.IsError() || len(v.Elems) == 0 {
+			return v
+		}
+		all = append(all, v.Elems[1:]...)
+		if cursor = v.Elems[0].Str; cursor == "0" {
+			return resp.List(all...)
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// ClientFilter selects the holders and waiters of a client. The zero value selects all.
+type ClientFilter struct {
+	Text string
+	// Exact requires Text to be the whole owner, session id, address or connection name, instead of a part.
+	Exact bool
+}
+
+// Matches reports whether the filter selects a client. sender is its address and connection name.
+func (f ClientFilter) Matches(owner, session, sender string) bool {
+	if !f.Exact {
+		return strings.Contains(owner, f.Text) || strings.Contains(session, f.Text) || strings.Contains(sender, f.Text)
+	}
+	if owner == f.Text || session == f.Text || sender == f.Text {
+		return true
+	}
+	if len(sender) <= len(f.Text) {
+		return false
+	}
+	addr, name, _ := strings.Cut(sender, " ")
+	return addr == f.Text || name == f.Text
+}
+
+func (f ClientFilter) matchesWaiter(w QueuedCall) bool {
+	owner, session, _ := w.wants()
+	return f.Matches(owner, session, w.Call.Sender())
+}
+
+// topQuery holds the arguments of FOREMOST. Older releases ignore those after the client.
+type topQuery struct {
+	count   int
+	client  ClientFilter
+	clients int // the most holders, and the most waiters, to describe per lock
+}
+
+func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
+	count, ok := parseCount(args[2])
+	clients := int64(math.MaxInt32)
+	if len(args) > 3 {
+		q.client.Text = string(args[3])
+	}
+	if len(args) > 4 && ok {
+		clients, ok = parseCount(args[4])
+	}
+	q.client.Exact = len(args) > 5 && is(args[5], "EXACT")
+	q.count, q.clients = int(min(count, math.MaxInt32)), int(min(clients, math.MaxInt32))
+	return q, ok
+}
+
+// topLocksCmd implements the internal command FOREMOST, which returns the top n locks by hold time (HELD),
+// longest wait (WAITED) or number of waiters (WANTED). Each lock includes its rank, so that results from
+// several groups can be merged.
+func topLocksCmd(v *View, args [][]byte) resp.Value {
+	q, ok := parseTopQuery(args)
+	if !ok {
+		return resp.ErrNotInteger
+	}
+	v = v.current()
+	var top []ranked
+	switch {
+	case !is(args[1], "HELD"):
+		top = v.mostContended(q, is(args[1], "WAITED"))
+	case q.client.Text == "":
+		top = v.longestHeld(q.count)
+	default:
+		top = v.longestHeldBy(q)
+	}
+	list := make([]resp.Value, len(top))
+	for i, r := range top {
+		list[i] = v.describeTop(r, q)
+	}
+	return resp.List(list...)
+}
+
+// topList keeps the n lowest entries that it is offered, in O(n) memory.
+type topList struct {
+	n       int
+	entries []ranked
+	cutoff  *ranked // an entry that is known not to be among the lowest n
+}
+
+func (t *topList) offer(r ranked) {
+	if t.cutoff != nil && !r.before(*t.cutoff) {
+		return
+	}
+	if t.entries = append(t.entries, r); len(t.entries) > 2*t.n+1000 {
+		t.sorted()
+	}
+}
+
+func (t *topList) sorted() []ranked {
+	slices.SortFunc(t.entries, func(a, b ranked) int {
+		if a.before(b) {
+			return -1
+		}
+		return 1 // names are unique
+	})
+	if len(t.entries) > t.n {
+		t.cutoff, t.entries = new(t.entries[t.n]), t.entries[:t.n]
+	}
+	return t.entries
+}
+
+// heldRank converts a [lockRank] to the negated age of the lock.
+func (v *View) heldRank(rank int64) int64 { return min(rank-v.now(), 0) }
+
+func (v *View) longestHeld(n int) (top []ranked) {
+	for r := range v.m.ks[v.db].rankings.locks.Scan {
+		if len(top) == n {
+			break
+		}
+		if v.find([]byte(r.name)) != nil {
+			top = append(top, ranked{v.heldRank(r.rank), r.name})
+		}
+	}
+	return top
+}
+
+// longestHeldBy scans all locks, because they are not indexed by client.
+func (v *View) longestHeldBy(q topQuery) []ranked {
+	awaited := map[string]bool{}
+	for _, k := range v.m.contendedLocks() {
+		if k.DB == v.db && slices.ContainsFunc(v.m.cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
+			awaited[k.Key] = true
+		}
+	}
+	d := &v.m.ks[v.db]
+	top := topList{n: q.count}
+	dense := d.keys.len() < 4*d.locks.len() // visiting every key is then cheaper than looking up every lock
+	v.eachLock(0, math.MaxInt, dense, func(name string, e record) {
+		if rank := lockRank(name, &e); rank != 0 && (v.heldBy(&e, q.client) || awaited[name]) {
+			top.offer(ranked{v.heldRank(rank), name})
+		}
+	})
+	return top.sorted()
+}
+
+func (v *View) heldBy(e *record, f ClientFilter) bool {
+	if e.lock() == nil {
+		h := e.plainHolder()
+		return f.Matches(h.owner, h.session, h.client)
+	}
+	for h := range e.lock().withoutExpired(v).holders.all {
+		if f.Matches(h.owner, h.session, h.client) {
+			return true
+		}
+	}
+	return false
+}
+
+// mostContended ranks the locks that have waiters, by the longest wait or else by the number of waiters.
+func (v *View) mostContended(q topQuery, byAge bool) []ranked {
+	top := topList{n: q.count}
+	for _, k := range v.m.contendedLocks() {
+		e := v.findIn(k.DB, []byte(k.Key))
+		if k.DB != v.db || lockRank(k.Key, e) == 0 {
+			continue
+		}
+		queue := v.m.cfg.Queue(k.DB, k.Key)
+		if len(queue) == 0 || q.client.Text != "" && !v.heldBy(e, q.client) && !slices.ContainsFunc(queue, q.client.matchesWaiter) {
+			continue
+		}
+		rank := int64(len(queue))
+		if byAge {
+			rank = queue[0].Age
+		}
+		top.offer(ranked{-rank, k.Key})
+	}
+	return top.sorted()
+}
+
+// describeTop describes a lock as LOCK.LIST does, but with only the clients that q selects, and with the totals.
+func (v *View) describeTop(r ranked, q topQuery) resp.Value {
+	key := []byte(r.name)
+	l, _, _ := v.lockAt(key)
+	var holders []resp.Value
+	for h := range l.holders.all {
+		if len(holders) == q.clients {
+			break
+		}
+		if !q.client.Exact || q.client.Matches(h.owner, h.session, h.client) {
+			holders = append(holders, v.holderPairs(h))
+		}
+	}
+	var queue []QueuedCall
+	if v.m.cfg.Queue != nil {
+		queue = v.m.cfg.Queue(v.db, r.name)
+	}
+	waiters := len(queue)
+	if q.client.Exact {
+		queue = slices.DeleteFunc(queue, func(w QueuedCall) bool { return !q.client.matchesWaiter(w) })
+	}
+	return resp.Pairs(slices.Concat(
+		[]resp.Value{resp.Str("rank"), resp.Int64(-r.rank), resp.Str("key"), resp.Str(r.name)},
+		v.lockPairsWith(v.find(key), l, holders),
+		[]resp.Value{
+			resp.Str("queue"), describeQueue(queue[:min(len(queue), q.clients)]),
+			resp.Str("holder-count"), resp.Int(l.holders.len()), resp.Str("waiter-count"), resp.Int(waiters),
+		},
+	)...)
+}

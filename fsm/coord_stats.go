@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"strings"
+
+	"phonond/redisproto/resp"
+)
+
+// Stats counts the keys, locks and references of a group. Keys that have expired count until they are deleted.
+type Stats struct {
+	Keys        int
+	Locks       int   // held locks and semaphores, among those that LOCK.LIST shows
+	Longest     int64 // age of the oldest grant in ms, or 0 if no grant's age is known
+	Waiters     int   // calls that wait for a lock or for permits, once for each of their keys
+	Resources   int   // resources with references
+	References  int
+	Completions int // final payloads of resources that are not stored yet
+}
+
+// Stats returns the sums over all databases. It must not run concurrently with Apply.
+func (m *Machine) Stats() (sum Stats) {
+	for _, s := range m.databaseStats() {
+		sum = Stats{
+			sum.Keys + s.Keys, sum.Locks + s.Locks, max(sum.Longest, s.Longest), sum.Waiters + s.Waiters,
+			sum.Resources + s.Resources, sum.References + s.References, sum.Completions + s.Completions,
+		}
+	}
+	return sum
+}
+
+// OwnSessions returns the number of open sessions, without the sub-sessions of other groups' sessions. It must not
+// run concurrently with Apply.
+func (m *Machine) OwnSessions() int { return m.ownSessions }
+
+func (m *Machine) databaseStats() (all [Databases]Stats) {
+	for db := range all {
+		r := &m.ks[db].rankings
+		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references, Completions: r.pendingCompletions}
+		if oldest, ok := r.locks.Min(); ok && oldest.rank < rankAgeUnknown {
+			all[db].Longest = max(m.estimatedClock()-oldest.rank, 0)
+		}
+	}
+	for _, k := range m.contendedLocks() {
+		all[k.DB].Waiters += k.Waiters
+	}
+	return all
+}
+
+// ContendedKey is a key with queued calls.
+type ContendedKey struct {
+	DB      int
+	Key     string
+	Waiters int
+}
+
+// contendedLocks returns the locks and semaphores that have waiters, in no particular order.
+func (m *Machine) contendedLocks() (list []ContendedKey) {
+	if m.cfg.Contended == nil {
+		return nil
+	}
+	for _, k := range m.cfg.Contended() {
+		if !strings.HasPrefix(k.Key, phononPrefix) || !strings.HasSuffix(k.Key, completionsSuffix) {
+			list = append(list, k)
+		}
+	}
+	return list
+}
+
+// lockCountsCmd implements the internal command LOCK.COUNTS, a group's part of LOCK.STATS.
+func lockCountsCmd(v *View, _ [][]byte) resp.Value {
+	var databases []resp.Value
+	for db, s := range v.m.databaseStats() {
+		if s != (Stats{}) {
+			databases = append(databases, resp.Fields("db", db, "keys", s.Keys, "locks", s.Locks, "waiters", s.Waiters,
+				"resources", s.Resources, "references", s.References, "completions", s.Completions))
+		}
+	}
+	return resp.Fields("sessions", v.m.ownSessions, "databases", resp.List(databases...))
+}

@@ -1,0 +1,139 @@
+package fsm
+
+import (
+	"math"
+
+	"github.com/tidwall/btree"
+)
+
+// rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It
+// is derived from the keys, so snapshots omit it.
+type rankings struct {
+	locks       *btree.BTreeG[ranked] // by the time of the oldest grant: see lockRank
+	resources   *btree.BTreeG[ranked] // by the negated number of references
+	completions *dict[int]            // the number of completions, by key
+
+	heldLocks, references, pendingCompletions int
+}
+
+// ranked is an entry of a ranking. The lowest rank comes first.
+type ranked struct {
+	rank int64
+	name string
+}
+
+func (a ranked) before(b ranked) bool {
+	if a.rank != b.rank {
+		return a.rank < b.rank
+	}
+	return a.name < b.name
+}
+
+// The ranks of locks without a grant time.
+const (
+	rankAgeUnknown = math.MaxInt64 - 1
+	rankNotHeld    = math.MaxInt64 // kept for its lock delay, or a permanent semaphore
+)
+
+func newRankings(h hasher) rankings {
+	tree := func() *btree.BTreeG[ranked] {
+		return btree.NewBTreeGOptions(ranked.before, btree.Options{NoLocks: true})
+	}
+	return rankings{locks: tree(), resources: tree(), completions: newDict(h, func(*item[int]) int64 { return 0 })}
+}
+
+func (r rankings) clone() rankings {
+	r.locks, r.resources, r.completions = r.locks.Copy(), r.resources.Copy(), r.completions.clone()
+	return r
+}
+
+// replace updates the rankings after a key's record has changed from old to e. A nil record means that there is no
+// such key. The elements of old may have been edited in place, so only its length is read.
+func (r *rankings) replace(key string, old, e *record) {
+	if was, is := lockRank(key, old), lockRank(key, e); was != is {
+		if was != 0 {
+			r.locks.Delete(ranked{was, key})
+		}
+		if is != 0 {
+			r.locks.Set(ranked{is, key})
+		}
+		r.heldLocks += countHeld(is) - countHeld(was)
+	}
+	if name, ok := resourceOfNodelist(key); ok {
+		r.replaceResource(string(name), objectLen(old), objectLen(e))
+	}
+	if old.hasCompletions() || e.hasCompletions() {
+		r.replaceCompletions(key, e)
+	}
+}
+
+// lockRank returns the cluster clock time of a lock's oldest grant, one of the ranks above, or 0 if e is not a lock
+// that LOCK.LIST shows.
+func lockRank(key string, e *record) int64 {
+	var since int64
+	switch {
+	case e == nil || !e.isString() || !e.isLock(key):
+		return 0
+	case e.lock() != nil && e.lock().holders.len() == 0:
+		return rankNotHeld
+	case e.lock() != nil:
+		since = e.lock().holders.first().since
+	case len(e.str()) > maxMeta:
+		return 0
+	case e.plain() != nil:
+		since = e.plain().since
+	}
+	if since == 0 {
+		return rankAgeUnknown
+	}
+	return since
+}
+
+func countHeld(rank int64) int {
+	if rank == 0 || rank == rankNotHeld {
+		return 0
+	}
+	return 1
+}
+
+// objectLen returns the number of elements of a record, or -1 if it is missing or a string.
+func objectLen(e *record) int {
+	if e == nil || e.isString() {
+		return -1
+	}
+	return e.obj().len()
+}
+
+func (r *rankings) replaceResource(name string, was, is int) {
+	if was == is {
+		return
+	}
+	if was >= 0 {
+		r.resources.Delete(ranked{-int64(was), name})
+	}
+	if is >= 0 {
+		r.resources.Set(ranked{-int64(is), name})
+	}
+	r.references += max(is, 0) - max(was, 0)
+}
+
+func (e *record) hasCompletions() bool {
+	return e != nil && e.kind() == kindHash && e.lock() != nil && e.lock().mode == completions
+}
+
+func (r *rankings) replaceCompletions(key string, e *record) {
+	if was := r.completions.get([]byte(key)); was != nil {
+		r.pendingCompletions -= was.val
+		r.completions.drop(key)
+	}
+	if !e.hasCompletions() {
+		return
+	}
+	n := 0
+	eachGeneration(e.obj().(hash), func(uint64, string) bool {
+		n++
+		return true
+	})
+	r.completions.set(key, n)
+	r.pendingCompletions += n
+}
