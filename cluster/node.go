@@ -117,6 +117,7 @@ type Node struct {
 
 	metrics    *metrics.Metrics
 	sampler    *metrics.Sampler
+	archive    metrics.Archive
 	audit      metrics.Audit
 	tlsConfigs atomic.Pointer[health.TLSConfigs]
 

@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/replicamanager"
 	"phonond/cluster/route"
+	"phonond/cluster/rpc"
 	"phonond/cluster/scripting"
 	"phonond/cluster/storage"
 	"phonond/cluster/transport"
@@ -65,10 +66,14 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.openPeers()
-	n.metrics = metrics.New(n.metricsSource())
+	source := n.metricsSource()
+	n.metrics = metrics.New(source)
 	n.sampler = metrics.NewSampler(metrics.SampleSource{
-		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Unreachable: n.unreachableNodes,
+		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Mirrors: source.Mirrors, Unreachable: n.unreachableNodes,
 	}, n.cfg.Uptime)
+	n.archive.Fetch = func(after int64) map[string]metrics.History {
+		return rpc.CallAllJSON[metrics.History](n.peers, "history", after)
+	}
 	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder
 	n.wireServices()
 	if n.disk.Space().Level == storage.SpaceFull {
@@ -182,6 +187,7 @@ func (n *Node) openPorts() error {
 	n.tasks.Go(n.watchCertificates)
 	n.tasks.Go(func() { n.sampler.Run(n.ctx) })
 	n.tasks.Go(func() { n.sampler.Watch(n.ctx) })
+	n.tasks.Go(func() { n.archive.Run(n.ctx) })
 	n.tasks.Go(func() { n.audit.Run(n.ctx) })
 	return nil
 }

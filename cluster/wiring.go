@@ -100,7 +100,7 @@ func (n *Node) wireServices() {
 	}
 	n.admin = admin.Commands{
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
-		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Leader: n.leader,
+		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Archive: &n.archive, Leader: n.leader,
 		Membership: n.membership, Router: n.router.Load, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		Mirror:    func() *mirrortoredis.Mirror { return n.replicas.Mirror },
 		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
@@ -158,9 +158,24 @@ func (n *Node) metricsSource() metrics.Source {
 		Certificates: func() map[string]time.Time { return n.tlsConfigs.Load().Expiry() },
 		Backup:       func() time.Time { return backup.LastBackup(n.state.Load()) },
 		Clocks:       n.clock.Clocks.Comparison,
+		Deadlocks:    n.countDeadlocks,
 		LocalReads:   n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
 		FencingRejects: n.fencing.Load, MessagesLost: n.broker.Lost.Load, EventsDropped: n.broker.Dropped.Load,
 	}
+}
+
+// deadlockTimeout bounds how long a scrape waits for the groups' wait-for graphs.
+const deadlockTimeout = time.Second
+
+// countDeadlocks returns the number of deadlocks in the cluster. Only the system group's leader checks.
+func (n *Node) countDeadlocks() (count int, ok bool) {
+	if !n.isRunning() || !n.Leads(placement.System) {
+		return 0, false
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, deadlockTimeout)
+	defer cancel()
+	cycles, errReply := n.info.Deadlocks(ctx)
+	return len(cycles), !errReply.IsError()
 }
 
 // unreachableNodes returns the nodes that do not respond. Only the system group's leader checks; ok is false on

@@ -5,6 +5,7 @@
 package admin
 
 import (
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,7 @@ type Commands struct {
 	Clock      *clocksync.Monitor
 	Migrator   *rebalance.Migrator
 	History    *metrics.Recorder
+	Archive    *metrics.Archive
 	Leader     *rebalance.Leader
 	Membership *membership.Membership
 	Router     func() *route.Router
@@ -59,6 +61,15 @@ type Commands struct {
 
 // changeTimeout bounds a change of the cluster metadata.
 const changeTimeout = 10 * time.Second
+
+// changeFailed returns the reply to a change that failed. As for any other command, the prefix is TIMEOUT if the
+// change may have been applied.
+func changeFailed(err error) resp.Value {
+	if routed, ok := errors.AsType[*route.Error](err); ok && routed.Maybe || errors.Is(err, rebalance.ErrUnknownOutcome) {
+		return resp.Err("TIMEOUT " + metadata.Reason(err))
+	}
+	return resp.Err("ERR " + metadata.Reason(err))
+}
 
 // All returns the commands to register with the Redis server.
 func (c *Commands) All() []redisproto.Command {

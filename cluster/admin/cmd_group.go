@@ -22,7 +22,7 @@ func (c *Commands) transferLeader(args [][]byte) resp.Value {
 		to = string(args[2])
 	}
 	if err := c.Leader.TransferGroup(name, to); err != nil {
-		return resp.Err("ERR " + err.Error())
+		return changeFailed(err)
 	}
 	return resp.OK
 }
@@ -35,7 +35,7 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 		return c.State.NoGroup(args[1])
 	case len(args) == 4 && strings.EqualFold(string(args[2]), "FROM"):
 		if err := c.Membership.Recover(name, string(args[3])); err != nil {
-			return resp.Err("ERR " + metadata.Reason(err))
+			return changeFailed(err)
 		}
 		return resp.OK
 	case len(args) != 2:

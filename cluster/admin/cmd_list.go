@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/health"
 	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
-	"phonond/cluster/rpc"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -161,12 +160,12 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		}
 		since = n
 	}
-	replies := rpc.CallAllJSON[metrics.History](c.Peers, "history", since)
+	histories, responded := c.Archive.Since(since)
 	var list []resp.Value
 	for _, node := range c.Membership.Nodes() {
-		h, answered := replies[node.ID]
-		if !answered {
-			continue // the node is down, or runs an older release
+		h, known := histories[node.ID]
+		if !known {
+			continue // the node has been down for as long as this one remembers, or runs an older release
 		}
 		var series, events []resp.Value
 		for _, s := range h.Series {
@@ -180,7 +179,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 			events = append(events, resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome))
 		}
 		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(metrics.SampleInterval/time.Second),
-			"series", resp.List(series...), "events", resp.List(events...)))
+			"series", resp.List(series...), "events", resp.List(events...), "unreachable", !responded[node.ID]))
 	}
 	return resp.List(list...)
 }

@@ -139,7 +139,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		return nil
 	})
 	if err != nil {
-		return resp.Err("ERR " + metadata.Reason(err))
+		return changeFailed(err)
 	}
 	moves := append(metadata.DescribeChanges(before, after), c.latencyChanges(before, after)...)
 	if objection != "" {

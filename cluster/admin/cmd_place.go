@@ -65,7 +65,7 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 		return metadata.SetReadScope(s, prefix, where)
 	})
 	if err != nil {
-		return resp.Err("ERR " + metadata.Reason(err))
+		return changeFailed(err)
 	}
 	return resp.Strs(c.everywhereLatency(after, prefix, where == placement.Everywhere)...)
 }
@@ -95,7 +95,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		return c.Migrator.Check(ctx, s)
 	})
 	if err != nil {
-		return resp.Err("ERR " + metadata.Reason(err))
+		return changeFailed(err)
 	}
 	lines := metadata.DescribeChanges(before, after)
 	if after.Migration != nil {

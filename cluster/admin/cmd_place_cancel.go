@@ -26,7 +26,7 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 		return metadata.CheckFeatureLevel(s, system.FeatureMerge)
 	})
 	if err != nil {
-		return resp.Err("ERR " + metadata.Reason(err))
+		return changeFailed(err)
 	}
 	lines := append(metadata.DescribeChanges(before, after), "the previous rules apply again, and keys that have already moved will move back")
 	if before.Settings[metadata.MigrationPaused] != "" {

@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// InfoCommands implements INFO, CLUSTER, EVENTS and LOCK.TOP. Only INFO is called before the node is running.
+// InfoCommands implements INFO, CLUSTER, EVENTS, and the lock and reference lists that span groups. Only INFO is called before the node is running.
 type InfoCommands struct {
 	metrics.Source
 	Config  *config.Config
@@ -74,15 +74,19 @@ func (c *InfoCommands) All() []redisproto.Command {
 		},
 		Run: c.readEvents,
 	}
-	top := redisproto.Command{
-		Spec: command.Spec{
-			Name: "lock.top", Arity: -1, Flags: command.Local | command.NoScript | command.NeedsEveryKey, Group: "lock", Complexity: "O(M)", ShowsOwners: true,
-			Syntax:  "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text]]",
-			Summary: "Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.",
-		},
-		Run: c.topLocks,
+	list := func(name, group string, arity int, complexity, syntax, summary string, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
+		const flags = command.Local | command.NoScript | command.NeedsEveryKey
+		return redisproto.Command{Spec: command.Spec{Name: name, Arity: arity, Flags: flags, Group: group, Complexity: complexity, Syntax: syntax, Summary: summary}, Run: run}
 	}
-	return []redisproto.Command{info, cluster, events, top}
+	top := list("lock.top", "lock", -1, "O(M); O(N) for one client", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [CLIENTS count]]",
+		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
+	top.ShowsOwners = true
+	return []redisproto.Command{
+		info, cluster, events, top,
+		list("lock.stats", "lock", 1, "O(W)", "", "Counts the sessions, and the keys, locks, waiters, references and completions of each database.", c.lockStats),
+		list("lock.deadlocks", "lock", 1, "O(W)", "", "Lists the cycles of clients that wait for each other's locks, in all databases.", c.listDeadlocks),
+		list("ref.held", "reference", 3, "O(N)", "name count", "Lists the references of the process, session, address or connection with exactly this name.", c.heldReferences),
+	}
 }
 
 // owners returns the groups that can own keys.

@@ -2,12 +2,16 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"phonond/cluster/group"
+	"phonond/cluster/tasks"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -15,46 +19,106 @@ import (
 // defaultTop is how many keys LOCK.TOP returns without COUNT.
 const defaultTop = 10
 
-// topLocks implements LOCK.TOP [COUNT n] [BY HELD|WAITED|WANTED [CLIENT text]].
+// askOwners sends an internal read to all groups that own keys. It returns their replies, or the first error.
+func (c *InfoCommands) askOwners(ctx context.Context, db int, args ...string) (replies []resp.Value, errReply resp.Value) {
+	replies = tasks.Map(c.owners(), func(g string) resp.Value { return c.Router().RunOne(ctx, db, g, args...) })
+	if i := slices.IndexFunc(replies, func(v resp.Value) bool { return v.IsError() }); i >= 0 {
+		return nil, replies[i]
+	}
+	return replies, errReply
+}
+
+// concat returns the elements of all lists.
+func concat(lists []resp.Value) (all []resp.Value) {
+	for _, l := range lists {
+		all = append(all, l.Elems...)
+	}
+	return all
+}
+
+func parseCount(arg []byte) (n int, ok bool) {
+	n, err := strconv.Atoi(string(arg))
+	return n, err == nil && n >= 0
+}
+
+// topLocks implements LOCK.TOP.
 func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
-	count, by, of := defaultTop, "", ""
+	count, clients, by, name, match := defaultTop, math.MaxInt32, "", "", ""
 	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return resp.ErrSyntax
 		}
-		value := string(args[i+1])
-		switch strings.ToUpper(string(args[i])) {
+		ok := true
+		switch value := args[i+1]; strings.ToUpper(string(args[i])) {
 		case "COUNT":
-			n, err := strconv.Atoi(value)
-			if err != nil || n < 0 {
-				return resp.ErrSyntax
-			}
-			count = n
+			count, ok = parseCount(value)
+		case "CLIENTS":
+			clients, ok = parseCount(value)
+			ok = ok && clients > 0 // redaction needs the first holder
 		case "BY":
-			if by = strings.ToUpper(value); !slices.Contains([]string{"HELD", "WAITED", "WANTED"}, by) {
-				return resp.ErrSyntax
-			}
+			by = strings.ToUpper(string(value))
+			ok = slices.Contains([]string{"HELD", "WAITED", "WANTED"}, by)
 		case "CLIENT":
-			of = value
+			name, match = string(value), "PART"
+		case "HOLDER":
+			name, match, ok = string(value), "EXACT", len(value) > 0
 		default:
+			ok = false
+		}
+		if !ok {
 			return resp.ErrSyntax
 		}
 	}
 	ask, rank := []string{"hottest", strconv.Itoa(count)}, "waited-ms"
 	if by != "" {
-		ask, rank = []string{"foremost", by, strconv.Itoa(count), of}, "rank"
-	} else if of != "" {
+		ask, rank = []string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, "rank"
+	} else if name != "" {
 		return resp.ErrSyntax
 	}
-	var all []resp.Value
-	for _, g := range c.owners() {
-		reply := c.Router().RunOne(client.Context(), client.DB(), g, ask...)
-		if reply.IsError() {
-			return reply
-		}
-		all = append(all, reply.Elems...)
+	replies, errReply := c.askOwners(client.Context(), client.DB(), ask...)
+	if errReply.IsError() {
+		return errReply
 	}
+	all := concat(replies)
 	slices.SortStableFunc(all, func(a, b resp.Value) int { return cmp.Compare(b.Field(rank).Int, a.Field(rank).Int) })
+	return resp.List(all[:min(count, len(all))]...)
+}
+
+// lockStats implements LOCK.STATS.
+func (c *InfoCommands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
+	replies, errReply := c.askOwners(client.Context(), 0, "lock.counts")
+	if errReply.IsError() {
+		return errReply
+	}
+	sessions, sums := int64(0), map[int64]resp.Value{}
+	for _, reply := range replies {
+		sessions += reply.Field("sessions").Int
+		for _, counts := range reply.Field("databases").Elems {
+			db := counts.Field("db").Int
+			for i := 3; i < len(counts.Elems); i += 2 { // the values after that of db
+				counts.Elems[i].Int += sums[db].Field(counts.Elems[i-1].Str).Int
+			}
+			sums[db] = counts
+		}
+	}
+	var databases []resp.Value
+	for _, db := range slices.Sorted(maps.Keys(sums)) {
+		databases = append(databases, sums[db])
+	}
+	return resp.Fields("sessions", sessions, "databases", resp.List(databases...))
+}
+
+// heldReferences implements REF.HELD.
+func (c *InfoCommands) heldReferences(client *redisproto.Client, args [][]byte) resp.Value {
+	count, ok := parseCount(args[2])
+	if !ok || len(args[1]) == 0 {
+		return resp.ErrSyntax
+	}
+	replies, errReply := c.askOwners(client.Context(), client.DB(), "ref.holdings", string(args[1]), string(args[2]))
+	if errReply.IsError() {
+		return errReply
+	}
+	all := concat(replies)
 	return resp.List(all[:min(count, len(all))]...)
 }
 

@@ -41,6 +41,9 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
+	if n, ok := c.Deadlocks(); ok {
+		out.set(deadlocks, float64(n))
+	}
 	for _, m := range c.Mirrors() {
 		out.set(mirrorLag, float64(m.LagMs)/1000, m.Group)
 		out.set(mirrorWaiting, float64(m.Waiting), m.Group)
@@ -174,10 +177,10 @@ func (s sink) group(name string, g *group.Group, closed error) {
 		s.health(evaluated)
 		s.set(lockWaiters, float64(v.Waiting), name)
 		s.set(sessions, float64(g.Sessions()), name)
-	}
-	if c := g.Census(); c != nil {
+		c, _ := g.Counts()
 		s.set(locks, float64(c.Locks), name)
 		s.set(longestLock, float64(c.Longest)/1000, name)
+		s.set(references, float64(c.References), name)
 		s.set(completions, float64(c.Completions), name)
 	}
 }

@@ -97,9 +97,10 @@ var (
 	apply         = histogram("apply_duration_seconds", "Latency of applying a log entry.", "group")
 	commit        = histogram("commit_duration_seconds", "On the leader: the time from the proposal of an entry until its requests are answered.", "group")
 
-	locks         = gauge("locks_held", "On the leader: locked keys, including semaphores. Counted at most every 15 seconds.", "group")
+	locks         = gauge("locks_held", "On the leader: locked keys, including semaphores.", "group")
 	longestLock   = gauge("lock_longest_held_seconds", "On the leader: the age of the oldest held lock.", "group")
 	lockWaiters   = gauge("lock_waiters", "On the leader: blocked commands, such as those that wait for a lock.", "group")
+	deadlocks     = gauge("deadlocks", "On the system group's leader, if all groups respond: cycles of clients that wait for each other's locks.")
 	lockGrants    = counter("lock_grants_total", "Locks, permits and references granted while this node was leader.")
 	lockWaits     = counter("lock_waits_total", "Grants for which a client had to wait.")
 	lockEnds      = counter("lock_ends_total", "Grants that ended while this node was leader: released, expired or forced.", "how")
@@ -108,6 +109,7 @@ var (
 	fencing       = counter("fencing_rejects_total", "Replies that told a client of this node that it had lost a lock, a permit or a reference.")
 	sessions      = gauge("sessions", "On the leader: open sessions and sub-sessions.", "group")
 	sessionsEnded = counter("sessions_ended_total", "Sessions closed or expired while this node was leader.")
+	references    = gauge("references", "On the leader: references to resources.", "group")
 	completions   = gauge("completions", "On the leader: pending completions, which are resources whose last reference was released and whose final work is not done yet.", "group")
 
 	mirrorLag     = gauge("mirror_lag_seconds", "The age of the oldest change not yet copied to the region's Redis, or the time since the replica heard from a leader if that is longer.", "group")

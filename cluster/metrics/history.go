@@ -121,7 +121,7 @@ func (r *Recorder) Since(after int64) (h History) {
 		}
 		h.Series = append(h.Series, Series{name, values})
 	}
-	slices.SortFunc(h.Series, func(a, b Series) int { return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group)) })
+	sortSeries(h.Series)
 	for _, e := range slices.Concat(r.events, r.audit) {
 		if e.At > max(after, last-3600)*1000 {
 			h.Events = append(h.Events, e)
@@ -129,4 +129,8 @@ func (r *Recorder) Since(after int64) (h History) {
 	}
 	slices.SortStableFunc(h.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	return h
+}
+
+func sortSeries(list []Series) {
+	slices.SortFunc(list, func(a, b Series) int { return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Group, b.Group)) })
 }

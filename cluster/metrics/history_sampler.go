@@ -8,14 +8,16 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/mirrortoredis"
 	"phonond/redisproto"
 )
 
 // SampleSource provides a node's values for the history. Only Unreachable may block.
 type SampleSource struct {
-	Server func() *redisproto.Server // returns nil until the client port is open
-	Groups func() map[string]*group.Group
-	Memory func() int64
+	Server  func() *redisproto.Server // returns nil until the client port is open
+	Groups  func() map[string]*group.Group
+	Memory  func() int64
+	Mirrors func() []mirrortoredis.Status
 	// Unreachable returns the nodes that do not respond. ok is false if another node is responsible for
 	// recording them.
 	Unreachable func() (nodes []string, ok bool)
@@ -110,10 +112,18 @@ func (s *Sampler) values() map[Name]int64 {
 		entries := g.Entries()
 		if g.IsLeader() {
 			v[Name{"commits", name}], v[Name{"commit-p99", name}] = max(entries-s.entries[name], 0)/seconds, commit
-			v[Name{"sessions", name}], v[Name{"waiting", name}] = int64(g.Sessions()), int64(g.Waiters())
+			c, sessions := g.Counts()
+			for what, n := range map[string]int{
+				"sessions": sessions, "waiting": g.Waiters(), "locks": c.Locks, "lock-waiters": c.Waiters, "references": c.References, "completions": c.Completions,
+			} {
+				v[Name{what, name}] = int64(n)
+			}
 			v[Name{"lock-wait-p99", name}] = s.lockWait(name, g.LockStats().Wait)
 		}
 		s.entries[name] = entries
+	}
+	for _, m := range s.Mirrors() {
+		v[Name{"mirror-lag", m.Group}] = m.LagMs * 1000
 	}
 	return v
 }
@@ -158,12 +168,12 @@ func (s *Sampler) Watch(ctx context.Context) {
 func (s *Sampler) compare(before, unreachable []string, now time.Time) {
 	for _, node := range unreachable {
 		if !slices.Contains(before, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node does not answer"})
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is unreachable"})
 		}
 	}
 	for _, node := range before {
 		if !slices.Contains(unreachable, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node answers again"})
+			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is reachable again"})
 		}
 	}
 }

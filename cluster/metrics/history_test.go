@@ -110,7 +110,7 @@ func TestHistoryRecordsEachNodeOutageAndRecoveryOnce(t *testing.T) {
 	for _, e := range s.Since(0).Events {
 		got = append(got, e.Node+": "+e.What)
 	}
-	if want := []string{"a: the node does not answer", "b: the node does not answer", "a: the node answers again", "b: the node answers again"}; !slices.Equal(got, want) {
+	if want := []string{"a: the node is unreachable", "b: the node is unreachable", "a: the node is reachable again", "b: the node is reachable again"}; !slices.Equal(got, want) {
 		t.Errorf("events = %q, want %q", got, want)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"phonond/redisproto"
 )
 
-// Source provides a node's values for the metrics. Only Serves and Ready may block on other nodes, and only
+// Source provides a node's values for the metrics. Only Serves, Ready and Deadlocks may block on other nodes, and only
 // briefly.
 type Source struct {
 	Node, Region, Version string
@@ -38,6 +38,7 @@ type Source struct {
 	Certificates func() map[string]time.Time // expiry times of the certificates, by use
 	Backup       func() time.Time            // time of the last backup; zero if there is none
 	Clocks       func() *clocksync.Comparison
+	Deadlocks    func() (n int, ok bool) // ok is false if another node reports them, or a group does not respond
 
 	// Counters since the process started.
 	FencingRejects, MessagesLost, EventsDropped, EverywhereReads func() int64

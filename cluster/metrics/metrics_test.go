@@ -48,6 +48,7 @@ func source() Source {
 			}
 		},
 		LocalReads: func() (int64, time.Duration) { return 1, time.Second }, EverywhereReads: func() int64 { return 1 },
+		Deadlocks:      func() (int, bool) { return 2, true },
 		FencingRejects: none, MessagesLost: none, EventsDropped: none,
 	}
 }
@@ -71,7 +72,7 @@ func TestPrometheusScrapeReportsNodeValues(t *testing.T) {
 	w := httptest.NewRecorder()
 	New(source()).Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{
-		`phonond_info{node="a-1",region="a",version="v"} 1`, "phonond_ready 1", "phonond_restoring 1",
+		`phonond_info{node="a-1",region="a",version="v"} 1`, "phonond_ready 1", "phonond_restoring 1", "phonond_deadlocks 2",
 		`phonond_mirror_lag_seconds{group="a"} 1.5`, `phonond_mirror_waiting_keys{group="a"} 3`, `phonond_mirror_ok{group="a"} 1`,
 		"phonond_disk_free_bytes 5", "phonond_disk_level 2", "phonond_disk_slow 1", "phonond_memory_used_bytes 7", "phonond_memory_limit_bytes 8",
 		`phonond_certificate_end_timestamp_seconds{use="clients"} 1.8000000005e+09`, "phonond_last_backup_timestamp_seconds 0",

@@ -25,6 +25,9 @@ type transferRequest struct {
 	To    string `json:"to"` // the target node; "" selects the best voter
 }
 
+// ErrUnknownOutcome is returned for a leadership transfer that may still succeed.
+var ErrUnknownOutcome = errors.New("unknown outcome")
+
 // TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
 // if to is "". It returns nil once the new leader is serving.
 func (l *Leader) TransferGroup(name, to string) error {
@@ -54,7 +57,7 @@ func (l *Leader) TransferGroup(name, to string) error {
 	}
 	switch next := l.leaderAfter(term, name, spec.Voters); {
 	case next == "":
-		return fmt.Errorf("no node has taken over from %s as leader of group %s yet: check phononctl groups", leader, name)
+		return fmt.Errorf("%w: no node has taken over from %s as leader of group %s yet: check phononctl groups", ErrUnknownOutcome, leader, name)
 	case to != "" && next != to:
 		return fmt.Errorf("node %s was elected to lead group %s, not node %s", next, name, to)
 	}
