@@ -10,6 +10,8 @@ type NodeHistory struct {
 	Step   int64     `json:"step"` // the time between two values, in seconds
 	Series []Measure `json:"series"`
 	Events []Event   `json:"events"`
+	// Unreachable is true if the node did not respond. Its history is then a copy, which ends when it last did.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
 // Measure is a time series, oldest value first. -1 means no data.
@@ -33,7 +35,7 @@ type Event struct {
 	Outcome string `json:"outcome"`
 }
 
-// History returns each reachable node's history after since, in Unix seconds, going back at most an hour.
+// History returns each node's history after since, in Unix seconds, going back at most an hour.
 func (a Admin) History(ctx context.Context, since int64) ([]NodeHistory, error) {
 	return readAs[[]NodeHistory](ctx, a.c, "PHONON.HISTORY", "SINCE", since)
 }

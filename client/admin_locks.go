@@ -22,6 +22,10 @@ type LockInfo struct {
 	FreeMs  int64    `json:"free_in_ms"` // time until the lock is free; -1 if it has no expiry time
 	Holders []Holder `json:"holders"`
 	Queue   []InLine `json:"queue"` // the waiting clients, oldest first
+	DB      int      `json:"db"`
+	// HolderCount and WaiterCount are set by [Admin.TopLocks], whose Holders and Queue may be incomplete.
+	HolderCount int `json:"holder_count,omitempty"`
+	WaiterCount int `json:"waiter_count,omitempty"`
 }
 
 // Holder is an owner of a lock or of permits. For a lock taken with SET NX, only Owner (the key's value) is
@@ -105,16 +109,20 @@ type LockFilter struct {
 	// Client is a substring of an owner, client address and name, or session. If set, only locks that matching
 	// clients hold or wait for are listed, showing only those clients.
 	Client string
+	// Holder is like Client, but must be a whole owner, address, connection name or session id.
+	Holder string
 	Most   int // stop scanning after this many locks; 0 for no limit
 }
 
-// only returns the locks, holders and waiters that match f.Client.
+// only returns the locks, holders and waiters that match f.Client and f.Holder.
 func (f LockFilter) only(locks []LockInfo) []LockInfo {
-	if f.Client == "" {
+	if f.Client == "" && f.Holder == "" {
 		return locks
 	}
-	other := func(names ...string) bool {
-		return !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, f.Client) })
+	other := func(owner, sender, session string) bool {
+		addr, name, _ := strings.Cut(sender, " ")
+		names := []string{owner, sender, session, addr, name}
+		return f.Holder != "" && !slices.Contains(names, f.Holder) || !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, f.Client) })
 	}
 	for i := range locks {
 		l := &locks[i]
@@ -133,7 +141,11 @@ func (l LockInfo) lastToken() (token uint64) {
 
 // Locks lists locks and semaphores. If two groups report a migrating lock, the later grant wins.
 func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
-	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
+	pageSize, limited := lockPageSize, f.Most > 0 && f.Client == "" && f.Holder == ""
+	if limited {
+		pageSize = min(f.Most, lockPageSize) // doubled with each page, so that the reply is not much longer than needed
+	}
+	args := []any{"LOCK.LIST", "0", "COUNT", pageSize}
 	if f.Match != "" {
 		args = append(args, "MATCH", f.Match)
 	}
@@ -150,6 +162,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 			return nil, err
 		}
 		for _, l := range list {
+			l.DB = a.DB()
 			i, known := at[l.Key]
 			switch {
 			case !known:
@@ -159,9 +172,11 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 				all[i] = l
 			}
 		}
-		if args[1] = next; next == "0" || f.Most > 0 && len(all) >= f.Most && f.Client == "" {
+		if args[1] = next; next == "0" || limited && len(all) >= f.Most {
 			return f.only(all), nil
 		}
+		pageSize = min(2*pageSize, lockPageSize)
+		args[3] = pageSize
 	}
 }
 
@@ -217,13 +232,41 @@ const (
 // Foremost lists the top count locks and semaphores in the given sort order. If holder is not empty, it lists
 // only those held or awaited by a client whose owner, address, name or session contains that text.
 func (a Admin) Foremost(ctx context.Context, by string, count int, holder string) ([]LockInfo, error) {
-	return readAs[[]LockInfo](ctx, a.c, "LOCK.TOP", "COUNT", count, "BY", by, "CLIENT", holder)
+	return a.TopLocks(ctx, TopQuery{By: by, Count: count, Client: holder})
+}
+
+// TopQuery selects locks for [Admin.TopLocks]. Holder and MaxClients need release 0.3.0.
+type TopQuery struct {
+	By     string // LongestHeld, LongestWaited or MostWanted
+	Count  int
+	Client string // only locks held or awaited by a client whose owner, address, name or session contains this
+	// Holder is like Client, but must be a whole owner, address, connection name or session id. Only that client's
+	// grants and waits are described.
+	Holder     string
+	MaxClients int // the most holders, and the most waiters, to describe per lock; 0 for all
+}
+
+// TopLocks lists the top locks and semaphores. Without Client or Holder, its cost does not depend on their number.
+func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
+	args := []any{"LOCK.TOP", "COUNT", q.Count, "BY", q.By, "CLIENT", q.Client}
+	if q.Holder != "" {
+		args[5], args[6] = "HOLDER", q.Holder
+	}
+	if q.MaxClients > 0 {
+		args = append(args, "CLIENTS", q.MaxClients)
+	}
+	list, err := readAs[[]LockInfo](ctx, a.c, args...)
+	for i := range list {
+		l := &list[i]
+		l.DB, l.HolderCount, l.WaiterCount = a.DB(), max(l.HolderCount, len(l.Holders)), max(l.WaiterCount, len(l.Queue)) // older leaders do not count
+	}
+	return list, err
 }
 
 // Lock describes a lock or semaphore. It returns [redis.Nil] if it is not held.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 	l, err := readOne[LockInfo](ctx, a.c, "LOCK.INFO", key)
-	l.Key = key
+	l.Key, l.DB = key, a.DB()
 	return l, err
 }
 
@@ -243,6 +286,16 @@ func (a Admin) Sessions(ctx context.Context) ([]SessionInfo, error) {
 	return readAs[[]SessionInfo](ctx, a.c, "SESSION.LIST")
 }
 
+// OldestSessions lists up to count sessions, oldest first. If holder is not empty, it must be a session's whole id,
+// name, address or connection name. It needs release 0.3.0.
+func (a Admin) OldestSessions(ctx context.Context, count int, holder string) ([]SessionInfo, error) {
+	args := []any{"SESSION.LIST", "COUNT", count}
+	if holder != "" {
+		args = append(args, "HOLDER", holder)
+	}
+	return readAs[[]SessionInfo](ctx, a.c, args...)
+}
+
 // CloseSession closes a session. It returns false if the session does not exist.
 func (a Admin) CloseSession(ctx context.Context, id string) (bool, error) {
 	n, err := number(a.c.Do(ctx, "SESSION.CLOSE", id))
@@ -253,13 +306,36 @@ func (a Admin) CloseSession(ctx context.Context, id string) (bool, error) {
 type Resource struct {
 	Resource   string `json:"resource"`
 	References int64  `json:"references"`
+	DB         int    `json:"db"`
 }
 
 // Resources lists up to count referenced resources, most references first.
 func (a Admin) Resources(ctx context.Context, count int) ([]Resource, error) {
 	list, err := readAs[[]Resource](ctx, a.c, "REF.LIST", "COUNT", count)
 	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) }) // the reply is sorted only within each group
+	for i := range list {
+		list[i].DB = a.DB()
+	}
 	return list[:min(count, len(list))], err
+}
+
+// HeldReference is a reference that a process holds.
+type HeldReference struct {
+	Resource string `json:"resource"`
+	DB       int    `json:"db"`
+	Process  string `json:"process"`
+	Session  string `json:"session"`
+	HeldMs   int64  `json:"held_ms"` // -1 if unknown
+}
+
+// HeldReferences lists up to count references of the process, session, address or connection with exactly this name.
+// It needs release 0.3.0.
+func (a Admin) HeldReferences(ctx context.Context, name string, count int) ([]HeldReference, error) {
+	list, err := readAs[[]HeldReference](ctx, a.c, "REF.HELD", name, count)
+	for i := range list {
+		list[i].DB = a.DB()
+	}
+	return list, err
 }
 
 // References describes the references to a resource.
@@ -270,6 +346,13 @@ func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, 
 // Pending lists the resources whose final payload waits to be stored, and is not claimed by any process.
 func (a Admin) Pending(ctx context.Context) (list []string, err error) {
 	return readAs[[]string](ctx, a.c, "REF.PENDING")
+}
+
+// SomePending is like [Admin.Pending], but lists at most count resources.
+func (a Admin) SomePending(ctx context.Context, count int) ([]string, error) {
+	list, err := readAs[[]string](ctx, a.c, "REF.PENDING", "COUNT", count)
+	slices.Sort(list) // the reply is sorted only within each group
+	return list[:min(count, len(list))], err
 }
 
 // readOne is like readAs, but returns [redis.Nil] for a nil reply.

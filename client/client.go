@@ -92,6 +92,8 @@ type Config struct {
 // Client is a connection pool for a cluster. It is safe for concurrent use.
 type Client struct {
 	redis    *redis.Client
+	options  redis.Options
+	siblings *siblings // see [Admin.In]
 	dialer   *dialer
 	timeout  time.Duration
 	connPool connPool
@@ -124,7 +126,9 @@ func New(cfg Config) (*Client, error) {
 		begin = func(ctx context.Context, cn *redis.Conn) error { return cn.ReadOnly(ctx).Err() }
 	}
 	open, end := context.WithCancel(context.Background())
-	return &Client{open: open, end: end, asleep: asleep, dialer: d, timeout: cfg.Timeout, redis: redis.NewClient(&redis.Options{
+	c := &Client{open: open, end: end, asleep: asleep, dialer: d, timeout: cfg.Timeout}
+	c.siblings = &siblings{clients: map[int]*Client{cfg.DB: c}}
+	c.connect(redis.Options{
 		Addr:     d.addrs[0], // required by go-redis, but the dialer chooses the node
 		Dialer:   d.dial,
 		Username: cfg.Username,
@@ -144,9 +148,15 @@ func New(cfg Config) (*Client, error) {
 		ContextTimeoutEnabled: true,
 		PoolSize:              cfg.PoolSize,
 		ConnMaxLifetime:       connLifetime,
+	})
+	return c, nil
+}
 
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})}, nil
+// connect creates the pool.
+func (c *Client) connect(options redis.Options) {
+	c.options = options // go-redis modifies its copy
+	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	c.redis = redis.NewClient(&options)
 }
 
 // Redis returns the underlying go-redis client. Its errors are those of go-redis: see [Classify].
@@ -171,6 +181,13 @@ func (c *Client) Do(ctx context.Context, args ...any) (any, error) {
 func (c *Client) Close() error {
 	c.end()
 	c.connPool.close()
+	c.siblings.mu.Lock()
+	defer c.siblings.mu.Unlock()
+	for _, sibling := range c.siblings.clients {
+		if sibling != c {
+			sibling.redis.Close()
+		}
+	}
 	return c.redis.Close()
 }
 

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -37,11 +38,26 @@ func decode(dst reflect.Value, src any) error {
 	return decodeScalar(dst, src)
 }
 
+// fieldIndexes caches the result of fieldsOf by type.
+var fieldIndexes sync.Map
+
+// fieldsOf returns the indexes of a struct's fields by their names in replies.
+func fieldsOf(t reflect.Type) map[string]int {
+	if known, ok := fieldIndexes.Load(t); ok {
+		return known.(map[string]int)
+	}
+	fields := map[string]int{}
+	for i := range t.NumField() {
+		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+		fields[name], fields[strings.ReplaceAll(name, "_", "-")] = i, i
+	}
+	fieldIndexes.Store(t, fields)
+	return fields
+}
+
 func decodeStruct(dst reflect.Value, src any) error {
-	fields := map[string]reflect.Value{}
+	fields := fieldsOf(dst.Type())
 	for i := range dst.NumField() {
-		name, _, _ := strings.Cut(dst.Type().Field(i).Tag.Get("json"), ",")
-		fields[name] = dst.Field(i)
 		if f := dst.Field(i); f.Kind() == reflect.Slice { // so that JSON shows [] rather than null
 			f.Set(reflect.MakeSlice(f.Type(), 0, 0))
 		}
@@ -51,11 +67,11 @@ func decodeStruct(dst reflect.Value, src any) error {
 		if !ok {
 			return fmt.Errorf("%w: field name has type %T", errBadReply, key)
 		}
-		f, known := fields[strings.ReplaceAll(name, "-", "_")]
+		i, known := fields[name]
 		if !known {
 			return nil
 		}
-		if err := decode(f, value); err != nil {
+		if err := decode(dst.Field(i), value); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		return nil
@@ -84,11 +100,20 @@ func decodeStruct(dst reflect.Value, src any) error {
 
 // decodeScalar stores a string, a number or a boolean. RESP2 has no booleans, and a number may come as text.
 func decodeScalar(dst reflect.Value, src any) error {
-	text := fmt.Sprint(src)
-	switch src.(type) {
+	var text string
+	switch src := src.(type) {
 	case nil:
 		return nil
-	case string, int64, bool:
+	case string:
+		text = src
+	case int64:
+		if dst.Kind() == reflect.Int64 {
+			dst.SetInt(src)
+			return nil
+		}
+		text = strconv.FormatInt(src, 10)
+	case bool:
+		text = strconv.FormatBool(src)
 	default:
 		return fmt.Errorf("%w: %T instead of a scalar", errBadReply, src)
 	}

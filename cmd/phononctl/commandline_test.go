@@ -88,7 +88,7 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 	} {
 		replies := map[string]any{
 			"LOCK.LIST": l{"0", l{}}, "LOCK.FORCE": 1, "LOCK.AUDIT": l{}, "SESSION.LIST": l{}, "SESSION.CLOSE": 1, "REF.PENDING": l{}, "REF.INFO": m{},
-			"PHONON.DIGEST": l{}, "PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
+			"LOCK.STATS": m{}, "PHONON.DIGEST": l{}, "PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
 		}
 		maps.Copy(replies, cluster)
 		maps.Copy(replies, mirrors)

@@ -121,7 +121,7 @@ func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	return mapStrings(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
 }
 
-// resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST would first read every key.
+// resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.
 func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
 	const prefix, suffix = "phonon_", ".nodelist"
 	for cursor := uint64(0); len(names) < maxCompletions; {

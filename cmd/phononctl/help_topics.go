@@ -59,10 +59,10 @@ var topics = map[string]topic{
 	},
 	"locks": {
 		summary: "List the locks and semaphores",
-		about:   "List the locks and semaphores, the longest held first.",
+		about:   "List the locks and semaphores of all databases, the longest held first. Deadlocks are named on standard error.",
 		examples: []string{
 			"Find locks that may be stuck", "phononctl locks --older 10m",
-			"List what one worker holds or waits for", "phononctl locks --client worker-1",
+			"List what one worker holds or waits for", "phononctl locks --holder worker-1",
 		},
 	},
 	"sessions": {
@@ -85,8 +85,8 @@ var topics = map[string]topic{
 	},
 	"refs": {
 		summary:  "Older name of references",
-		about:    `This is the older name of "phononctl references". Without RESOURCE, it implies --pending.`,
-		examples: []string{"Same as references --pending", "phononctl refs"},
+		about:    `This is the older name of "phononctl references". Without RESOURCE, it implies --pending, for one database.`,
+		examples: []string{"List the pending completions of database 0", "phononctl refs"},
 	},
 	"status": {
 		summary: "Show the cluster's health",

@@ -49,6 +49,10 @@ func (a *app) lock() *cobra.Command {
 	force := &cobra.Command{Use: "force KEY TOKEN", Args: argCount(2, 2), Annotations: mutating}
 	reason := force.Flags().String("reason", "", "`TEXT` to record for lock audit")
 	force.RunE = a.timed(func(ctx context.Context, words []string) error { return lockForce(ctx, a, words[0], words[1], *reason) })
+	a.db.flag(c.Flags(), "database `NUMBER` of the lock (default 0)")
+	a.db.flag(force.Flags(), "database `NUMBER` of the lock (default 0)")
+	a.db.flag(info.Flags(), findsDatabase)
+	a.db.flag(audit.Flags(), listsDatabase)
 	c.AddCommand(info, force, audit)
 	return c
 }

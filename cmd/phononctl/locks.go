@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -23,34 +22,65 @@ func (a *app) locks() *cobra.Command {
 	timeVar(c.Flags(), &filter.Older, "older", 0, "only locks that have been held for this long")
 	c.Flags().BoolVar(&filter.NoTTL, "no-ttl", false, "only locks that never expire")
 	c.Flags().StringVar(&filter.Client, "client", "", "only locks held or awaited by a client whose owner, address, name or session contains `TEXT`")
+	c.Flags().StringVar(&filter.Holder, "holder", "", "like --client, but for exactly this `NAME`")
+	a.db.flag(c.Flags(), listsDatabase)
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
 		if filter.Older < 0 {
 			return exitCode{exitUsage, fmt.Sprintf("--older %v: must not be negative", filter.Older)}
 		}
-		locks, err := a.client.Admin().Locks(ctx, filter)
+		locks, err := inDatabases(ctx, a, func(db client.Admin) ([]client.LockInfo, error) { return db.Locks(ctx, filter) })
 		if err != nil {
 			return err
 		}
 		slices.SortFunc(locks, func(x, y client.LockInfo) int {
-			return cmp.Or(cmp.Compare(heldFor(y), heldFor(x)), cmp.Compare(x.Key, y.Key))
+			return cmp.Or(cmp.Compare(heldFor(y), heldFor(x)), cmp.Compare(x.Key, y.Key), cmp.Compare(x.DB, y.DB))
 		})
-		return a.out.view(locks, locksTable, func() (rows [][]string) {
-			for _, l := range locks {
-				waiting := "" // stays empty if there are no waiters, or if --client has filtered the queue
-				if filter.Client == "" && len(l.Queue) > 0 {
-					waiting = strconv.Itoa(len(l.Queue))
-				}
-				if filter.Client == "" || len(l.Holders) > 0 {
-					rows = append(rows, holders(l, waiting)...)
-				}
-				if filter.Client != "" { // without --client, a contended lock's waiters would flood the list
-					rows = append(rows, waiters(l)...)
-				}
-			}
-			return rows
-		})
+		var rows [][]string
+		for _, l := range locks {
+			rows = append(rows, lockRows(l, filter.Client != "" || filter.Holder != "")...)
+		}
+		if err := a.out.viewByDatabase(locks, locksTable, rows); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(locks, func(l client.LockInfo) bool { return len(l.Queue) > 0 }) {
+			a.reportDeadlocks(ctx)
+		}
+		return nil
 	})
 	return c
+}
+
+// lockRows returns the rows of a lock. Its waiters get rows only if they are filtered by client, since they would
+// flood the list.
+func lockRows(l client.LockInfo, ofClient bool) (rows [][]string) {
+	switch {
+	case ofClient && len(l.Holders) == 0:
+		rows = waiters(l)
+	case ofClient:
+		rows = append(holders(l, ""), waiters(l)...)
+	case len(l.Queue) > 0:
+		rows = holders(l, strconv.Itoa(len(l.Queue)))
+	default:
+		rows = holders(l, "")
+	}
+	for i := range rows {
+		rows[i] = append(rows[i], strconv.Itoa(l.DB))
+	}
+	return rows
+}
+
+// reportDeadlocks writes to standard error, so that the list stays parsable.
+func (a *app) reportDeadlocks(ctx context.Context) {
+	deadlocks, err := a.client.Admin().Deadlocks(ctx)
+	if err != nil {
+		a.notify("phononctl: warning: deadlocks are unknown: %v", err)
+	}
+	for _, cycle := range deadlocks {
+		a.notify("\nDeadlock: %d clients wait for each other.", len(cycle))
+		for _, w := range cycle {
+			a.notify("  %v", w)
+		}
+	}
 }
 
 // heldFor returns how many ms the oldest holder has held a lock, or -1 if unknown.
@@ -108,14 +138,29 @@ func until(ms int64, session string) string {
 	return "never"
 }
 
+func holdsOtherData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
+
+// findLock returns a lock, and whether it exists: see [find].
+func findLock(ctx context.Context, a *app, key string) (client.LockInfo, bool, error) {
+	return find(ctx, a, key, func(db client.Admin) (client.LockInfo, bool, error) {
+		l, err := db.Lock(ctx, key)
+		if errors.Is(err, redis.Nil) {
+			return l, false, nil
+		}
+		return l, err == nil, err
+	})
+}
+
 // lockInfo shows the holders and waiters of a lock.
 func lockInfo(ctx context.Context, a *app, key string) error {
-	l, err := a.client.Admin().Lock(ctx, key)
-	if errors.Is(err, redis.Nil) {
-		return fmt.Errorf("%s is not held", key)
-	}
-	if err != nil {
+	l, found, err := findLock(ctx, a, key)
+	switch {
+	case err != nil:
 		return err
+	case !found && a.db.given:
+		return fmt.Errorf("%s is not held in database %d", key, a.db.number)
+	case !found:
+		return fmt.Errorf("%s is not held", key)
 	}
 	return a.out.view(l, lockInfoTable, func() (rows [][]string) {
 		for _, h := range l.Holders {
@@ -142,6 +187,9 @@ func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 		return err
 	}
 	if !done {
+		if l, found, _ := findLock(ctx, a, key); found && l.DB != a.db.number {
+			return fmt.Errorf("nothing was changed in database 0: add --db %d", l.DB)
+		}
 		return fmt.Errorf("%s is not held with that token", key)
 	}
 	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" was released by force.")
@@ -153,14 +201,14 @@ func lockAudit(ctx context.Context, a *app) error {
 		return err
 	}
 	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) }) // the entries are sorted only within each group
-	return a.out.view(list, auditTable, func() (rows [][]string) {
-		for _, e := range list {
-			rows = append(rows, []string{
-				time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339), e.Key, e.Owner, strconv.FormatUint(e.Token, 10), e.Holder, e.Reason, e.Client,
-			})
-		}
-		return rows
-	})
+	list = slices.DeleteFunc(list, func(e client.Audit) bool { return a.db.given && e.DB != a.db.number })
+	var rows [][]string
+	for _, e := range list {
+		rows = append(rows, []string{
+			time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339), e.Key, e.Owner, strconv.FormatUint(e.Token, 10), e.Holder, e.Reason, e.Client, strconv.Itoa(e.DB),
+		})
+	}
+	return a.out.viewByDatabase(list, auditTable, rows)
 }
 
 func (a *app) sessions() *cobra.Command {
@@ -191,94 +239,4 @@ func (a *app) sessions() *cobra.Command {
 		})
 	})
 	return c
-}
-
-func (a *app) references() *cobra.Command {
-	c := &cobra.Command{Use: "references [RESOURCE]", Args: argCount(0, 1)}
-	pending := c.Flags().Bool("pending", false, "list the resources with a completion that no process executes")
-	limit := c.Flags().Int("limit", 1000, "list at most `NUMBER` referenced resources; 0 lists all")
-	c.RunE = a.timed(func(ctx context.Context, args []string) error {
-		switch {
-		case *limit < 0:
-			return usageError{fmt.Errorf("--limit %d: must not be negative", *limit)}
-		case *pending && len(args) > 0, c.Flags().Changed("limit") && (*pending || len(args) > 0):
-			return usageError{errors.New("use only one of RESOURCE, --pending and --limit")}
-		case *pending:
-			return a.listPending(ctx)
-		case len(args) > 0:
-			return a.showReferences(ctx, args[0])
-		}
-		return a.listResources(ctx, *limit)
-	})
-	return c
-}
-
-// refs is the released name of references. Scripts rely on it to list the pending completions.
-func (a *app) refs() *cobra.Command {
-	return &cobra.Command{Use: "refs [RESOURCE]", Hidden: true, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
-		if len(args) > 0 {
-			return a.showReferences(ctx, args[0])
-		}
-		if isTerminal(a.stderr) {
-			a.notify(`phononctl: refs is the older name of "phononctl references --pending"`)
-		}
-		return a.listPending(ctx)
-	})}
-}
-
-func (a *app) listPending(ctx context.Context) error {
-	list, err := a.client.Admin().Pending(ctx)
-	if err != nil {
-		return err
-	}
-	slices.Sort(list)
-	return a.out.view(list, pendingTable, func() [][]string { return lines(list) })
-}
-
-// listResources lists the most referenced resources, or all if limit is 0.
-func (a *app) listResources(ctx context.Context, limit int) error {
-	if limit == 0 || limit == math.MaxInt {
-		limit = math.MaxInt - 1
-	}
-	list, err := a.client.Admin().Resources(ctx, limit+1) // one more shows whether the list is cut
-	if err != nil {
-		return err
-	}
-	slices.SortFunc(list, func(x, y client.Resource) int {
-		return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource))
-	})
-	shown := list[:min(limit, len(list))]
-	err = a.out.view(shown, resourcesTable, func() (rows [][]string) {
-		for _, r := range shown {
-			rows = append(rows, []string{r.Resource, strconv.FormatInt(r.References, 10)})
-		}
-		return rows
-	})
-	if len(list) > limit {
-		a.notify("phononctl: the list is cut after %s; --limit 0 lists all", plural(limit, "resource"))
-	}
-	return err
-}
-
-func (a *app) showReferences(ctx context.Context, resource string) error {
-	r, err := a.client.Admin().References(ctx, resource)
-	if err != nil {
-		return err
-	}
-	slices.SortFunc(r.Processes, func(x, y client.ReferenceHolder) int {
-		return cmp.Or(cmp.Compare(y.HeldMs, x.HeldMs), cmp.Compare(x.Process, y.Process))
-	})
-	return a.out.view(r, referencesTable, func() (rows [][]string) {
-		for _, p := range r.Processes {
-			rows = append(rows, []string{"reference", p.Process, strconv.FormatUint(r.Generation, 10), ago(p.HeldMs), p.Session, p.Client})
-		}
-		for _, c := range r.Completions {
-			state := "unclaimed completion"
-			if c.Executor != "" {
-				state = "running completion"
-			}
-			rows = append(rows, []string{state, c.Executor, strconv.FormatUint(c.Generation, 10), "", "", ""})
-		}
-		return rows
-	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -8,6 +9,7 @@ import (
 	"testing"
 
 	"phonond/client/clienttest"
+	"phonond/scripts/harness/proctest"
 )
 
 // Tables and JSON must both be sorted, although the server lists nodes in join order and keys in hash order.
@@ -20,6 +22,7 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 		return m{"key", key, "holders", holders, "queue", l{m{"owner", "p"}, m{"owner", "q"}}}
 	}
 	node := clienttest.Start(t, map[string]any{
+		"LOCK.STATS":     m{},
 		"LOCK.LIST":      l{"0", l{held("k5"), held("k4", -1), held("k3", 7), held("k2", 7), held("k1", 3, 9)}},
 		"PHONON.MEMBERS": l{m{"id", "k3", "region", "b"}, m{"id", "k2", "region", "a"}, m{"id", "k1", "region", "a"}},
 		"SESSION.LIST":   l{m{"id", "k3", "open_ms", 5}, m{"id", "k2", "open_ms", 5}, m{"id", "k1", "open_ms", 8}},
@@ -49,6 +52,7 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 
 func TestReferencesCommandListsResourcesAndTheirHolders(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
+		"LOCK.STATS":          m{},
 		"REF.LIST COUNT 1001": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
 		"REF.INFO many":       m{"count", 1, "generation", 4, "processes", l{m{"process", "worker", "client", "10.0.0.1:5"}}},
 	})
@@ -70,7 +74,7 @@ func TestReferencesSaysWhenItsListIsCut(t *testing.T) {
 	for i := range 1001 {
 		all = append(all, m{"resource", "r" + strconv.Itoa(i), "references", 1})
 	}
-	node := clienttest.Start(t, map[string]any{"REF.LIST": func(args []string) any {
+	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{}, "REF.LIST": func(args []string) any {
 		count, _ := strconv.Atoi(args[2])
 		return all[:min(count, len(all))]
 	}})
@@ -86,12 +90,62 @@ func TestReferencesSaysWhenItsListIsCut(t *testing.T) {
 }
 
 func TestRefsIsAnOlderNameOfReferences(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{"REF.PENDING": l{"views"}, "REF.INFO views": m{"processes", l{m{"process", "views-worker"}}}})
+	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{}, "REF.PENDING": l{"views"}, "REF.INFO views": m{"processes", l{m{"process", "views-worker"}}}})
 	t.Setenv("PHONONCTL_ADDR", node.Addr)
-	for old, current := range map[string]string{"refs": "references --pending", "refs -o json": "references --pending -o json", "refs views": "references views"} {
+	for old, current := range map[string]string{"refs": "references --pending", "refs views": "references views"} {
 		_, want, _ := run(strings.Fields(current)...)
 		if code, got, stderr := run(strings.Fields(old)...); code != exitOK || got != want || !strings.Contains(got, "views") || stderr != "" {
 			t.Errorf("%s: exit code %d\n%s%s\n%s prints:\n%s", old, code, got, stderr, current, want)
 		}
 	}
+}
+
+func TestCommandsSeeAllDatabasesAndDeadlocks(t *testing.T) {
+	addr := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 1}}}).Nodes()[0].RESP
+	t.Setenv("PHONONCTL_ADDR", addr)
+	send := func(lines ...string) *proctest.Conn {
+		conn, err := proctest.Dial(addr)
+		mustSucceed(t, err)
+		t.Cleanup(func() { conn.Close() })
+		_, err = conn.Inline(lines...)
+		mustSucceed(t, err)
+		return conn
+	}
+	check := func(args string, wantCode int, wants ...string) string {
+		t.Helper()
+		code, stdout, stderr := run(strings.Fields(args)...)
+		text := strings.Join(strings.Fields(stdout+stderr), " ")
+		for _, want := range wants {
+			if part, negated := strings.CutPrefix(want, "!"); code != wantCode || strings.Contains(text, part) == negated {
+				t.Errorf("%s: want exit code %d and %q, got %d:\n%s%s", args, wantCode, want, code, stdout, stderr)
+			}
+		}
+		return stdout
+	}
+	send("LOCK.ACQUIRE orders worker-1 600000")
+	check("locks", exitOK, "orders", "!DB")
+	send("SELECT 1", "LOCK.ACQUIRE stock worker-10 600000", "REF.ACQUIRE views counter")
+	check("locks", exitOK, "orders", "stock", "WAITING DB", "!Deadlock")
+	check("locks --db 1", exitOK, "stock", "!orders")
+	check("locks --holder worker-1", exitOK, "orders", "!stock")
+	check("locks --db 16", exitUsage, "from 0 to 15")
+	check("references", exitOK, "views 1 1")
+	check("references views", exitOK, "counter", "views is in database 1")
+	check("lock info stock --db 0", exitFailed, "not held in database 0")
+	check("lock stock --db 1 --try -- true", exitTimeout, "worker-10")
+	token := strings.Fields(strings.Split(check("lock info stock", exitOK, "worker-10", "stock is in database 1"), "\n")[1])[2]
+
+	mustSucceed(t, send("SELECT 1").Send("LOCK.ACQUIRE", "stock", "worker-1", "600000", "WAIT", "0"))
+	mustSucceed(t, send("PING").Send("LOCK.ACQUIRE", "orders", "worker-10", "600000", "WAIT", "0"))
+	mustSucceed(t, proctest.Within(t.Context(), proctest.Timeout, func() error {
+		if _, _, stderr := run("locks"); !strings.Contains(stderr, `"worker-1" waits for "stock" in database 1, held by "worker-10"`) {
+			return fmt.Errorf("no deadlock in %q", stderr)
+		}
+		return nil
+	}))
+	check("lock force stock "+token, exitFailed, "add --db 1")
+	check("lock force stock "+token+" --db 1", exitOK, "released by force")
+	check("locks", exitOK, "!Deadlock")
+	check("lock audit", exitOK, "stock worker-10", "BY DB")
+	check("lock audit --db 0", exitOK, "!stock")
 }

@@ -46,6 +46,7 @@ func (e usageError) Unwrap() error { return e.error }
 type app struct {
 	connection
 	format string // the value of -o
+	db     database
 
 	line           commandLine
 	client         *client.Client // connects lazily
@@ -139,6 +140,7 @@ func (a *app) connect(c *cobra.Command) error {
 	if !slices.Contains(formats, a.format) {
 		return fmt.Errorf("-o %s: must be table, wide or json", a.format)
 	}
+	cfg.DB = a.db.number
 	a.out = newPrinter(a.stdout, a.format)
 	logging.Disable() // go-redis would log errors that report prints anyway
 	if a.client, err = client.New(cfg); err != nil {

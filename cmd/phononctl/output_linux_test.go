@@ -81,6 +81,8 @@ func longReplies() map[string]any {
 		"PHONON.RECOVER system":  m{"group", "system", "from", node, "wall", 1766199761000, "silent", l{node}},
 		"LOCK.LIST":              l{"0", l{lock(longKey), lock(hugeKey), lock("nightly")}},
 		"LOCK.INFO":              lock(longKey),
+		"LOCK.STATS":             m{"databases", l{m{"db", 1}}},
+		"LOCK.DEADLOCKS":         l{l{m{"session", longSession, "key", longKey, "db", 1, "blocker", owner}}},
 		"LOCK.AUDIT":             l{m{"time_ms", 1766199761000, "key", longKey, "owner", owner, "token", longToken, "holder", addr, "reason", failure, "client", addr}},
 		"SESSION.LIST":           l{m{"id", longSession, "name", owner, "ttl_ms", 30000, "open_ms", 93784005, "client", addr, "meta", failure}},
 		"REF.PENDING":            l{longKey, hugeKey},
@@ -213,7 +215,7 @@ func TestNarrowTablesKeepKeysAndIDsWhole(t *testing.T) {
 
 func TestNarrowTablesDropTheLeastImportantColumnsAndSaySo(t *testing.T) {
 	holder := m{"owner", "worker-7", "token", longToken, "held-ms", 4264, "expires-in-ms", 25736, "client", "127.0.0.1:35494"}
-	node := clienttest.Start(t, map[string]any{"LOCK.LIST": l{"0", l{
+	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{}, "LOCK.LIST": l{"0", l{
 		m{"key", "User.12345.lock", "mode", "exclusive", "holders", l{holder}},
 		m{"key", "夜の仕事", "mode", "exclusive", "holders", l{holder}},
 	}}})
@@ -259,6 +261,7 @@ to see all.
 func TestNamesCannotReorderOrEraseTerminalText(t *testing.T) {
 	const name, escaped = "a\u202eb\x1b[2J", `a\u202eb\x1b[2J`
 	node := clienttest.Start(t, map[string]any{
+		"LOCK.STATS":   m{},
 		"SESSION.LIST": l{m{"id", "1f", "name", name}}, "LOCK.FORCE": 1, "SESSION.CLOSE": 0, "PHONON.DIGEST": clienttest.Error("ERR no group " + name),
 	})
 	for _, args := range [][]string{{"sessions"}, {"sessions", "-o", "wide"}, {"lock", "force", name, "7"}, {"sessions", "close", name}, {"digest"}} {

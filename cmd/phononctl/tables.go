@@ -62,6 +62,7 @@ var (
 		{name: "SESSION", importance: medium},
 		{name: "CLIENT", importance: low},
 		{name: "WAITING", importance: high},
+		{name: "DB"},
 	}
 	lockInfoTable = table{
 		{name: ""},
@@ -82,6 +83,7 @@ var (
 		{name: "HOLDER", importance: low},
 		{name: "REASON", importance: high, elastic: true},
 		{name: "BY", importance: high},
+		{name: "DB"},
 	}
 	sessionsTable = table{
 		{name: "SESSION"},
@@ -94,10 +96,12 @@ var (
 	}
 	pendingTable = table{
 		{name: "RESOURCE"},
+		{name: "DB"},
 	}
 	resourcesTable = table{
 		{name: "RESOURCE"},
 		{name: "REFERENCES"},
+		{name: "DB"},
 	}
 	referencesTable = table{
 		{name: ""},

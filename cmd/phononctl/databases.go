@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/pflag"
+
+	"phonond/client"
+)
+
+// database is the value of --db for commands on locks and references.
+type database struct {
+	number int
+	given  bool
+}
+
+func (d *database) flag(fs *pflag.FlagSet, usage string) { fs.VarPF(d, "db", "", usage).DefValue = "" }
+
+func (d *database) String() string { return strconv.Itoa(d.number) }
+func (d *database) Type() string   { return "NUMBER" }
+
+func (d *database) Set(s string) error {
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 0 || n >= client.Databases {
+		return fmt.Errorf("want a database from 0 to %d", client.Databases-1)
+	}
+	*d = database{n, true}
+	return nil
+}
+
+const (
+	listsDatabase = "only this database `NUMBER` (default: all)"
+	findsDatabase = "database `NUMBER` (default: 0, or else the one that has the name)"
+)
+
+// inDatabases returns the list of the database named by --db, or else those of all.
+func inDatabases[T any](ctx context.Context, a *app, list func(client.Admin) ([]T, error)) ([]T, error) {
+	if a.db.given {
+		return list(a.client.Admin())
+	}
+	all, err := client.InAllDatabases(ctx, a.client.Admin(), list)
+	if errors.Is(err, client.ErrSelectDenied) {
+		a.notify("phononctl: warning: %v", err)
+		return all, nil
+	}
+	return all, err
+}
+
+// find reads a lock or resource from the database named by --db, or else from database 0, or else from the only one
+// that has it. If none does, it returns what it has read first.
+func find[T any](ctx context.Context, a *app, name string, read func(client.Admin) (v T, found bool, err error)) (T, bool, error) {
+	first, found, err := read(a.client.Admin())
+	if found || err != nil || a.db.given {
+		return first, found, err
+	}
+	var values [client.Databases]T
+	dbs, err := inDatabases(ctx, a, func(db client.Admin) (dbs []int, err error) {
+		var found bool
+		if values[db.DB()], found, err = read(db); found {
+			dbs = []int{db.DB()}
+		}
+		if holdsOtherData(err) {
+			err = nil
+		}
+		return dbs, err
+	})
+	switch {
+	case err != nil || len(dbs) == 0:
+		return first, false, err
+	case len(dbs) > 1:
+		return first, false, fmt.Errorf("%s is in the databases %v: choose one with --db", name, dbs)
+	}
+	a.notify("phononctl: %s is in database %d", name, dbs[0])
+	return values[dbs[0]], true, nil
+}
+
+// viewByDatabase is like [printer.view] for a table whose last column is the database. That column is omitted if
+// all rows are of database 0, as in the output that released programs parse.
+func (p printer) viewByDatabase(v any, t table, rows [][]string) error {
+	last := len(t) - 1
+	if !slices.ContainsFunc(rows, func(row []string) bool { return row[last] != "0" }) {
+		t = t[:last]
+		for i := range rows {
+			rows[i] = rows[i][:last]
+		}
+	}
+	return p.view(v, t, func() [][]string { return rows })
+}

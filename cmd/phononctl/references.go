@@ -1,0 +1,144 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"phonond/client"
+)
+
+func (a *app) references() *cobra.Command {
+	c := &cobra.Command{Use: "references [RESOURCE]", Args: argCount(0, 1)}
+	pending := c.Flags().Bool("pending", false, "list the resources with a completion that no process executes")
+	limit := c.Flags().Int("limit", 1000, "list at most `NUMBER` referenced resources; 0 lists all")
+	a.db.flag(c.Flags(), listsDatabase)
+	c.RunE = a.timed(func(ctx context.Context, args []string) error {
+		switch {
+		case *limit < 0:
+			return usageError{fmt.Errorf("--limit %d: must not be negative", *limit)}
+		case *pending && len(args) > 0, c.Flags().Changed("limit") && (*pending || len(args) > 0):
+			return usageError{errors.New("use only one of RESOURCE, --pending and --limit")}
+		case *pending:
+			return a.listPending(ctx)
+		case len(args) > 0:
+			return a.showReferences(ctx, args[0])
+		}
+		return a.listResources(ctx, *limit)
+	})
+	return c
+}
+
+// refs is the released name of references. Scripts rely on it to list the names of the pending completions of one
+// database.
+func (a *app) refs() *cobra.Command {
+	c := &cobra.Command{Use: "refs [RESOURCE]", Hidden: true, Args: argCount(0, 1), RunE: a.timed(func(ctx context.Context, args []string) error {
+		if len(args) > 0 {
+			return a.showReferences(ctx, args[0])
+		}
+		all, err := a.pending(ctx)
+		if err != nil {
+			return err
+		}
+		names := []string{}
+		for _, p := range all {
+			if p.DB == a.db.number {
+				names = append(names, p.Resource)
+			}
+		}
+		if len(names) < len(all) || isTerminal(a.stderr) {
+			a.notify(`phononctl: refs lists only database %d; "phononctl references --pending" lists all`, a.db.number)
+		}
+		return a.out.view(names, pendingTable[:1], func() [][]string { return lines(names) })
+	})}
+	a.db.flag(c.Flags(), "database `NUMBER` (default 0)")
+	return c
+}
+
+// pendingResource is a resource with a completion that no process executes.
+type pendingResource struct {
+	Resource string `json:"resource"`
+	DB       int    `json:"db"`
+}
+
+func (a *app) pending(ctx context.Context) ([]pendingResource, error) {
+	return inDatabases(ctx, a, func(db client.Admin) ([]pendingResource, error) {
+		names, err := db.Pending(ctx)
+		slices.Sort(names)
+		list := make([]pendingResource, len(names))
+		for i, name := range names {
+			list[i] = pendingResource{name, db.DB()}
+		}
+		return list, err
+	})
+}
+
+func (a *app) listPending(ctx context.Context) error {
+	list, err := a.pending(ctx)
+	if err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, p := range list {
+		rows = append(rows, []string{p.Resource, strconv.Itoa(p.DB)})
+	}
+	return a.out.viewByDatabase(list, pendingTable, rows)
+}
+
+// listResources lists the most referenced resources, or all if limit is 0.
+func (a *app) listResources(ctx context.Context, limit int) error {
+	if limit == 0 || limit == math.MaxInt {
+		limit = math.MaxInt - 1
+	}
+	list, err := inDatabases(ctx, a, func(db client.Admin) ([]client.Resource, error) {
+		return db.Resources(ctx, limit+1) // one more shows whether the list is cut
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(list, func(x, y client.Resource) int {
+		return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource), cmp.Compare(x.DB, y.DB))
+	})
+	shown := list[:min(limit, len(list))]
+	var rows [][]string
+	for _, r := range shown {
+		rows = append(rows, []string{r.Resource, strconv.FormatInt(r.References, 10), strconv.Itoa(r.DB)})
+	}
+	err = a.out.viewByDatabase(shown, resourcesTable, rows)
+	if len(list) > limit {
+		a.notify("phononctl: the list is cut after %s; --limit 0 lists all", plural(limit, "resource"))
+	}
+	return err
+}
+
+func (a *app) showReferences(ctx context.Context, resource string) error {
+	r, _, err := find(ctx, a, resource, func(db client.Admin) (client.ReferenceInfo, bool, error) {
+		r, err := db.References(ctx, resource)
+		return r, len(r.Processes)+len(r.Completions) > 0, err
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(r.Processes, func(x, y client.ReferenceHolder) int {
+		return cmp.Or(cmp.Compare(y.HeldMs, x.HeldMs), cmp.Compare(x.Process, y.Process))
+	})
+	return a.out.view(r, referencesTable, func() (rows [][]string) {
+		for _, p := range r.Processes {
+			rows = append(rows, []string{"reference", p.Process, strconv.FormatUint(r.Generation, 10), ago(p.HeldMs), p.Session, p.Client})
+		}
+		for _, c := range r.Completions {
+			state := "unclaimed completion"
+			if c.Executor != "" {
+				state = "running completion"
+			}
+			rows = append(rows, []string{state, c.Executor, strconv.FormatUint(c.Generation, 10), "", "", ""})
+		}
+		return rows
+	})
+}
