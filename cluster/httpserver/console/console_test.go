@@ -1,6 +1,8 @@
 package console
 
 import (
+	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -8,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/client"
 	"phonond/client/clienttest"
 )
 
@@ -16,9 +19,9 @@ type l = []any
 // xssPayload is client-supplied text that must be HTML-escaped.
 const xssPayload = `<script>alert("x")</script>`
 
-func open(t *testing.T, replies map[string]any) *Console {
+func open(t *testing.T, replies map[string]any, options ...clienttest.Option) *Console {
 	t.Helper()
-	node := clienttest.Start(t, replies)
+	node := clienttest.Start(t, replies, options...)
 	c := New(func(_, _ string) (net.Conn, error) { return net.Dial("tcp", node.Addr) })
 	t.Cleanup(c.Close)
 	return c
@@ -30,69 +33,139 @@ func serve(c *Console, r *http.Request) *httptest.ResponseRecorder {
 	return w
 }
 
-// Each page shows the node's replies, with client-supplied text escaped.
-func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
-	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", "", "client", "10.0.0.1:5", "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1, "renewals", 0}
-	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "delay_ms", 0, "limit", 0, "free_in_ms", -1, "holders", l{holder}, "queue", l{}}
-	c := open(t, map[string]any{
-		"PHONON.STATUS":  l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low"}},
-		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "a-2", "region", "a", "status", "dead"}},
-		"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1", "home_region", "a", "term", 3, "replicas", l{
-			l{"node", "a-1", "suffrage", "voter", "state", "leader", "lag", 0}, l{"node", "a-2", "suffrage", "voter", "state", "unreachable", "lag", 12}}}},
-		"PHONON.REGIONS":                      l{l{"name", "a", "leader", "a-1", "nodes", 2}},
-		"PHONON.MIRROR STATUS":                clienttest.Error("ERR no region has a mirror"),
-		"PHONON.PLACE LIST":                   l{"rules", l{}, "moved_percent", 40, "paused", 0},
-		"REF.PENDING":                         l{xssPayload},
-		"SESSION.LIST":                        l{l{"id", "s1", "name", xssPayload, "ttl_ms", 5000, "groups", l{"a"}}},
-		"LOCK.LIST 0 COUNT 20000 MATCH *a b*": l{"0", l{lock}},
-		"LOCK.INFO a b&c":                     lock,
-	})
-	for page, wants := range map[string][]string{
-		"/":                   {"prod", "healthy", "the disk is low", "a-2 (12)", "Keys are being moved: 40 %"},
-		"/locks?match=a+b":    {`href="/lock?key=a%20b%26c"`, "1m5s"},
-		"/lock?key=a+b%26c":   {"<h1>a b&amp;c</h1>", `name="token" value="7"`},
-		"/sessions":           {"s1", "5s"},
-		"/group?name=a":       {"Term 3", "<option>a-2</option>"},
-		"/group?name=nothing": {"no such group"},
-	} {
-		w := serve(c, httptest.NewRequest("GET", page, nil))
-		for _, want := range wants {
-			if !strings.Contains(w.Body.String(), want) {
-				t.Errorf("%s: %q is missing in\n%s", page, want, w.Body)
-			}
+// get returns a page, and checks that it has each of wants, but none of those that start with "!".
+func get(t *testing.T, c *Console, path string, wants ...string) string {
+	t.Helper()
+	w := serve(c, httptest.NewRequest("GET", path, nil))
+	page := w.Body.String()
+	if w.Code != http.StatusOK {
+		t.Errorf("%s: status %d: %s", path, w.Code, page)
+	}
+	for _, want := range wants {
+		if part, negated := strings.CutPrefix(want, "!"); strings.Contains(page, part) == negated {
+			t.Errorf("%s: want %q in\n%s", path, want, page)
 		}
-		if strings.Contains(w.Body.String(), xssPayload) || w.Code != http.StatusOK {
-			t.Errorf("%s: status %d, or client text is not escaped:\n%s", page, w.Code, w.Body)
+	}
+	return page
+}
+
+// cluster returns the replies of a cluster in which every name that a client chooses is xssPayload.
+func cluster() map[string]any {
+	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", xssPayload, "client", xssPayload, "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1}
+	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "free_in_ms", -1, "holders", l{holder}, "queue", l{holder}}
+	return map[string]any{
+		"PHONON.STATUS":  l{"node", "a-1", "region", "a", "cluster", "prod", "healthy", 1, "goal", "node", "warnings", l{"the disk is low", xssPayload}},
+		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "b-1", "region", "b", "status", "alive"}},
+		"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1", "home_region", "a", "term", 3, "replicas", l{
+			l{"node", "a-1", "suffrage", "voter", "state", "leader", "lag", 0}, l{"node", "b-1", "suffrage", "voter", "state", "follower", "lag", 12}}}},
+		"PHONON.REGIONS":       l{l{"name", "a", "leader", "a-1", "nodes", 1, "round_trips", "b=70.7ms"}, l{"name", "b", "round_trips", "a=70.7ms"}},
+		"PHONON.MIRROR STATUS": l{l{"region", "a", "node", "a-1", "group", "a", "role", "writer", "state", "ok", "lag_ms", 412}},
+		"PHONON.PLACE LIST":    l{"rules", l{l{"prefix", xssPayload, "region", "a"}}, "moved_percent", 40, "paused", 0},
+		"PHONON.NODE":          l{xssPayload},
+		"PHONON.HISTORY": l{l{"node", "a-1", "from", 1_800_000_000, "step", 10, "events", l{l{"what", xssPayload}, l{"what", xssPayload, "who", xssPayload}},
+			"series", l{l{"what", "commands", "values", l{5, -1, 1234}}}}},
+		"LOCK.STATS":     l{"sessions", 1, "databases", l{l{"db", 0, "locks", 1}}},
+		"LOCK.DEADLOCKS": l{l{l{"owner", xssPayload, "key", xssPayload, "blocker", xssPayload}}},
+		"LOCK.AUDIT":     l{l{"key", "a b&c", "owner", xssPayload, "reason", xssPayload, "client", xssPayload}},
+		"LOCK.LIST":      l{"0", l{lock}}, "LOCK.TOP": l{lock}, "LOCK.INFO": lock,
+		"REF.PENDING":  l{xssPayload},
+		"REF.LIST":     l{l{"resource", xssPayload, "references", 3}},
+		"REF.HELD":     l{l{"resource", xssPayload, "process", xssPayload}},
+		"REF.INFO":     l{"count", 1, "processes", l{l{"process", xssPayload}}, "completions", l{l{"last", xssPayload}}},
+		"SESSION.LIST": l{l{"id", "s1", "name", xssPayload, "ttl_ms", 5000, "groups", l{"a"}}},
+	}
+}
+
+// samplePages has an address of every page, with what it shows of [cluster].
+var samplePages = map[string][]string{
+	"/":                         {"prod", "Healthy:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
+	"/locks":                    {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
+	"/locks?match=a+b":          {"1 min 5 s"},
+	"/lock?key=a+b%26c":         {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
+	"/lock?key=a+b%26c&token=7": {`name="token" value="7"`},
+	"/lock?key=a+b%26c&token=6": {"!<form class"},
+	"/holder?name=x":            {"Locks awaited"},
+	"/sessions":                 {"s1", "5 s"},
+	"/references":               {"Unclaimed"},
+	"/resource?name=x":          {"Pending completions"},
+	"/group?name=a":             {"<dd>3", "<option>b-1</option>"},
+	"/group?name=nothing":       {"There is no group"},
+	"/node?name=b-1":            {"Safe to restart", `class="button danger"`},
+	"/leave?name=b-1":           {`<button class="danger">Remove b-1`},
+	"/moves":                    {"40 % of the affected keys"},
+	"/hour":                     {"1,234", "Audit log"},
+}
+
+func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
+	c := open(t, cluster())
+	tested := map[string]bool{}
+	for address, wants := range samplePages {
+		get(t, c, address, append(wants, "!"+xssPayload)...)
+		path, _, _ := strings.Cut(address, "?")
+		tested[path] = true
+	}
+	for path := range pages {
+		if !tested[strings.TrimSuffix(path, "{$}")] {
+			t.Errorf("%s has no sample", path)
 		}
 	}
 }
 
-// Forcing a lock needs a reason, every action reports its result, and cross-site posts are rejected.
-func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
-	c := open(t, map[string]any{"LOCK.FORCE k 7 REASON stuck": 1, "LOCK.FORCE k 8 REASON stuck": 0, "PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK")})
-	post := func(path, site string, form url.Values) *httptest.ResponseRecorder {
-		r := httptest.NewRequest("POST", path, strings.NewReader(form.Encode()))
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		r.Header.Set("Sec-Fetch-Site", site)
-		return serve(c, r)
-	}
-	for _, tt := range []struct {
-		path string
-		form url.Values
-		says string
-	}{
-		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}, "The lock was released by force."},
-		{"/lock", url.Values{"key": {"k"}, "token": {"8"}, "reason": {"stuck"}}, "Nothing was changed: the lock has since been released"},
-		{"/lock", url.Values{"key": {"k"}, "token": {"7"}, "reason": {" "}}, "Nothing was changed: a reason is required"},
-		{"/group", url.Values{"name": {"a"}, "node": {"a-2"}}, "Node a-2 leads the group."},
-	} {
-		w := post(tt.path, "same-origin", tt.form)
-		to, err := url.Parse(w.Header().Get("Location"))
-		if err != nil || w.Code != http.StatusSeeOther || to.Path != tt.path || !strings.HasPrefix(to.Query().Get("done"), tt.says) {
-			t.Errorf("%v: %d, to %v, want %q", tt.form, w.Code, to, tt.says)
+// Each command fails in turn. No page may then claim that there is nothing, or fail to render.
+func TestFailedReadIsNeverShownAsEmpty(t *testing.T) {
+	for command := range cluster() {
+		replies := cluster()
+		replies[command] = clienttest.Error("CLUSTERDOWN planted")
+		c := open(t, replies)
+		for address := range samplePages {
+			before := get(t, open(t, cluster()), address)
+			after := get(t, c, address)
+			for _, empty := range []string{`class="empty"`, "Not held", "No mirror", "No samples", "<strong>0<"} {
+				if strings.Count(after, empty) > strings.Count(before, empty) {
+					t.Errorf("%s shows %s if %s fails:\n%s", address, empty, command, after)
+				}
+			}
+			if address == "/" && strings.Contains(before, "Deadlock") && !strings.Contains(after, "Deadlock") && !strings.Contains(after, "could not be loaded") {
+				t.Errorf("the overview is silent about deadlocks if %s fails", command)
+			}
 		}
 	}
-	if w := post("/lock", "cross-site", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}); w.Code != http.StatusForbidden {
+}
+
+func post(c *Console, path, site string, form url.Values) *httptest.ResponseRecorder {
+	r := httptest.NewRequest("POST", path, strings.NewReader(form.Encode()))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("Sec-Fetch-Site", site)
+	return serve(c, r)
+}
+
+func TestActionsReportTheirOutcome(t *testing.T) {
+	c := open(t, map[string]any{
+		"LOCK.FORCE k 7 REASON stuck": 1, "LOCK.FORCE k 8 REASON stuck": 0, "PHONON.TRANSFER-LEADER a a-2": clienttest.Status("OK"),
+		"PHONON.TRANSFER-LEADER a a-3": clienttest.Error("TIMEOUT no reply"), "PHONON.TRANSFER-LEADER a a-4": clienttest.Error("ERR node a-5 was elected"),
+		"PHONON.TRANSFER-LEADER a a-6": clienttest.Error("CLUSTERDOWN no leader"),
+	}, clienttest.Drop("PHONON.NODE", 1))
+	for _, tt := range []struct{ path, form, says string }{
+		{"/lock", "key=k&token=7&reason=stuck", "The lock was released by force."},
+		{"/lock", "key=k&token=8&reason=stuck", "Nothing was changed: the lock has since been released"},
+		{"/lock", "key=k&token=7&reason=+", "Nothing was changed: a reason is required"},
+		{"/lock", "key=k&token=7&reason=stuck&db=16", "Nothing was changed: the database must be"},
+		{"/group", "name=a&node=a-2", "Node a-2 leads the group."},
+		{"/group", "name=a&node=a-3", "Unknown outcome"},
+		{"/group", "name=a&node=a-4", "Failed: node a-5 was elected"},
+		{"/group", "name=a&node=a-6", "Nothing was changed: CLUSTERDOWN"},
+		{"/leave", "name=a-1", "Unknown outcome"},
+	} {
+		form, _ := url.ParseQuery(tt.form)
+		w := post(c, tt.path, "same-origin", form)
+		to, err := url.Parse(w.Header().Get("Location"))
+		if err != nil || w.Code != http.StatusSeeOther || to.Path != tt.path {
+			t.Fatalf("%s: status %d, to %v", tt.form, w.Code, to)
+		}
+		get(t, c, to.String(), tt.says)
+		get(t, c, strings.Replace(to.String(), "done=", "done=Forged", 1), "!Forged")
+	}
+	if w := post(c, "/lock", "cross-site", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}}); w.Code != http.StatusForbidden {
 		t.Errorf("cross-site POST: status %d, want 403", w.Code)
 	}
 }
@@ -100,59 +173,67 @@ func TestFormsReportOutcomeAndRejectCrossSitePosts(t *testing.T) {
 // The overview lists failures, risks, and the nodes that are safe to restart.
 func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 	voters := l{l{"node", "a-1", "voter", 1}, l{"node", "a-2", "voter", 1}, l{"node", "a-3", "voter", 1}}
-	needed := l{l{"node", "a-1", "why", "group a would stop"}}
 	slow := l{}
 	for i := range 40 {
 		slow = append(slow, 1000+99000*(i/35))
 	}
-	c := open(t, map[string]any{
-		"PHONON.STATUS": l{"node", "a-1", "cluster", "prod", "healthy", 1, "warnings", l{"a certificate ends soon"},
-			"health", l{l{"group", "a", "readable", 1, "writable", 0, "why", "two disks are full", "spare", 0, "needed", needed, "replicas", voters}}},
-		"PHONON.MEMBERS": l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "a-2", "region", "a", "status", "alive"}, l{"id", "a-3", "region", "a", "status", "dead"}},
-		"PHONON.REGIONS": l{l{"name", "a", "leader", "a-1", "nodes", 3, "round_trips", "b=70ms"}},
-		"PHONON.HISTORY": l{l{"node", "a-2", "region", "a", "from", 1_800_000_000, "step", 10, "events", l{},
-			"series", l{l{"what", "sync-p99", "group", "a", "values", slow}, l{"what", "commands", "group", "", "values", slow}}}},
-	})
-	page := serve(c, httptest.NewRequest("GET", "/", nil)).Body.String()
-	for _, want := range []string{
-		"group a is read-only: two disks are full.", "node a-3 is dead.", "a certificate ends soon", "only a-2 may be restarted.", "70ms to b.",
-		"node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100ms (baseline 1ms).", "! slow",
-	} {
-		if !strings.Contains(page, want) {
-			t.Errorf("%q is missing in\n%s", want, page)
-		}
-	}
-	if strings.Contains(page, "commands per second") {
-		t.Error("a higher command rate is reported as slowness")
+	replies := cluster()
+	replies["PHONON.STATUS"] = l{"node", "a-1", "healthy", 1, "warnings", l{"a certificate ends soon", "degraded: a-3 is down", `node a-3 does not answer: run "phononctl node remove a-3"`},
+		"health", l{l{"group", "a", "readable", 1, "writable", 1, "spare", 0, "needed", l{l{"node", "a-1", "why", "group a would stop"}}, "replicas", voters}}}
+	replies["PHONON.MEMBERS"] = l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "a-2", "region", "a", "status", "alive"}, l{"id", "a-3", "region", "a", "status", "dead"}}
+	replies["PHONON.HISTORY"] = l{l{"node", "a-2", "region", "a", "from", 1_800_000_000, "step", 10, "events", l{},
+		"series", l{l{"what", "sync-p99", "group", "a", "values", slow}, l{"what", "commands", "group", "", "values", slow}}}}
+	page := get(t, open(t, replies), "/",
+		"Degraded:</strong> a-3 is down. One more failure loses quorum in group a.", "A certificate ends soon.", "Only a-2 is safe to restart.",
+		"<code>phononctl node remove a-3</code>", "Node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100 ms (baseline 1.0 ms).", ">Slow<")
+	if n := strings.Count(page, "a-3 is down"); n != 1 {
+		t.Errorf("the overview says %d times that a-3 is down", n)
 	}
 }
 
-// The headline and the group table must reflect the health that the node reports.
-func TestOverviewHeadlineReflectsGroupHealth(t *testing.T) {
-	group := func(name string, readable, writable, spare int) l {
-		voter := l{"voter", 1}
-		return l{"group", name, "readable", readable, "writable", writable, "spare", spare, "replicas", l{voter, voter, voter}}
+func TestVerdictReflectsGroupHealth(t *testing.T) {
+	group := func(name string, readable, writable bool, spare int) client.GroupHealth {
+		voter := client.ReplicaHealth{Voter: true}
+		return client.GroupHealth{Group: name, Readable: readable, Writable: writable, Spare: spare, Replicas: []client.ReplicaHealth{voter, voter, voter}}
 	}
-	for headline, health := range map[string]l{
-		`<span class="good">healthy</span>`:                                      {group("a", 1, 1, 1), group("b", 1, 1, 1)},
-		`<span class="warn">degraded: one more failure loses quorum in b</span>`: {group("a", 1, 1, 1), group("b", 1, 1, 0)},
-		`<span class="bad">group a is read-only</span>`:                          {group("a", 1, 0, -1), group("b", 1, 1, 0)},
-		`<span class="bad">group b is unavailable</span>`:                        {group("a", 1, 0, -1), group("b", 0, 0, -1)},
+	for want, health := range map[verdict][2]client.GroupHealth{
+		{"good", "Healthy", "All 2 nodes are up."}:                        {group("a", true, true, 1), group("b", true, true, 1)},
+		{"warn", "Degraded", "One more failure loses quorum in group b."}: {group("a", true, true, 1), group("b", true, true, 0)},
+		{"bad", "Read-only", "Writes fail in group a."}:                   {group("a", true, false, -1), group("b", true, true, 0)},
+		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
-		healthy := 1
-		if strings.Contains(headline, `"bad"`) {
-			healthy = 0
+		var o overview
+		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{Status: "alive"}, {Status: "alive"}}
+		if got := o.Verdict(); got != want {
+			t.Errorf("verdict = %v, want %v", got, want)
 		}
-		c := open(t, map[string]any{
-			"PHONON.STATUS": l{"node", "a-1", "cluster", "prod", "healthy", healthy, "health", health},
-			"PHONON.GROUPS": l{l{"group", "a", "leader", "a-1"}},
-		})
-		page := serve(c, httptest.NewRequest("GET", "/", nil)).Body.String()
-		if !strings.Contains(page, headline) {
-			t.Errorf("%s is missing in\n%s", headline, page)
-		}
-		if only := strings.Contains(page, `<span class="bad">read-only</span>`); only != (healthy == 0) {
-			t.Errorf("%s: group shown as read-only = %v, want the opposite", headline, only)
-		}
+	}
+}
+
+func TestChartLinesHaveDistinctStylesAndFollowLeaders(t *testing.T) {
+	node := func(name string, from int64, commits ...int64) client.NodeHistory {
+		return client.NodeHistory{Node: name, From: from, Step: 10, Series: []client.Measure{
+			{What: "commits", Group: "east", Values: commits}, {What: "commits", Group: "west", Values: commits}, {What: "memory", Values: []int64{1, 1, 1}},
+		}}
+	}
+	c := chartsOf([]client.NodeHistory{node("a", 1003, 5, -1, -1), node("b", 1009, -1, 6, 7)}, "")
+	var got []any
+	for _, chart := range c.Charts {
+		got = append(got, chart.By, chart.Lines)
+	}
+	if want := "[group [{east 0 [5 6 7]} {west 1 [5 6 7]}] node [{a 0 [1 1 1]} {b 1 [1 1 1]}]]"; fmt.Sprint(got) != want {
+		t.Errorf("charts = %v, want %s", got, want)
+	}
+}
+
+func TestAssetsAreSmall(t *testing.T) {
+	total := 0
+	names, _ := fs.Glob(files, "assets/*")
+	for _, name := range names {
+		data, _ := files.ReadFile(name)
+		total += len(data)
+	}
+	if total == 0 || total > 150_000 {
+		t.Errorf("the assets have %d bytes, want at most 150 KB", total)
 	}
 }

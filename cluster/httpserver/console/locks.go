@@ -1,10 +1,10 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -13,60 +13,114 @@ import (
 	"phonond/client"
 )
 
-// maxRows limits the locks or sessions on a page.
-const maxRows = 200
+// lockRow is a lock in a list.
+type lockRow struct{ client.LockInfo }
+
+// HeldMs returns the age of the oldest grant, or -1 if it is unknown.
+func (l lockRow) HeldMs() int64 {
+	if len(l.Holders) == 0 {
+		return -1
+	}
+	return l.Holders[0].HeldMs
+}
+
+// WaitedMs returns the age of the oldest wait, or 0.
+func (l lockRow) WaitedMs() int64 {
+	if len(l.Queue) == 0 {
+		return 0
+	}
+	return l.Queue[0].AgeMs
+}
+
+// Others returns the number of holders after the first.
+func (l lockRow) Others() int { return max(l.HolderCount, len(l.Holders)) - 1 }
+
+// Waiters returns the number of waiters.
+func (l lockRow) Waiters() int { return max(l.WaiterCount, len(l.Queue)) }
+
+// lockOrder is a sort order of the lock list.
+type lockOrder struct {
+	By, Text, Empty string
+	rank            func(lockRow) int64
+}
+
+var lockOrders = []lockOrder{
+	{client.LongestHeld, "Longest held", "No lock is held.", lockRow.HeldMs},
+	{client.LongestWaited, "Longest wait", "No lock has waiters.", lockRow.WaitedMs},
+	{client.MostWanted, "Most waiters", "No lock has waiters.", func(l lockRow) int64 { return int64(l.Waiters()) }},
+}
+
+// topLocks merges the top locks of all databases, in the order of q.
+func (r *request) topLocks(ctx context.Context, q client.TopQuery) ([]lockRow, error) {
+	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.LockInfo, error) { return a.TopLocks(ctx, q) })
+	rows := rowsOf(list)
+	rank := lockOrders[slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == q.By })].rank
+	slices.SortStableFunc(rows, func(a, b lockRow) int { return cmp.Compare(rank(b), rank(a)) })
+	return rows, err
+}
+
+func rowsOf(list []client.LockInfo) []lockRow {
+	rows := make([]lockRow, len(list))
+	for i, l := range list {
+		rows[i] = lockRow{l}
+	}
+	return rows
+}
 
 // locks is the data of the lock list page.
 type locks struct {
-	Orders []tab
-	Rows   []client.LockInfo
-	More   string            // notice that the list is truncated
-	Match  string            // search text
-	Held   []client.LockInfo // locks of clients that match the search text
+	Orders    []lockOrder
+	Order     lockOrder
+	Match     string // search text
+	Locks     table[lockRow]
+	OfClients *result[table[lockRow]] // the locks of clients whose names contain Match; nil for a pattern
+	Deadlocks *result[[]client.Deadlock]
 }
 
-// orders lists the sort orders of the lock list.
-var orders = []struct{ by, text string }{
-	{client.LongestHeld, "Held longest"}, {client.LongestWaited, "Longest wait"}, {client.MostWanted, "Most waiters"},
-}
-
-func readLocks(ctx context.Context, admin *user, q url.Values) (any, error) {
-	match, by := q.Get("match"), strings.ToUpper(q.Get("by"))
-	l := locks{Match: match}
-	var err error
-	if match != "" {
-		if !strings.ContainsAny(match, `*?[\`) {
-			l.Held, _ = admin.Foremost(ctx, client.LongestHeld, maxRows, match) // ignore errors: the user may lack permission
-			match = "*" + match + "*"
-		}
-		l.Rows, err = admin.Locks(ctx, client.LockFilter{Match: match, Most: maxRows + 1})
-	} else if by == "" { // by default, show contended locks first
-		by = client.LongestWaited
-		if l.Rows, err = admin.Foremost(ctx, by, maxRows+1, ""); err == nil && len(l.Rows) == 0 {
-			by = client.LongestHeld
-		}
+func readLocks(r *request) (any, error) {
+	l := locks{Orders: lockOrders, Match: r.query.Get("match")}
+	defer r.parts.Wait()
+	if l.Match != "" {
+		return l.search(r)
 	}
-	if match == "" && len(l.Rows) == 0 && err == nil {
-		l.Rows, err = admin.Foremost(ctx, by, maxRows+1, "")
+	l.Deadlocks = fetch(r, r.Deadlocks)
+	by := cmp.Or(strings.ToUpper(r.query.Get("by")), client.LongestHeld)
+	i := slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == by })
+	if i < 0 {
+		return nil, errors.New("the order must be held, waited or wanted")
 	}
-	for _, o := range orders {
-		l.Orders = append(l.Orders, tab{"/locks?by=" + strings.ToLower(o.by), o.text, match == "" && o.by == by})
-	}
-	l.truncate()
+	rows, err := r.topLocks(r.ctx, client.TopQuery{By: by, Count: r.wanted("from"), MaxClients: 1})
+	l.Order, l.Locks = lockOrders[i], pageOfTop(r, "from", rows)
 	return l, err
 }
 
-// truncate limits the list to maxRows.
-func (l *locks) truncate() {
-	if len(l.Rows) > maxRows {
-		l.Rows, l.More = l.Rows[:maxRows], fmt.Sprintf("Only the first %d are shown: search by key to narrow the list.", maxRows)
+func (l locks) search(r *request) (any, error) {
+	pattern := l.Match
+	if !strings.ContainsAny(pattern, `*?[\`) {
+		pattern = "*" + pattern + "*"
+		l.OfClients = fetch(r, func(ctx context.Context) (table[lockRow], error) {
+			rows, err := r.topLocks(ctx, client.TopQuery{By: client.LongestHeld, Count: r.wanted("clients"), Client: l.Match, MaxClients: 1})
+			return pageOfTop(r, "clients", rows), err
+		})
 	}
+	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.LockInfo, error) {
+		return a.Locks(r.ctx, client.LockFilter{Match: pattern, Most: r.wanted("from")})
+	})
+	if len(list) <= r.rows { // a longer list is in scan order, which is the same for all its pages
+		slices.SortStableFunc(list, func(a, b client.LockInfo) int { return strings.Compare(a.Key, b.Key) })
+	}
+	l.Locks = pageOfTop(r, "from", rowsOf(list))
+	return l, err
 }
 
 // lock is the data of the lock page.
 type lock struct {
 	client.LockInfo
-	Audits []client.Audit // the forced releases of this lock
+	Grants    table[client.Holder]
+	Waiters   table[client.InLine]
+	Chosen    *client.Holder // the holder that the page offers to force-release
+	Elsewhere []int          // if the lock does not exist: the other databases in which it does
+	Audits    *result[table[client.Audit]]
 }
 
 // Taken returns how many permits of a semaphore are taken.
@@ -82,110 +136,67 @@ func (l lock) Taken() (n int64) {
 func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
 
 // errNoLock is returned for a key that holds data rather than a lock.
-var errNoLock = errors.New("this key holds data, not a lock")
+var errNoLock = refuse("this key holds data, not a lock")
 
-func holdsData(err error) bool { return err != nil && strings.Contains(err.Error(), "WRONGTYPE") }
+func holdsData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
 
-func readLock(ctx context.Context, admin *user, q url.Values) (any, error) {
-	key := q.Get("key")
-	info, err := admin.Lock(ctx, key)
-	if holdsData(err) {
+func readLock(r *request) (any, error) {
+	db, err := r.database()
+	if err != nil {
+		return nil, err
+	}
+	key := r.query.Get("key")
+	l := lock{Audits: fetch(r, func(ctx context.Context) (table[client.Audit], error) {
+		all, err := r.Audits(ctx)
+		return pageOf(r, "audit", slices.DeleteFunc(all, func(a client.Audit) bool { return a.Key != key || a.DB != db.DB() })), err
+	})}
+	defer r.parts.Wait()
+	switch l.LockInfo, err = db.Lock(r.ctx, key); {
+	case holdsData(err):
 		return nil, errNoLock
+	case errors.Is(err, redis.Nil):
+		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
+			if _, err := a.Lock(r.ctx, key); !errors.Is(err, redis.Nil) && !holdsData(err) {
+				return []int{a.DB()}, err
+			}
+			return nil, nil
+		})
+		l.Elsewhere = slices.DeleteFunc(l.Elsewhere, func(other int) bool { return other == db.DB() })
 	}
-	if errors.Is(err, redis.Nil) {
-		info, err = client.LockInfo{Key: key}, nil // nobody holds the lock
-	}
-	l := lock{LockInfo: info}
-	audits, _ := admin.Audits(ctx) // ignore errors: the user may lack permission
-	for _, a := range audits {
-		if a.Key == key {
-			l.Audits = append(l.Audits, a)
-		}
+	l.Grants, l.Waiters = pageOf(r, "holders", l.Holders), pageOf(r, "waiters", l.Queue)
+	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
+	token := r.query.Get("token")
+	if i := slices.IndexFunc(l.Holders, func(h client.Holder) bool { return strconv.FormatUint(h.Token, 10) == token }); i >= 0 && l.Forcible() {
+		l.Chosen = &l.Holders[i]
 	}
 	return l, err
 }
 
-// holder is the data of the page that lists the locks of an owner, client or session.
-type holder struct {
-	Name     string
-	Sessions []client.SessionInfo
-	Locks    []client.LockInfo
-	More     string
-}
-
-func readHolder(ctx context.Context, admin *user, q url.Values) (any, error) {
-	h := holder{Name: q.Get("name")}
-	if h.Name == "" {
-		return h, errors.New("missing name: give part of an owner, address or session id")
-	}
-	rows, err := admin.Foremost(ctx, client.LongestHeld, maxRows+1, h.Name)
-	l := locks{Rows: rows}
-	l.truncate()
-	h.Locks, h.More = l.Rows, l.More
-	sessions, _ := admin.Sessions(ctx)
-	for _, s := range sessions {
-		if s.ID == h.Name || s.Name == h.Name || strings.Contains(s.Client, h.Name) {
-			h.Sessions = append(h.Sessions, s)
-		}
-	}
-	return h, err
-}
-
-// sessions is the data of the session list page.
-type sessions struct {
-	Rows []client.SessionInfo
-	More int // number of sessions omitted
-}
-
-func readSessions(ctx context.Context, admin *user, _ url.Values) (any, error) {
-	all, err := admin.Sessions(ctx)
-	n := min(len(all), maxRows)
-	return sessions{all[:n], len(all) - n}, err
-}
-
 // forceLock forcibly releases a lock.
-func forceLock(ctx context.Context, admin *user, f url.Values) (string, error) {
-	token, err := strconv.ParseUint(f.Get("token"), 10, 64)
+func forceLock(r *request) (string, error) {
+	db, err := r.database()
 	if err != nil {
-		return "", errors.New("this holder has no token: delete the key instead")
+		return "", notApplied{err}
 	}
-	if strings.TrimSpace(f.Get("reason")) == "" {
-		return "", errors.New("a reason is required for the audit log")
+	key, why := r.query.Get("key"), r.query.Get("reason")
+	token, err := strconv.ParseUint(r.query.Get("token"), 10, 64)
+	if err != nil {
+		return "", refuse("this holder has no token: delete the key instead")
 	}
-	// Until an upgrade is finished, LOCK.FORCE deletes any string, so check first. Ignore other errors: the
-	// user may lack permission for LOCK.INFO.
-	if _, err := admin.Lock(ctx, f.Get("key")); holdsData(err) {
+	if strings.TrimSpace(why) == "" {
+		return "", refuse("a reason is required for the audit log")
+	}
+	// Until an upgrade is finished, LOCK.FORCE deletes any string, so check first. The user may lack permission for
+	// LOCK.INFO.
+	switch _, err := db.Lock(r.ctx, key); {
+	case holdsData(err):
 		return "", errNoLock
+	case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
+		return "", notApplied{err}
 	}
-	taken, err := admin.ForceLock(ctx, f.Get("key"), token, f.Get("reason"))
+	taken, err := db.ForceLock(r.ctx, key, token, why)
 	if err == nil && !taken {
-		err = errors.New("the lock has since been released or changed holders")
+		err = refuse("the lock has since been released or changed holders")
 	}
 	return "The lock was released by force.", err
-}
-
-// references is the data of the page that lists the shared resources to which processes hold references.
-type references struct {
-	Rows    []client.Resource
-	Pending []string // resources whose final value (completion) is waiting for a process to store it
-}
-
-func readReferences(ctx context.Context, admin *user, _ url.Values) (any, error) {
-	rows, err := admin.Resources(ctx, maxRows)
-	r := references{Rows: rows}
-	if err == nil {
-		r.Pending, err = admin.Pending(ctx)
-	}
-	return r, err
-}
-
-// resource is the data of the resource page.
-type resource struct {
-	Name string
-	client.ReferenceInfo
-}
-
-func readResource(ctx context.Context, admin *user, q url.Values) (any, error) {
-	info, err := admin.References(ctx, q.Get("name"))
-	return resource{q.Get("name"), info}, err
 }

@@ -2,190 +2,62 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 
 	"phonond/client"
 )
 
+// overviewRows limits each list of the front page.
+const overviewRows = 5
+
 // overview is the data of the front page.
 type overview struct {
-	Status  client.Status
-	Members []client.Member
-	Groups  []client.Group
-	Regions []client.Region
-	Mirrors []client.MirrorStatus
-	Places  client.Places
-	Pending []string
-	History []client.NodeHistory
-	Slow    []slowNode
+	topology
+	Regions   *result[[]client.Region]
+	Mirrors   *result[[]client.MirrorStatus]
+	Places    *result[client.Places]
+	Stats     *result[client.Stats]
+	Deadlocks *result[[]client.Deadlock]
+	Resources *result[[]client.Resource]
+	Unclaimed *result[[]unclaimed]
 }
 
-func readOverview(ctx context.Context, admin *user, _ url.Values) (any, error) {
+func readOverview(r *request) (any, error) {
 	var o overview
+	o.Regions, o.Places = fetch(r, r.Regions), fetch(r, r.Places)
+	o.Stats, o.Deadlocks = fetch(r, r.Stats), fetch(r, r.Deadlocks)
+	o.Resources = fetch(r, func(ctx context.Context) ([]client.Resource, error) { return r.topResources(ctx, overviewRows+1) })
+	o.Unclaimed = fetch(r, func(ctx context.Context) ([]unclaimed, error) { return r.unclaimed(ctx, overviewRows+1) })
+	o.Mirrors = fetch(r, func(ctx context.Context) ([]client.MirrorStatus, error) {
+		list, err := r.Mirror(ctx, "")
+		if err != nil && strings.Contains(err.Error(), "no region has a mirror") {
+			return nil, nil
+		}
+		return withoutStandbys(list), err
+	})
 	var err error
-	if o.Status, err = admin.Status(ctx); err != nil { // the node is not running, or the user lacks permission
-		return o, err
-	}
-	var reading sync.WaitGroup
-	errs := make([]error, 5)
-	reading.Go(func() { o.Members, errs[0] = admin.Members(ctx) })
-	reading.Go(func() { o.Groups, errs[1] = admin.Groups(ctx) })
-	reading.Go(func() { o.Regions, errs[2] = admin.Regions(ctx) })
-	reading.Go(func() { o.Places, errs[3] = admin.Places(ctx) })
-	reading.Go(func() { o.Pending, errs[4] = admin.Pending(ctx) })
-	reading.Go(func() { o.Mirrors, _ = admin.Mirror(ctx, "") }) // fails if no region has a mirror
-	reading.Go(func() { o.History, _ = admin.lastHour(ctx) })   // older releases lack PHONON.HISTORY
-	reading.Wait()
-	o.Slow = slowNow(o.History)
-	return o, errors.Join(errs...)
+	o.topology, err = readTopology(r)
+	return o, err
 }
 
-// finding is one line of the health summary, with a link to details.
-type finding struct{ Class, Sign, Kind, Text, Link, Look string }
-
-// Findings lists failures, risks, and the nodes that are safe to restart.
-func (o overview) Findings() (list []finding) {
-	wrong := func(text, link, look string) { list = append(list, finding{"bad", "✕", "Failure", text, link, look}) }
-	risk := func(text, link, look string) { list = append(list, finding{"warn", "!", "At risk", text, link, look}) }
-	at := func(page, name string) string { return "/" + page + "?" + url.Values{"name": {name}}.Encode() }
-	for _, g := range o.Status.Health {
-		switch {
-		case !g.Readable:
-			wrong(fmt.Sprintf("group %s is unavailable: %s.", g.Group, g.Why), at("group", g.Group), "View group")
-		case !g.Writable:
-			wrong(fmt.Sprintf("group %s is read-only: %s.", g.Group, g.Why), at("group", g.Group), "View group")
-		}
-	}
-	for _, m := range o.Members {
-		if m.Status != "alive" {
-			wrong(fmt.Sprintf("node %s is %s.", m.ID, m.Status), at("node", m.ID), "View node")
-		}
-	}
-	for _, n := range o.Slow {
-		risk(n.Text, "/hour?node="+url.QueryEscape(n.Node), "View metrics")
-	}
-	for _, text := range o.Status.Warnings {
-		risk(text, "", "")
-	}
-	var free, needed []string
-	for _, m := range o.Members {
-		switch {
-		case m.Status != "alive":
-		case len(o.Status.Needs(m.ID)) == 0:
-			free = append(free, m.ID)
-		default:
-			needed = append(needed, m.ID)
-		}
-	}
-	if len(o.Status.Health) == 0 { // release 0.2.0 does not report group health
-		return list
-	}
-	text := "no node may be restarted."
-	switch {
-	case len(needed) == 0:
-		text = "any node may be restarted, one at a time."
-	case len(free) > 0:
-		text = "only " + strings.Join(free, ", ") + " may be restarted."
-	}
-	may := finding{"good", "✓", "Restarts", text + restartHint(o.Slow, ""), "", ""}
-	if len(o.Slow) > 0 {
-		may.Class, may.Sign = "warn", "!"
-	}
-	if len(needed) > 0 {
-		may.Class, may.Sign, may.Link, may.Look = "warn", "!", at("node", needed[0]), "See why"
-	}
-	return append(list, may)
+// withoutStandbys drops the reports of nodes that do not copy, as far as another one of their region does.
+func withoutStandbys(all []client.MirrorStatus) []client.MirrorStatus {
+	return slices.DeleteFunc(slices.Clone(all), func(m client.MirrorStatus) bool {
+		return m.Role != "writer" && slices.ContainsFunc(all, func(w client.MirrorStatus) bool {
+			return w.Role == "writer" && w.Region == m.Region && (w.Group == m.Group || m.Group == "")
+		})
+	})
 }
 
-// restartHint warns against restarting a node while other nodes are slow.
-func restartHint(slow []slowNode, node string) string {
-	var others []string
-	for _, n := range slow {
-		if n.Node != node {
-			others = append(others, n.Node)
-		}
-	}
-	if others == nil {
-		return ""
-	}
-	return " First find out why " + strings.Join(others, ", ") + " is slow: during the restart, writes may have to wait for it."
-}
+// verdict is the status line: a state, and what it rests on.
+type verdict struct{ Class, State, Detail string }
 
-// regionView is a region on the topology map.
-type regionView struct {
-	client.Region
-	Distances string
-	Nodes     []nodeView
-}
-
-// nodeView is a node on the topology map.
-type nodeView struct {
-	ID, Class, Sign, Says string
-	Replicas              []replicaView
-}
-
-// replicaView is a node's role in one group.
-type replicaView struct{ Group, Class, Says string }
-
-// Map returns the topology map: regions, their nodes, and each node's replicas.
-func (o overview) Map() (all []regionView) {
-	for _, r := range o.Regions {
-		p := regionView{Region: r}
-		for trip := range strings.SplitSeq(r.RoundTrips, ",") {
-			if to, took, ok := strings.Cut(trip, "="); ok {
-				p.Distances += fmt.Sprintf("%s to %s. ", took, to)
-			}
-		}
-		for _, m := range o.Members {
-			if m.Region != r.Name {
-				continue
-			}
-			n := nodeView{ID: m.ID, Class: "good", Sign: "✓", Says: "up"}
-			if m.Status != "alive" {
-				n.Class, n.Sign, n.Says = "bad", "✕", m.Status
-			} else if len(o.Status.Needs(m.ID)) > 0 {
-				n.Class, n.Sign, n.Says = "warn", "!", "needed for quorum"
-			} else if len(slowOn(o.Slow, m.ID)) > 0 {
-				n.Class, n.Sign, n.Says = "warn", "!", "slow"
-			}
-			for _, g := range o.Groups {
-				if i := slices.IndexFunc(g.Replicas, func(r client.Replica) bool { return r.Node == m.ID }); i >= 0 {
-					n.Replicas = append(n.Replicas, newReplicaView(g, g.Replicas[i]))
-				}
-			}
-			p.Nodes = append(p.Nodes, n)
-		}
-		all = append(all, p)
-	}
-	return all
-}
-
-func newReplicaView(g client.Group, r client.Replica) replicaView {
-	s := replicaView{g.Group, "votes", "voter"}
-	if r.Suffrage == "learner" {
-		s.Class, s.Says = "learns", "learner"
-	}
-	if r.Node == g.Leader {
-		s.Class, s.Says = "leads", "leader"
-	}
-	if r.Lag > 0 {
-		s.Says += fmt.Sprintf(", lag %d", r.Lag)
-	}
-	return s
-}
-
-// statusLabel is a text with the CSS class that colors it.
-type statusLabel struct{ Class, Text string }
-
-// Headline summarizes the cluster's health as reported by the node.
-func (o overview) Headline() statusLabel {
-	v := statusLabel{"good", "healthy"}
-	var degraded []string
+// Verdict summarizes the cluster's health as reported by the node.
+func (o overview) Verdict() verdict {
+	var unavailable, readOnly, degraded []string
 	for _, g := range o.Status.Health {
 		voters := 0
 		for _, r := range g.Replicas {
@@ -195,32 +67,104 @@ func (o overview) Headline() statusLabel {
 		}
 		switch {
 		case !g.Readable:
-			return statusLabel{"bad", "group " + g.Group + " is unavailable"}
+			unavailable = append(unavailable, g.Group)
 		case !g.Writable:
-			v = statusLabel{"bad", "group " + g.Group + " is read-only"}
-		case g.Spare == 0 && voters > 2 && v.Class != "bad":
+			readOnly = append(readOnly, g.Group)
+		case g.Spare == 0 && voters > 2:
 			degraded = append(degraded, g.Group)
-			v = statusLabel{"warn", "degraded: one more failure loses quorum in " + strings.Join(degraded, ", ")}
 		}
 	}
-	if !o.Status.Healthy && v.Class != "bad" {
-		v = statusLabel{"bad", "unhealthy"}
+	var down []string
+	for _, m := range o.Members {
+		if m.Status != "alive" {
+			down = append(down, m.ID)
+		}
 	}
-	return v
+	nodes := ""
+	if len(down) > 0 {
+		nodes = andList(down) + pick(down, " is", " are") + " down. "
+	}
+	groups := func(names []string) string { return pick(names, "group ", "groups ") + andList(names) }
+	switch {
+	case len(unavailable) > 0:
+		return verdict{"bad", "Unavailable", nodes + "Reads and writes fail in " + groups(unavailable) + "."}
+	case len(readOnly) > 0:
+		return verdict{"bad", "Read-only", nodes + "Writes fail in " + groups(readOnly) + "."}
+	case !o.Status.Healthy:
+		return verdict{"bad", "Unhealthy", nodes + "Not all groups accept writes."}
+	case len(degraded) > 0:
+		return verdict{"warn", "Degraded", nodes + "One more failure loses quorum in " + groups(degraded) + "."}
+	case len(down) > 0:
+		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
+	}
+	return verdict{"good", "Healthy", pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))}
 }
 
-// Served describes a group's availability for reads and writes.
-func (o overview) Served(group string) statusLabel {
-	for _, g := range o.Status.Health {
+// pick returns one for a list of one element, and otherwise many.
+func pick[T any](list []T, one, many string) string {
+	if len(list) == 1 {
+		return one
+	}
+	return many
+}
+
+// finding is a problem that needs attention, with a link to details.
+type finding struct{ Class, Text, Link, LinkText string }
+
+// Findings lists the node's warnings and the slow nodes, failures first. It omits what the status line says.
+func (o overview) Findings() (list []finding) {
+	explained := map[string]bool{}
+	for _, text := range o.Status.Warnings {
+		kind, rest, _ := strings.Cut(text, " ")
+		name, rest, _ := strings.Cut(rest, " ")
+		name = strings.TrimSuffix(name, ":")
+		f := finding{Class: "warn", Text: text}
 		switch {
-		case g.Group != group:
-		case g.Writable:
-			return statusLabel{"good", "read-write"}
-		case g.Readable:
-			return statusLabel{"bad", "read-only"}
-		default:
-			return statusLabel{"bad", "unavailable"}
+		case kind == "degraded:" && slices.ContainsFunc(o.Members, func(m client.Member) bool { return m.Status != "alive" }):
+			continue
+		case kind == "node" && o.member(name) != nil:
+			f.Link, f.LinkText = link("/node", name), "View node"
+		case kind == "group" && o.group(name) != nil:
+			f.Link, f.LinkText = link("/group", name), "View group"
+			if strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be written") {
+				f.Class, explained[name] = "bad", true
+			}
+		}
+		list = append(list, f)
+	}
+	for _, g := range o.Status.Health {
+		if !g.Writable && !explained[g.Group] {
+			list = append(list, finding{"bad", fmt.Sprintf("group %s: %s", g.Group, g.Why), link("/group", g.Group), "View group"})
 		}
 	}
-	return statusLabel{}
+	for _, n := range o.Slow {
+		list = append(list, finding{"warn", n.Text, "/hour?node=" + url.QueryEscape(n.Node), "View metrics"})
+	}
+	slices.SortStableFunc(list, func(a, b finding) int { return strings.Compare(a.Class, b.Class) })
+	return list
+}
+
+// Restarts says which nodes may be restarted.
+func (o overview) Restarts() string {
+	var free []string
+	up := 0
+	for _, m := range o.Members {
+		if m.Status != "alive" {
+			continue
+		}
+		if up++; len(o.Status.Needs(m.ID)) == 0 {
+			free = append(free, m.ID)
+		}
+	}
+	switch {
+	case len(o.Status.Health) == 0: // release 0.2.0 does not report group health
+		return ""
+	case !o.Status.Healthy:
+		return "Resolve the failure before you restart a running node."
+	case len(free) == 0:
+		return "No node is safe to restart."
+	case len(free) < up:
+		return "Only " + andList(free) + pick(free, " is safe to restart.", " are safe to restart, one at a time.") + restartHint(o.Slow, "")
+	}
+	return "Any node is safe to restart, one at a time." + restartHint(o.Slow, "")
 }

@@ -157,7 +157,7 @@ func slowNow(all []client.NodeHistory) (list []slowNode) {
 	for _, n := range all {
 		since, why := int64(0), []string{}
 		for _, t := range times {
-			if t.node != n.Node {
+			if t.node != n.Node || n.Unreachable {
 				continue
 			}
 			if since == 0 || t.from < since {

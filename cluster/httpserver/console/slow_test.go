@@ -76,8 +76,8 @@ func TestSlowPeriodsAppearInEventLog(t *testing.T) {
 		}
 		return 2_000
 	})
-	got := events(all, "c").Other.Latest
-	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: fsync p99 up to 300ms (baseline 2ms)" || got[0].At != 770_000 {
+	got, _ := events(all, "c")
+	if len(got) != 2 || got[1].At != 660_000 || got[1].What != "the node became slow: fsync p99 up to 300 ms (baseline 2.0 ms)" || got[0].At != 770_000 {
 		t.Errorf("unexpected result %+v", got)
 	}
 }
@@ -92,7 +92,7 @@ func TestNodeHistoryPageComparesLatencyWithNodesOfSameRegion(t *testing.T) {
 	c := open(t, map[string]any{"PHONON.HISTORY": history, "LOCK.AUDIT": l{}})
 	for node, slow := range map[string]bool{"a-1": true, "a-2": false} {
 		page := serve(c, httptest.NewRequest("GET", "/hour?node="+node, nil)).Body.String()
-		if strings.Contains(page, "node a-1 has been slow since") != slow || !strings.Contains(page, "The last hour of "+node) {
+		if strings.Contains(page, "Node a-1 has been slow since") != slow || !strings.Contains(page, `data-node="`+node) {
 			t.Errorf("the hour of %s:\n%s", node, page)
 		}
 	}

@@ -37,7 +37,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 	for name, u := range s.users {
 		if len(s.users) >= maxUsers {
 			delete(s.users, name)
-			time.AfterFunc(timeout, func() { u.client.Close() }) // close the client later, because a request may still be using it
+			time.AfterFunc(readTimeout, func() { u.client.Close() }) // close the client later, because a request may still be using it
 		}
 	}
 	u, err := s.connect(name, "")
@@ -50,7 +50,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 // connect creates a client that runs as the named user.
 func (s *Console) connect(name, addr string) (*user, error) {
 	c, err := client.New(client.Config{
-		Addrs: []string{"node:0"}, Timeout: timeout, PoolSize: 4,
+		Addrs: []string{"node:0"}, Timeout: actionTimeout, PoolSize: 12, // the reads of the front page run concurrently
 		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
 	})
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *Console) connect(name, addr string) (*user, error) {
 }
 
 // historyCacheTTL is how long the history is cached. Nodes add a sample every ten seconds.
-const historyCacheTTL = 5 * time.Second
+const historyCacheTTL = 8 * time.Second
 
 // lastHour returns the history of all nodes. Forced lock releases are appended as the events of an unnamed
 // node. The caller must not modify the result.
@@ -71,15 +71,21 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 		return u.hour, nil
 	}
 	since := time.Now().Add(-time.Hour)
+	var audits []client.Audit
+	var reading sync.WaitGroup
+	reading.Go(func() { // the audit log of the nodes has these too, so errors are ignored
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		audits, _ = u.Audits(ctx)
+	})
 	all, err := u.History(ctx, since.Unix())
-	if err != nil || len(all) == 0 {
+	if reading.Wait(); err != nil || len(all) == 0 {
 		return nil, err
 	}
 	forced := client.NodeHistory{From: all[0].From, Step: all[0].Step, Series: []client.Measure{}, Events: []client.Event{}}
-	audits, _ := u.Audits(ctx) // ignore errors: the user may lack permission
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
-			what := fmt.Sprintf("lock %s of %s was released by force: %s", a.Key, cmp.Or(a.Owner, a.Holder, "its holder"), a.Reason)
+			what := fmt.Sprintf("lock %q of %q was released by force: %s", clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}

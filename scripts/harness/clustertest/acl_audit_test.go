@@ -159,10 +159,14 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			t.Errorf("LOCK.AUDIT after a forced release from the console by %s = %v", browser, v)
 		}
 		page, _ := c.browse(node, "root", "/hour", nil)
-		if unfolded, _, _ := strings.Cut(page, "<details>"); !strings.Contains(unfolded, "the node has started") {
+		if events, _, _ := strings.Cut(page, "Audit log"); !strings.Contains(events, "The node has started") {
 			t.Errorf("the audit log hides the other events:\n%s", page)
 		}
-		if !strings.Contains(page, "FLUSHALL (denied)<td>app<td>"+users["app"].conn.LocalAddr().String()) {
+		for row := 15; strings.Contains(page, fmt.Sprintf(`href="/hour?audit=%d"`, row)); row += 15 {
+			next, _ := c.browse(node, "root", fmt.Sprint("/hour?audit=", row), nil)
+			page += next
+		}
+		if !strings.Contains(page, `FLUSHALL (denied)</bdi><td><bdi>app</bdi><td class="wide">`+users["app"].conn.LocalAddr().String()) {
 			t.Errorf("the console lacks the audit log:\n%s", page)
 		}
 	}, Region{"us", 3})

@@ -314,7 +314,7 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 				err = fmt.Errorf("healthy %v, %s", healthy, group)
 			}
 			page, text := get(t, n, "/")
-			if page != http.StatusOK || !strings.Contains(text, "is read-only</span>") || strings.Contains(text, ">healthy</span>") {
+			if page != http.StatusOK || !strings.Contains(text, "<strong>Read-only:") {
 				err = errors.Join(err, fmt.Errorf("the console says: %.2000s", text))
 			}
 			return errors.Join(err, probeFails(n, "/readyz?group="+region, "cannot be written"))

@@ -1,28 +1,72 @@
-// Refreshes the page every two seconds, preserving focus, text selection, form input and scroll positions.
+// Refreshes the page, preserving focus and scroll position. Whenever it does not, it says so, and how old the data is.
 'use strict'
-setInterval(async () => {
-  const main = document.querySelector('main'), stale = document.getElementById('stale')
-  const busy = main.contains(document.activeElement) && document.activeElement.matches('input, select, textarea')
-  const typed = [...main.querySelectorAll('input:not([type=hidden])')].some(i => i.value !== i.defaultValue)
-  if (document.hidden || busy || typed || !getSelection().isCollapsed) return
-  try {
-    const reply = await fetch(location.href, {signal: AbortSignal.timeout(12000)})
-    if (!reply.ok) throw new Error(reply.status)
-    const next = new DOMParser().parseFromString(await reply.text(), 'text/html').querySelector('main')
+{
+  const interval = 3000, timeout = 12000, outdatedAfter = 15000
+  const main = document.querySelector('main'), button = document.getElementById('live'), banner = document.getElementById('stale')
+  let readAt = Date.now() - Number(main.dataset.age), triedAt = Date.now(), loading = false, failed = false, stopped = false
+
+  // pause returns why a refresh would disturb the user, or ''.
+  const pause = () => {
+    if (stopped) return 'Paused'
+    if (!getSelection().isCollapsed && main.contains(getSelection().anchorNode)) return 'Paused while text is selected'
+    const edited = field => field === document.activeElement || (field.options ? field.selectedIndex > 0 : field.value !== field.defaultValue)
+    return [...main.querySelectorAll('input:not([type=hidden]), select')].some(edited) ? 'Paused while you fill in the form' : ''
+  }
+
+  const show = () => {
+    const age = Date.now() - readAt, seconds = Math.round(age / 1000), paused = pause()
+    const old = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
+    const [tone, state, why] = failed ? ['bad', 'Offline', 'Disconnected from the node'] : paused ? ['warn', 'Paused', paused] :
+      age > outdatedAfter ? ['warn', 'Waiting', 'Waiting for the node'] : ['good', 'Live', '']
+    button.className = banner.className = tone
+    button.textContent = `${state} · ${old} ago`
+    button.title = stopped ? 'Resume updates' : 'Pause updates'
+    const outdated = failed || age > outdatedAfter
+    document.body.classList.toggle('outdated', outdated)
+    banner.hidden = !outdated
+    banner.textContent = outdated ? `${why}. This page is ${old} old, and may be wrong.` : ''
+  }
+
+  const replace = next => {
     const charts = main.querySelector('#charts')
-    if (charts) next.querySelector('#charts').replaceWith(charts) // hour.js refreshes the charts
-    const links = [...main.querySelectorAll('a, button, summary')], at = links.indexOf(document.activeElement)
-    const same = at < 0 ? '' : links[at].outerHTML
+    const controls = () => [...main.querySelectorAll('a, button, summary')]
+    const at = controls().indexOf(document.activeElement), focused = document.activeElement.outerHTML
     const open = [...main.querySelectorAll('details')].map(d => d.open)
-    const scrolled = [...main.querySelectorAll('.wide')].map(w => w.scrollLeft)
+    if (charts) next.querySelector('#charts')?.replaceWith(charts) // charts.js refreshes them
     main.replaceChildren(...next.childNodes)
-    main.querySelectorAll('.wide').forEach((w, i) => { w.scrollLeft = scrolled[i] || 0 })
     main.querySelectorAll('details').forEach((d, i) => { d.open = open[i] })
-    if (at >= 0) {
-      const now = [...main.querySelectorAll('a, button, summary')]
-      const again = now[at]?.outerHTML === same ? now[at] : now.find(a => a.outerHTML === same)
-      again?.focus({preventScroll: true})
+    if (at >= 0) [controls()[at], ...controls()].find(c => c?.outerHTML === focused)?.focus({preventScroll: true})
+  }
+
+  const refresh = async () => {
+    loading = true
+    try {
+      const reply = await fetch(location.pathname + location.search, {signal: AbortSignal.timeout(timeout)})
+      if (!reply.ok) throw new Error(reply.status)
+      const next = new DOMParser().parseFromString(await reply.text(), 'text/html').querySelector('main')
+      failed = false
+      if (!pause()) {
+        readAt = Date.now() - Number(next.dataset.age)
+        replace(next)
+        dispatchEvent(new Event('refreshed'))
+      }
+    } catch {
+      failed = true
     }
-    stale.hidden = true
-  } catch { stale.hidden = false }
-}, 2000)
+    loading = false
+    triedAt = Date.now()
+    show()
+  }
+
+  const tick = () => {
+    if (document.hidden) return
+    if (!loading && !pause() && Date.now() - triedAt >= interval - 100) refresh()
+    show()
+  }
+  button.disabled = false
+  button.addEventListener('click', () => { stopped = !stopped; tick() })
+  document.addEventListener('visibilitychange', tick)
+  document.addEventListener('selectionchange', show)
+  setInterval(tick, 500)
+  show()
+}

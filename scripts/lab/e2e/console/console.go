@@ -1,35 +1,34 @@
 //go:build unix
 
-// Package console opens every page of the web console in a real browser, on a cluster with load, a stopped
-// node, HTML in key names and a restricted user. The checks are in browser/check.mjs. "make console" runs it.
+// Package console opens every page of the web console in a real browser: on a healthy cluster, with one node down,
+// without a quorum, and without permissions. The checks are in browser/check.mjs. With -cost, it measures the
+// console's CPU time instead. "make console" runs it.
 package console
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"sync"
 	"time"
 
-	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
 
 const (
 	password      = "open sesame"
 	guestPassword = "only looking"
-	// hostile is a client-supplied name that runs a script if the console fails to escape it.
-	hostile = `<img src=x onerror="window.hostile=1"><script>window.hostile=1</script>`
 )
 
 // Run runs the subcommand "console" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("console", flag.ContinueOnError)
 	pictures := fs.String("pictures", "", "`directory` for screenshots of all pages")
+	readme := fs.String("readme", "", "write the README's screenshot to this `file`, and check nothing else")
 	short := fs.Bool("short", false, "check each page at one window width only")
+	warmup := fs.Duration("warmup", 0, "how long the cluster runs first, to fill its history")
+	cost := fs.Bool("cost", false, "measure the CPU time of an open console, and of each page with 100,000 sessions and locks")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -38,90 +37,65 @@ func Run(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	options := proctest.Options{Regions: []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}}, Password: password, Flags: []string{"--resp-password=" + password}}
-	return proctest.With(ctx, options, func(c *proctest.Cluster) error {
-		ctx, stop := context.WithCancel(ctx)
-		var working sync.WaitGroup
-		defer working.Wait()
-		defer stop()
-		nodes := c.Nodes()
-		if err := prepare(ctx, &working, nodes); err != nil {
-			return err
-		}
-		if err := checkPermissions(nodes[0]); err != nil {
-			return err
-		}
-		if err := c.Kill(nodes[len(nodes)-1]); err != nil {
-			return err
-		}
-		cmd := exec.CommandContext(ctx, "node", "scripts/lab/e2e/console/browser/check.mjs")
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		cmd.Env = append(os.Environ(), "CONSOLE=http://"+nodes[0].HTTP, "PASSWORD="+password, "GUEST="+guestPassword, "STOPPED="+nodes[len(nodes)-1].ID,
-			"PICTURES="+*pictures, fmt.Sprintf("SHORT=%t", *short))
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("browser checks failed: %w", err)
-		}
-		return nil
-	})
-}
-
-// prepare creates a restricted user, locks with holders and waiters, and clients that write until ctx is done.
-func prepare(ctx context.Context, working *sync.WaitGroup, nodes []*proctest.Node) error {
-	admin, err := nodes[0].Dial()
+	dir, err := os.MkdirTemp("", "phonond-console-")
 	if err != nil {
 		return err
 	}
-	commands := [][]string{
-		{"ACL", "SETUSER", "guest", "on", ">" + guestPassword, "~*", "+get", "+ping", "+phonon.status"},
-		{"SET", hostile + ".lock", hostile, "PX", "600000"},
-	}
-	for i := range 3 {
-		commands = append(commands, []string{"REF.ACQUIRE", "totals", fmt.Sprint("process-", i)}, []string{"REF.ACQUIRE", fmt.Sprint("other-", i), hostile})
-	}
-	for i := range 40 {
-		commands = append(commands, []string{"LOCK.ACQUIRE", fmt.Sprint("job:", i), fmt.Sprint("worker-", i%7), "600000"})
-	}
-	if _, err := admin.MustPipe(commands); err != nil {
+	defer os.RemoveAll(dir)
+	mirror, err := proctest.StartRedis(ctx, dir)
+	if err != nil {
 		return err
 	}
-	working.Go(func() { <-ctx.Done(); admin.Close() })
-	for i := range 5 { // the lock job:1 gets the most waiters
-		if err := wait(ctx, working, nodes[i%3], fmt.Sprint("job:", min(i, 1)), fmt.Sprint("waiter-", i)); err != nil {
-			return err
-		}
+	defer mirror.Kill()
+	options := proctest.Options{
+		Regions: []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}}, Password: password, Flags: []string{"--resp-password=" + password},
+		Config: fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
 	}
-	for i := range 4 {
-		conn, err := nodes[i%3].Dial()
+	return proctest.With(ctx, options, func(c *proctest.Cluster) error {
+		if *cost {
+			return measure(ctx, c, *warmup)
+		}
+		stop, err := startWorkload(ctx, c.Nodes())
 		if err != nil {
 			return err
 		}
-		working.Go(func() {
-			defer conn.Close()
-			for ctx.Err() == nil {
-				if _, err := conn.Do("INCR", fmt.Sprint("count:", i)); err != nil {
-					return
-				}
-				time.Sleep(5 * time.Millisecond) // leave CPU time for the browser
+		defer stop()
+		proctest.Sleep(ctx, *warmup)
+		browse := func(stage string) error {
+			cmd := exec.CommandContext(ctx, "node", "scripts/lab/e2e/console/browser/check.mjs", stage)
+			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+			cmd.Env = append(os.Environ(), "CONSOLE=http://"+c.Node("east-1").HTTP, "PASSWORD="+password, "GUEST="+guestPassword,
+				"PICTURES="+*pictures, "README="+*readme, fmt.Sprintf("SHORT=%t", *short))
+			if err := cmd.Run(); err != nil {
+				return fmt.Errorf("browser checks failed in stage %s: %w", stage, err)
 			}
-		})
-	}
-	return nil
+			return nil
+		}
+		if *readme != "" {
+			return browse("readme")
+		}
+		return checkStages(c, browse)
+	})
 }
 
-// wait queues a client for a lock until ctx is done.
-func wait(ctx context.Context, working *sync.WaitGroup, node *proctest.Node, key, owner string) error {
-	conn, err := node.Dial()
-	if err != nil {
+func checkStages(c *proctest.Cluster, browse func(stage string) error) error {
+	if err := checkPermissions(c.Node("east-1")); err != nil {
 		return err
 	}
-	if err := conn.Send("LOCK.ACQUIRE", key, owner, "600000", "WAIT", "0"); err != nil {
-		return err
-	}
-	working.Go(func() {
-		defer conn.Close()
-		if v, err := conn.Wait(ctx); err == nil && v.Kind == resp.Nil && ctx.Err() == nil {
-			fmt.Fprintln(os.Stderr, errors.New("LOCK.ACQUIRE with WAIT 0 timed out"))
+	for _, stage := range []struct {
+		name string
+		kill []string
+	}{{"healthy", nil}, {"degraded", []string{"west-2"}}, {"outage", []string{"east-2", "east-3", "west-1"}}} {
+		for _, id := range stage.kill {
+			if err := c.Kill(c.Node(id)); err != nil {
+				return err
+			}
 		}
-	})
+		began := time.Now()
+		if err := browse(stage.name); err != nil {
+			return err
+		}
+		fmt.Printf("%s: ok in %.0f s\n", stage.name, time.Since(began).Seconds())
+	}
 	return nil
 }

@@ -1,9 +1,10 @@
-// Opens every page of the console, tries its actions, and reports problems. ../console.go starts the cluster.
+// Opens every page of the console, tries its actions, and reports problems. ../console.go starts the cluster, and
+// runs this once for each stage.
 import { accessSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { chromium } from 'playwright-core'
 
-const { CONSOLE, PASSWORD, GUEST, STOPPED, PICTURES, SHORT, CHROMIUM } = process.env
+const { CONSOLE, PASSWORD, GUEST, PICTURES, README, SHORT, CHROMIUM } = process.env
 const faults = []
 const fault = text => { faults.push(text); console.log('WRONG: ' + text) }
 
@@ -39,12 +40,17 @@ async function visit(username, password, options, use) {
 
 const check = (ok, text) => { if (!ok) fault(text) }
 
-// look checks a page for horizontal overflow, injected scripts, and text with too little contrast.
+// look checks a page's layout, and for injected scripts and text with too little contrast.
 async function look(page, name) {
   const found = await page.evaluate(() => {
     const wrong = []
     if (document.documentElement.scrollWidth > innerWidth) wrong.push(`it is ${document.documentElement.scrollWidth} pixels wide, the window ${innerWidth}`)
     if (document.querySelectorAll('h1').length !== 1) wrong.push('it must have exactly one h1')
+    if (document.querySelector('.top').offsetHeight > 100) wrong.push('its header has more than two lines')
+    for (const table of document.querySelectorAll('table')) {
+      if (table.checkVisibility() && table.offsetWidth > table.parentElement.clientWidth) wrong.push(`columns are cut off: ${table.innerText.slice(0, 40)}`)
+    }
+    if (document.body.innerText.includes('\u202e')) wrong.push('a name reverses its line')
     if (window.hostile) wrong.push('a script in a client-supplied name was executed')
     const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
     const rgb = (colour, below) => {
@@ -73,88 +79,150 @@ async function look(page, name) {
   if (PICTURES) await page.screenshot({ path: join(PICTURES, name + '.png'), fullPage: true })
 }
 
+const dataPages = {
+  locks: '/locks', wanted: '/locks?by=wanted', search: '/locks?match=worker-3', lock: '/lock?key=job%3A1', semaphore: '/lock?key=uploads', free: '/lock?key=nothing',
+  holder: '/holder?name=worker-3', sessions: '/sessions', references: '/references', resource: '/resource?name=totals',
+}
 const pages = {
-  cluster: '/', hour: '/hour', locks: '/locks', wanted: '/locks?by=wanted', lock: '/lock?key=job%3A1', free: '/lock?key=nothing', holder: '/holder?name=worker-3', sessions: '/sessions',
-  references: '/references', resource: '/resource?name=totals',
-  group: '/group?name=east', node: '/node?name=east-1', stopped: '/node?name=' + STOPPED, leave: '/leave?name=east-1', moves: '/moves',
+  overview: '/', metrics: '/hour', group: '/group?name=east', node: '/node?name=east-1', stopped: '/node?name=west-2', leave: '/leave?name=east-3', moves: '/moves',
+  ...dataPages,
 }
-const views = SHORT === 'true' ? [[1200, 'light']] : [[375, 'light'], [800, 'dark'], [1300, 'light']]
-for (const [width, colorScheme] of views) {
-  await visit('default', PASSWORD, { viewport: { width, height: 900 }, colorScheme }, async (page, open) => {
-    for (const [name, path] of Object.entries(pages)) {
-      await open(path)
-      if (name === 'hour') await page.locator('#charts canvas').first().waitFor({ timeout: 30000 }) // the charts get their first samples after ten seconds
-      await look(page, `${name}-${width}-${colorScheme}`)
+const views = SHORT === 'true' ? [[390, 'light']] : [[1440, 'light'], [1440, 'dark'], [390, 'light'], [390, 'dark']]
+const patience = { timeout: 60000 }
+
+// lookAtAll checks every page in every view. judge gets the name and the text of each page.
+async function lookAtAll(stage, username, password, judge) {
+  // Pages wait for their timeouts in an outage, so several are opened at once.
+  const names = Object.keys(pages), lanes = stage === 'outage' ? 6 : 1
+  await Promise.all(Array.from({ length: lanes }, (_, lane) => visit(username, password, {}, async (page, open) => {
+    for (const name of names.filter((_, i) => i % lanes === lane)) {
+      judge(name, await open(pages[name]))
+      for (const [width, colorScheme] of views) {
+        await page.setViewportSize({ width, height: 900 })
+        await page.emulateMedia({ colorScheme })
+        if (name === 'metrics' && username !== 'guest') {
+          await page.reload()
+          await page.locator('#charts canvas').first().waitFor(patience) // the first samples come after ten seconds
+        }
+        await look(page, `${stage}-${name}-${width}-${colorScheme}`)
+      }
     }
-  })
+  })))
 }
 
-await visit('default', PASSWORD, {}, async (page, open) => {
-  const main = page.locator('main')
-  await open('/')
-  await main.getByText(`node ${STOPPED} is`).waitFor({ timeout: 60000 }) // the page refreshes itself
-  await main.getByRole('link', { name: 'east-2', exact: true }).first().focus()
-  const before = await page.evaluate(() => { document.querySelector('main').dataset.same = 'yes'; window.renewed = 0; new MutationObserver(() => window.renewed++).observe(document.querySelector('main'), { childList: true }); return document.activeElement.textContent })
-  await page.waitForFunction(() => window.renewed > 0, null, { timeout: 15000 })
-  check(await page.evaluate(() => document.activeElement.textContent) === before, 'the focus is lost when the page refreshes itself')
+const asAdmin = use => visit('default', PASSWORD, { viewport: { width: 1280, height: 900 } }, (page, open) => use(page, open, page.locator('main')))
+const awaitOverview = text => asAdmin(async (page, open, main) => { await open('/'); await main.getByText(text).waitFor(patience) }) // the page refreshes itself
+const loads = (name, text) => check(!/could not be loaded|Permission denied|Unknown\./.test(text), `${name}: ${text.slice(0, 300)}`)
+const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No such client|It holds no|It waits for no/
 
+async function checkRefresh(page, open, main) {
+  const live = page.locator('#live'), refreshed = () => page.evaluate(() => new Promise(done => addEventListener('refreshed', () => done(), { once: true })))
+  await open('/')
+  await main.getByRole('link', { name: 'east-2', exact: true }).first().focus()
+  await refreshed()
+  check(await page.evaluate(() => document.activeElement.textContent) === 'east-2', 'the focus is lost when the page refreshes itself')
+
+  await page.clock.install()
+  await open('/')
+  await page.evaluate(() => getSelection().selectAllChildren(document.querySelector('h1')))
+  await page.clock.runFor(25000)
+  await live.getByText(/^Paused · 2\d s ago/).waitFor()
+  await page.getByText('Paused while text is selected').waitFor()
+  await page.evaluate(() => getSelection().removeAllRanges())
+  await live.getByText('Live').waitFor()
+
+  await page.route('**/', route => route.fulfill({ body: 'not the console' }))
+  await page.getByText('Disconnected from the node').waitFor()
+  await page.unroute('**/')
+  await live.getByText('Live').waitFor()
+}
+
+async function checkNavigation(page, open, main) {
   await open('/locks')
   await page.getByRole('link', { name: 'Most waiters' }).click()
-  check((await page.locator('tbody tr, table tr').nth(1).innerText()).startsWith('job:1'), 'the lock with most waiters is not the first one')
-  await page.getByLabel('Find a lock').fill('job:3')
+  check((await page.locator('tbody tr').first().innerText()).startsWith('job:1'), 'the lock with most waiters is not the first one')
+  await page.getByLabel('Find a lock').fill('User')
   await page.keyboard.press('Enter')
-  await page.getByRole('link', { name: 'job:3', exact: true }).click()
+  await page.getByRole('link', { name: 'phonon_User.12345.lock' }).click()
+  await main.getByText('5f1d7c2e-93ab').waitFor()
   await page.getByLabel('Find a lock').fill('worker-3')
   await page.keyboard.press('Enter')
-  await main.getByText('Held or awaited by worker-3').waitFor()
-  await page.getByRole('link', { name: 'worker-3' }).first().click()
-  check((await main.innerText()).includes('job:10'), 'the page of a holder does not show all its locks')
+  await page.getByRole('link', { name: 'worker-3', exact: true }).first().click()
+  await main.getByText('job:10').waitFor()
 
+  await open('/lock?key=uploads')
+  await page.getByRole('link', { name: 'Next' }).click()
+  await main.getByText('51–100 of 120').waitFor()
   await open('/references')
-  await page.getByRole('link', { name: 'totals' }).click()
-  check((await main.innerText()).includes('process-2'), 'the page of a resource does not show its references')
+  await page.getByRole('link', { name: 'Views.home' }).click()
+  await main.getByText('worker-4', { exact: true }).waitFor()
 
+  await open('/hour')
+  await page.locator('.legend').first().waitFor(patience)
+  const legends = await page.evaluate(() => [...document.querySelectorAll('.legend')].map(l => [...l.querySelectorAll('i')].map(i => i.style.color)))
+  check(legends.every(colours => new Set(colours).size === colours.length), 'two lines of a chart have the same colour')
+}
+
+async function checkActions(page, open, main) {
   await open('/lock?key=job%3A5')
+  await page.getByRole('link', { name: 'Force release…' }).click()
   await page.getByLabel('Reason').fill('checked by the browser')
+  await look(page, 'force-1280-light')
   await page.getByRole('button', { name: 'Force release' }).click()
   await main.getByText('The lock was released by force.').waitFor()
   await main.getByText('checked by the browser').waitFor()
 
-  await open('/node?name=east-1')
-  const hand = page.getByRole('button', { name: 'Transfer' })
-  if (await hand.count()) {
-    await hand.click()
-    await main.getByText('Transferred leadership of').waitFor({ timeout: 30000 })
-    await open('/hour')
-    await main.getByText('phonon.transfer-leader', { exact: false }).first().waitFor({ timeout: 15000 })
-  }
+  await open('/group?name=east')
+  await main.locator('dd a').first().click()
+  await page.getByRole('button', { name: 'Transfer' }).click()
+  await main.getByText('Transferred leadership of').waitFor(patience)
   await open('/hour')
-  await main.getByText('the node does not answer').first().waitFor({ timeout: 15000 })
-  await main.getByText('job:5 of worker-5 was released by force: checked by the browser').first().waitFor({ timeout: 15000 })
+  await main.getByText('PHONON.TRANSFER-LEADER east').first().waitFor(patience)
+  await main.getByText('"job:5" of "worker-5" was released by force: checked by the browser').waitFor(patience)
 
   await open('/')
-  await page.getByRole('link', { name: 'Placement and migrations' }).click()
+  await page.getByRole('link', { name: 'Placement' }).click()
   for (const of of ['keys', 'replicas']) {
     await page.getByRole('button', { name: `Pause moving ${of}` }).click()
     await main.getByText(`No ${of} move until you resume.`).waitFor()
     await page.getByRole('button', { name: `Resume moving ${of}` }).click()
     await main.getByText(`Resumed moving ${of}.`).waitFor()
   }
-})
+}
 
-await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open) => {
-  for (const [path, text] of [['/', 'east-1'], ['/hour', 'the node has started'], ['/locks', 'job:1']]) check((await open(path)).includes(text), `${path} shows no ${text} without JavaScript`)
-})
+const stages = {
+  readme: () => visit('default', PASSWORD, { viewport: { width: 1200, height: 600 } }, async (page, open) => {
+    await open('/')
+    await page.getByText('Deadlock').waitFor(patience)
+    await page.screenshot({ path: README, fullPage: true })
+  }),
 
-await visit('guest', GUEST, {}, async (page, open) => {
-  for (const path of ['/locks', '/sessions', '/hour', '/group?name=east']) {
-    const text = await open(path)
-    check(text.includes('NOPERM') && !text.includes('job:'), `want NOPERM at ${path} for a user without permission, got: ${text.slice(0, 200)}`)
-  }
-  const reply = await page.request.post(CONSOLE + '/lock', { form: { key: 'job:1', token: '1', reason: 'x' }, headers: { 'Sec-Fetch-Site': 'same-origin' }, maxRedirects: 0 })
-  check(decodeURIComponent(reply.headers().location || '').includes('Nothing+was+changed:+NOPERM'), 'a user without permission force-released a lock: ' + reply.headers().location)
-})
+  async healthy() {
+    await awaitOverview('Deadlock')
+    await lookAtAll('healthy', 'default', PASSWORD, loads)
+    await lookAtAll('denied', 'guest', GUEST, (name, text) =>
+      check(text.includes('Permission denied') && !claimsNothing.test(text), `${name} without permission: ${text.slice(0, 300)}`))
+    await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open) => {
+      for (const [path, text] of [['/', 'east-1'], ['/hour', 'The node has started'], ['/locks', 'job:1']]) check((await open(path)).includes(text), `${path} shows no ${text} without JavaScript`)
+    })
+    for (const step of [checkRefresh, checkNavigation, checkActions]) await asAdmin(step)
+  },
 
+  async degraded() {
+    await awaitOverview('Degraded: west-2 is down')
+    await asAdmin(async (page, open, main) => { await open('/hour'); await main.getByText('The node is unreachable').first().waitFor(patience) })
+    await lookAtAll('degraded', 'default', PASSWORD, (name, text) => name === 'leave' || loads(name, text)) // no node may leave while another is down
+  },
+
+  async outage() {
+    await awaitOverview('Unavailable:')
+    await lookAtAll('outage', 'default', PASSWORD, (name, text) => {
+      check(!claimsNothing.test(text), `${name} claims that there is nothing: ${text.slice(0, 300)}`)
+      check(!(name in dataPages) || text.includes('could not be loaded'), `${name} shows no error: ${text.slice(0, 300)}`)
+    })
+  },
+}
+
+await stages[process.argv[2]]()
 await browser.close()
-console.log(faults.length ? `${faults.length} problems` : `${Object.keys(pages).length} pages at ${views.length} widths, and their actions: ok`)
 process.exitCode = faults.length ? 1 : 0

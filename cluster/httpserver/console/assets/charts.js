@@ -1,0 +1,107 @@
+// Draws the charts of /charts.json. They follow the page's refreshes, so they pause when it does.
+'use strict'
+{
+  const height = 150, sampleInterval = 9000
+  const dashes = [[], [6, 3], [2, 2]], borders = ['solid', 'dashed', 'dotted']
+  const token = name => getComputedStyle(document.body).getPropertyValue(name).trim()
+  const clock = (t, seconds) => new Date(t * 1000).toISOString().slice(11, seconds ? 19 : 16)
+  const digits = n => n.toLocaleString('en', {maximumSignificantDigits: 3})
+  const formats = {
+    '': n => n < 1e4 ? n.toLocaleString('en') : n < 1e6 ? digits(n / 1e3) + 'k' : digits(n / 1e6) + 'M',
+    us: n => n < 1e6 ? digits(n / 1e3) + ' ms' : digits(n / 1e6) + ' s',
+    bytes: n => n < 2 ** 30 ? digits(n / 2 ** 20) + ' MiB' : digits(n / 2 ** 30) + ' GiB',
+  }
+  const steps = (base, factors) => Array.from({length: 13}, (_, i) => factors.map(f => f * base ** i)).flat()
+  const increments = {'': steps(10, [1, 2, 5]), us: steps(10, [1, 2, 5]), bytes: steps(2, [2 ** 20]).concat(steps(2, [2 ** 33]))}
+  let plots = [], layout = '', events = [], drawnAt = 0
+
+  const add = (parent, tag, className = '', text = '') =>
+    parent.appendChild(Object.assign(document.createElement(tag), {className, textContent: text}))
+
+  const markEvents = u => {
+    u.ctx.save()
+    u.ctx.strokeStyle = token('--edge')
+    u.ctx.lineWidth = devicePixelRatio
+    u.ctx.setLineDash([2, 3])
+    u.ctx.beginPath()
+    for (const at of events) {
+      const x = Math.round(u.valToPos(at, 'x', true))
+      if (x < u.bbox.left || x > u.bbox.left + u.bbox.width) continue
+      u.ctx.moveTo(x, u.bbox.top)
+      u.ctx.lineTo(x, u.bbox.top + u.bbox.height)
+    }
+    u.ctx.stroke()
+    u.ctx.restore()
+  }
+
+  // create adds a chart. Its legend shows the values under the cursor, or else the latest.
+  const create = (place, chart, data) => {
+    const colours = token('--series').split(/\s+/), format = formats[chart.unit]
+    const colour = line => colours[line.style % colours.length], pattern = line => Math.floor(line.style / colours.length) % dashes.length
+    const card = add(place, 'section', 'card chart'), header = add(card, 'header'), box = add(card, 'div'), legend = add(card, 'ul', 'legend')
+    add(header, 'h2', '', chart.title)
+    const when = add(header, 'p')
+    const values = chart.lines.map(line => {
+      const item = add(legend, 'li')
+      Object.assign(add(item, 'i').style, {color: colour(line), borderTopStyle: borders[pattern(line)]})
+      add(item, 'span', '', line.name)
+      return add(item, 'b')
+    })
+    const showValues = u => {
+      const at = u.cursor.idx ?? u.data[0].length - 1
+      when.textContent = u.cursor.idx == null ? `by ${chart.by}` : `at ${clock(u.data[0][at], true)}`
+      values.forEach((value, i) => { value.textContent = u.data[i + 1][at] == null ? '–' : format(u.data[i + 1][at]) })
+    }
+    const axis = {stroke: token('--muted'), font: `11px ${getComputedStyle(document.body).fontFamily}`, ticks: {show: false}}
+    return new uPlot({
+      width: box.clientWidth, height, padding: [12, 24, 0, 4], legend: {show: false},
+      cursor: {y: false, sync: {key: 'hour'}, drag: {x: false}}, hooks: {drawClear: [markEvents], setCursor: [showValues], setData: [showValues]},
+      scales: {
+        x: {range: (_, from, to) => [Math.min(from, to - 60), to]},
+        y: {range: (_, low, high) => [0, Math.max(high * 1.1, 1)]},
+      },
+      axes: [
+        {...axis, size: 26, space: 70, grid: {show: false}, values: (_, times) => times.map(t => clock(t, times[1] - times[0] < 60))},
+        {...axis, size: 58, space: 28, incrs: increments[chart.unit], grid: {stroke: token('--line'), width: 1}, values: (_, ticks) => ticks.map(format)},
+      ],
+      series: [{}, ...chart.lines.map(line => ({width: 1.5, stroke: colour(line), dash: dashes[pattern(line)], points: {size: 3, fill: colour(line), show: data[0].length < 3}}))],
+    }, data, box)
+  }
+
+  const clear = place => {
+    plots.forEach(p => p.destroy())
+    plots = []
+    layout = ''
+    place.replaceChildren()
+  }
+
+  const draw = async () => {
+    const place = document.getElementById('charts')
+    if (!place) return
+    drawnAt = Date.now()
+    try {
+      const reply = await fetch('/charts.json?node=' + encodeURIComponent(place.dataset.node), {signal: AbortSignal.timeout(12000)})
+      if (!reply.ok) throw new Error(await reply.text())
+      const all = await reply.json()
+      const dataOf = chart => [chart.lines[0].values.map((_, i) => all.from + i * all.step), ...chart.lines.map(l => l.values.map(v => v < 0 ? null : v))]
+      const next = JSON.stringify([place.clientWidth, token('--series'), all.charts.map(c => [c.title, c.lines[0].values.length < 3, c.lines.map(l => l.name)])])
+      events = all.events
+      if (next === layout && place.querySelector('.chart')) {
+        all.charts.forEach((chart, i) => plots[i].setData(dataOf(chart)))
+        return
+      }
+      clear(place)
+      layout = next
+      plots = all.charts.map(chart => create(place, chart, dataOf(chart)))
+      if (!plots.length) add(add(place, 'p', 'alert info'), 'span', '', 'There are no samples yet. Nodes take one every ten seconds.')
+    } catch (e) {
+      clear(place)
+      add(add(place, 'p', 'alert warn'), 'span', '', `The charts could not be loaded: ${e.message}`)
+    }
+  }
+
+  addEventListener('refreshed', () => { if (Date.now() - drawnAt >= sampleInterval || !document.querySelector('.chart')) draw() })
+  addEventListener('resize', () => plots.forEach(p => p.setSize({width: p.root.parentNode.clientWidth, height})))
+  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', draw)
+  draw()
+}

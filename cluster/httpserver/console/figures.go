@@ -1,0 +1,129 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/client"
+)
+
+// figure is a key figure of the front page.
+type figure struct {
+	Label, Link string
+	Value       string // "" if there is none, and Note says why
+	Note        string
+	Line, Area  string // SVG paths of the last hour, in a box of sparkWidth by sparkHeight
+}
+
+const sparkWidth, sparkHeight, sparkPoints = 120, 32, 60
+
+// Figures returns the key figures. Rates are the nodes' latest samples. Counts are exact, and unknown unless every
+// group has replied.
+func (o overview) Figures() []figure {
+	lines := timelineOf(o.History.value)
+	sampled := func(label, what, idle string, combine func(a, b int64) int64, format func(int64) string) figure {
+		values := lines.combined(what, combine)
+		f := newFigure(label, "/hour", values)
+		switch v, ok := lines.latest(what, combine); {
+		case o.History.Err != nil:
+			f.Note = unknownNote(o.History.Err)
+		case ok:
+			f.Value = format(v)
+		case len(values) == 0 && len(lines.combined("memory", largest)) == 0:
+			f.Note = "No samples yet"
+		default:
+			f.Note = idle
+		}
+		return f
+	}
+	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
+		f := newFigure(label, link, lines.combined(what, sum))
+		if o.Stats.Err != nil {
+			f.Note = unknownNote(o.Stats.Err)
+			return f
+		}
+		n := o.Stats.value.Sessions
+		if of != nil {
+			n = o.total(of)
+		}
+		f.Value = count(n)
+		return f
+	}
+	mirror := newFigure("Mirror lag", "/hour", lines.combined("mirror-lag", largest))
+	mirror.Value, mirror.Note = o.mirrorLag()
+	return []figure{
+		sampled("Commands per second", "commands", "Unknown", sum, func(n int64) string { return count(n) }),
+		sampled("Latency p99", "command-p99", "No commands", largest, micros),
+		counted("Locks held", "/locks?by=held", "locks", func(d client.DatabaseStats) int64 { return d.Locks }),
+		counted("Waiters", "/locks?by=wanted", "lock-waiters", func(d client.DatabaseStats) int64 { return d.Waiters }),
+		counted("Sessions", "/sessions", "sessions", nil),
+		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
+		counted("Pending completions", "/references", "completions", func(d client.DatabaseStats) int64 { return d.Completions }),
+		mirror,
+	}
+}
+
+func (o overview) total(of func(client.DatabaseStats) int64) (n int64) {
+	for _, d := range o.Stats.value.Databases {
+		n += of(d)
+	}
+	return n
+}
+
+func unknownNote(err error) string {
+	if denied(err) {
+		return "No permission"
+	}
+	return "Unknown"
+}
+
+// mirrorLag returns the highest lag of all mirrors, or else why there is none.
+func (o overview) mirrorLag() (value, note string) {
+	mirrors := o.Mirrors.value
+	switch {
+	case o.Mirrors.Err != nil:
+		return "", unknownNote(o.Mirrors.Err)
+	case len(mirrors) == 0:
+		return "", "No mirror"
+	case slices.ContainsFunc(mirrors, func(m client.MirrorStatus) bool { return m.State == "unknown" }):
+		return "", "Unknown"
+	}
+	lag := int64(0)
+	for _, m := range mirrors {
+		lag = max(lag, m.LagMs)
+	}
+	return millis(lag), ""
+}
+
+// newFigure draws a sparkline from zero to the peak. Each point is the peak of its samples, and missing samples
+// leave a gap.
+func newFigure(label, link string, values []int64) figure {
+	f := figure{Label: label, Link: link}
+	var points []int64
+	for chunk := range slices.Chunk(values, len(values)/(sparkPoints+1)+1) {
+		points = append(points, slices.Max(chunk))
+	}
+	if len(points) < 2 {
+		return f
+	}
+	peak := float64(max(slices.Max(points), 1))
+	var line, area strings.Builder
+	for i, v := range points {
+		if v < 0 {
+			continue
+		}
+		x, y := float64(i*sparkWidth)/float64(len(points)-1), (sparkHeight-1)-float64(v)/peak*sparkHeight*0.7
+		if i == 0 || points[i-1] < 0 {
+			fmt.Fprintf(&line, "M%.1f %.1f", x, y)
+			fmt.Fprintf(&area, "M%.1f %d", x, sparkHeight)
+		}
+		fmt.Fprintf(&line, "L%.1f %.1f", x, y)
+		fmt.Fprintf(&area, "L%.1f %.1f", x, y)
+		if i == len(points)-1 || points[i+1] < 0 {
+			fmt.Fprintf(&area, "V%dZ", sparkHeight)
+		}
+	}
+	f.Line, f.Area = line.String(), area.String()
+	return f
+}

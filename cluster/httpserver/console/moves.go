@@ -1,0 +1,33 @@
+package console
+
+import "phonond/client"
+
+// moves is the data of the page on key and replica migrations.
+type moves struct {
+	client.Places
+	ReplicasPaused bool
+}
+
+func readMoves(r *request) (any, error) {
+	places, err := r.Places(r.ctx)
+	if err != nil {
+		return nil, err
+	}
+	status, err := r.Status(r.ctx)
+	return moves{places, status.MembersPaused}, err
+}
+
+// controlMoves pauses or resumes key migration or replica changes.
+func controlMoves(r *request) (string, error) {
+	of := r.query.Get("of")
+	command := map[string]string{"keys": "PHONON.PLACE", "replicas": "PHONON.NODE"}[of]
+	verb := map[string]string{"pause": "PAUSE", "go on": "RESUME"}[r.query.Get("do")]
+	if command == "" || verb == "" {
+		return "", refuse("invalid action " + r.query.Get("do") + " for " + of)
+	}
+	_, err := r.client.Do(r.ctx, command, verb)
+	if verb == "PAUSE" {
+		return "No " + of + " move until you resume.", err
+	}
+	return "Resumed moving " + of + ".", err
+}

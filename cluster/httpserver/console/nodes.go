@@ -1,0 +1,135 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/client"
+)
+
+// group is the data of the group page.
+type group struct {
+	client.Group
+	Members    []replicaView
+	Candidates []string // the nodes that can take over, best first
+}
+
+func readGroup(r *request) (any, error) {
+	groups, err := r.Groups(r.ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := topology{Groups: groups}.group(r.query.Get("name"))
+	if found == nil {
+		return nil, fmt.Errorf("there is no group %q", r.query.Get("name"))
+	}
+	g := group{Group: *found}
+	var home, away []string
+	for _, replica := range g.Replicas {
+		v := newReplicaView(g.Group, replica)
+		g.Members = append(g.Members, v)
+		switch {
+		case v.Role != "voter" || g.Leader == "":
+		case v.Region == g.HomeRegion:
+			home = append(home, v.Node)
+		default:
+			away = append(away, v.Node)
+		}
+	}
+	g.Candidates = slices.Concat(home, away)
+	return g, nil
+}
+
+// transferLeader transfers a group's leadership to the chosen node.
+func transferLeader(r *request) (string, error) {
+	node := r.query.Get("node")
+	return "Node " + node + " leads the group.", r.TransferLeader(r.ctx, r.query.Get("name"), node)
+}
+
+// node is the data of the node page.
+type node struct {
+	nodeView
+	Restart finding  // whether the node may be restarted
+	Leads   []string // the groups that the node leads
+	Slow    []slowNode
+	Log     *result[eventLog]
+}
+
+func readNode(r *request) (any, error) {
+	t, err := readTopology(r)
+	if err != nil {
+		return nil, err
+	}
+	m := t.member(r.query.Get("name"))
+	if m == nil {
+		return nil, fmt.Errorf("there is no node %q", r.query.Get("name"))
+	}
+	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
+	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
+	switch needed, hint := t.Status.Needs(m.ID), restartHint(t.Slow, m.ID); {
+	case m.Status != "alive":
+		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
+	case len(needed) > 0:
+		n.Restart = finding{Class: "warn", Text: "Do not restart it: " + strings.Join(needed, "; ")}
+	case !t.Status.Healthy:
+		n.Restart = finding{Class: "warn", Text: "Not all groups accept writes. Resolve that before you restart this node"}
+	case hint != "":
+		n.Restart = finding{Class: "warn", Text: "No group would lose quorum in a restart." + hint}
+	default:
+		n.Restart = finding{Class: "good", Text: "Safe to restart: no group would lose quorum"}
+	}
+	return n, nil
+}
+
+func ledBy(groups []client.Group, node string) (names []string) {
+	for _, g := range groups {
+		if g.Leader == node {
+			names = append(names, g.Group)
+		}
+	}
+	return names
+}
+
+// transferAllLeaderships transfers the leadership of every group that a node leads.
+func transferAllLeaderships(r *request) (string, error) {
+	groups, err := r.Groups(r.ctx)
+	if err != nil {
+		return "", notApplied{err}
+	}
+	names := ledBy(groups, r.query.Get("name"))
+	if len(names) == 0 {
+		return "", refuse("this node leads no group")
+	}
+	for i, name := range names {
+		switch err := r.TransferLeader(r.ctx, name, ""); {
+		case err != nil && i == 0:
+			return "", err
+		case err != nil:
+			return "", fmt.Errorf("only the leadership of %s was transferred. For %s: %s", andList(names[:i]), name, reason(err))
+		}
+	}
+	return "Transferred leadership of " + andList(names) + ".", nil
+}
+
+// leavePreview lists the replica changes that removing a node would cause.
+type leavePreview struct {
+	Node  string
+	Moves []string
+}
+
+func readLeave(r *request) (any, error) {
+	d := leavePreview{Node: r.query.Get("name")}
+	v, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", d.Node, "DRYRUN")
+	list, _ := v.([]any)
+	for _, line := range list {
+		d.Moves = append(d.Moves, fmt.Sprint(line))
+	}
+	return d, err
+}
+
+// leave makes a node leave the cluster. The server rejects this if it would reduce fault tolerance.
+func leave(r *request) (string, error) {
+	_, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", r.query.Get("name"))
+	return "The node is leaving. Do not shut it down until it has disappeared from the overview.", err
+}

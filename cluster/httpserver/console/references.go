@@ -1,0 +1,69 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"phonond/client"
+)
+
+// unclaimed is a resource with a completion that no process executes.
+type unclaimed struct {
+	DB       int
+	Resource string
+}
+
+// topResources returns the count resources with the most references, in all databases.
+func (r *request) topResources(ctx context.Context, count int) ([]client.Resource, error) {
+	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.Resource, error) { return a.Resources(ctx, count) })
+	slices.SortStableFunc(list, func(a, b client.Resource) int { return cmp.Compare(b.References, a.References) })
+	return list[:min(count, len(list))], err
+}
+
+func (r *request) unclaimed(ctx context.Context, count int) ([]unclaimed, error) {
+	list, err := inAllDatabases(ctx, r, func(a client.Admin) (list []unclaimed, err error) {
+		names, err := a.SomePending(ctx, count)
+		for _, name := range names {
+			list = append(list, unclaimed{a.DB(), name})
+		}
+		return list, err
+	})
+	return list[:min(count, len(list))], err
+}
+
+// references is the data of the page that lists the shared resources to which processes hold references.
+type references struct {
+	Resources table[client.Resource]
+	Unclaimed *result[table[unclaimed]]
+}
+
+func readReferences(r *request) (any, error) {
+	pending := fetch(r, func(ctx context.Context) (table[unclaimed], error) {
+		list, err := r.unclaimed(ctx, r.wanted("unclaimed"))
+		return pageOfTop(r, "unclaimed", list), err
+	})
+	defer r.parts.Wait()
+	list, err := r.topResources(r.ctx, r.wanted("from"))
+	return references{pageOfTop(r, "from", list), pending}, err
+}
+
+// resource is the data of the resource page.
+type resource struct {
+	client.ReferenceInfo
+	DB      int
+	Holders table[client.ReferenceHolder]
+	Pending table[client.CompletionInfo]
+}
+
+func readResource(r *request) (any, error) {
+	db, err := r.database()
+	if err != nil {
+		return nil, err
+	}
+	info, err := db.References(r.ctx, r.query.Get("name"))
+	slices.SortFunc(info.Processes, func(a, b client.ReferenceHolder) int {
+		return cmp.Or(cmp.Compare(b.HeldMs, a.HeldMs), cmp.Compare(a.Process, b.Process))
+	})
+	return resource{info, db.DB(), pageOf(r, "holders", info.Processes), pageOf(r, "completions", info.Completions)}, err
+}

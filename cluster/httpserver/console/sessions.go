@@ -1,0 +1,79 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"phonond/client"
+)
+
+func readSessions(r *request) (any, error) {
+	list, err := r.OldestSessions(r.ctx, r.wanted("from"), "")
+	return pageOfTop(r, "from", list), err
+}
+
+// holder is the data of the page about one owner, session, address or connection name.
+type holder struct {
+	Name       string
+	Held       table[grant]
+	Awaited    table[wait]
+	Cut        bool // the client has more locks and waits than were read
+	Sessions   *result[table[client.SessionInfo]]
+	References *result[table[client.HeldReference]]
+}
+
+// grant is a client's share of a lock.
+type grant struct {
+	Lock lockRow
+	client.Holder
+}
+
+// wait is a client's place in the queue of a lock.
+type wait struct {
+	Lock lockRow
+	client.InLine
+}
+
+func readHolder(r *request) (any, error) {
+	h := holder{Name: r.query.Get("name")}
+	if h.Name == "" {
+		return nil, errors.New("missing name: give an owner, session id, address or connection name")
+	}
+	h.Sessions = fetch(r, func(ctx context.Context) (table[client.SessionInfo], error) {
+		list, err := r.OldestSessions(ctx, r.wanted("sessions"), h.Name)
+		return pageOfTop(r, "sessions", list), err
+	})
+	h.References = fetch(r, func(ctx context.Context) (table[client.HeldReference], error) {
+		list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.HeldReference, error) {
+			return a.HeldReferences(ctx, h.Name, r.wanted("references"))
+		})
+		return pageOfTop(r, "references", list), err
+	})
+	defer r.parts.Wait()
+	awaited, err := r.topLocks(r.ctx, client.TopQuery{By: client.LongestWaited, Count: maxListed + 1, Holder: h.Name, MaxClients: r.wanted("waits")})
+	if err != nil {
+		return nil, err
+	}
+	var waits []wait
+	onlyAwaited := 0
+	for _, l := range awaited {
+		for _, w := range l.Queue {
+			waits = append(waits, wait{l, w})
+		}
+		if len(l.Holders) == 0 {
+			onlyAwaited++
+		}
+	}
+	slices.SortStableFunc(waits, func(a, b wait) int { return int(b.AgeMs - a.AgeMs) })
+	// The list by hold time also has the locks that the client only waits for.
+	held, err := r.topLocks(r.ctx, client.TopQuery{By: client.LongestHeld, Count: r.wanted("held") + onlyAwaited, Holder: h.Name, MaxClients: r.wanted("held")})
+	var grants []grant
+	for _, l := range held {
+		for _, g := range l.Holders {
+			grants = append(grants, grant{l, g})
+		}
+	}
+	h.Held, h.Awaited, h.Cut = pageOfTop(r, "held", grants), pageOfTop(r, "waits", waits), len(awaited) > maxListed
+	return h, err
+}

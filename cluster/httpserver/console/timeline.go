@@ -1,0 +1,80 @@
+package console
+
+import (
+	"math"
+	"slices"
+
+	"phonond/client"
+)
+
+// timeline aligns the samples of all nodes, which take them at different times.
+type timeline struct {
+	nodes      []client.NodeHistory
+	from, step int64 // Unix seconds of the first position, and the seconds between two
+	length     int
+}
+
+// timelineOf spans the time in which any node has samples.
+func timelineOf(nodes []client.NodeHistory) timeline {
+	t := timeline{nodes: nodes}
+	first, last := int64(math.MaxInt64), int64(0)
+	for _, n := range nodes {
+		for _, s := range n.Series {
+			if i := slices.IndexFunc(s.Values, func(v int64) bool { return v >= 0 }); i >= 0 && n.Step > 0 {
+				t.step, first, last = n.Step, min(first, n.From+int64(i)*n.Step), max(last, n.From+int64(len(s.Values)-1)*n.Step)
+			}
+		}
+	}
+	if t.step > 0 {
+		t.from = max(first, last-3600) // the clock of a node may be wrong
+		t.length = int((last-t.from)/t.step) + 1
+		t.from = last - int64(t.length-1)*t.step
+	}
+	return t
+}
+
+func sum(a, b int64) int64     { return a + b }
+func largest(a, b int64) int64 { return max(a, b) }
+
+// line combines the series that keep selects. It is nil if they have no sample, and has -1 where one is missing.
+func (t timeline) line(keep func(client.NodeHistory, client.Measure) bool, combine func(a, b int64) int64) (line []int64) {
+	for _, n := range t.nodes {
+		for _, s := range n.Series {
+			if t.step == 0 || !keep(n, s) {
+				continue
+			}
+			offset := int(math.Ceil(float64(n.From-t.from) / float64(t.step))) // puts each node's latest sample at the end
+			for i, v := range s.Values {
+				at := offset + i
+				if v < 0 || at < 0 || at >= t.length {
+					continue
+				}
+				if line == nil {
+					line = slices.Repeat([]int64{-1}, t.length)
+				}
+				if line[at] >= 0 {
+					v = combine(line[at], v)
+				}
+				line[at] = v
+			}
+		}
+	}
+	return line
+}
+
+// combined returns a metric for the whole cluster.
+func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 {
+	return t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what }, combine)
+}
+
+// latest combines the latest samples of the nodes that respond. ok is false if they have none.
+func (t timeline) latest(what string, combine func(a, b int64) int64) (v int64, ok bool) {
+	for _, n := range t.nodes {
+		for _, s := range n.Series {
+			if last := len(s.Values) - 1; s.What == what && !n.Unreachable && last >= 0 && s.Values[last] >= 0 {
+				v, ok = combine(v, s.Values[last]), true
+			}
+		}
+	}
+	return v, ok
+}
