@@ -152,6 +152,14 @@ groups:
           summary: "The mirror of group {{ $labels.group }} on {{ $labels.instance }} is lagging or failing"
           action: "Run phononctl mirror status. If the state is stale, the node may be partitioned from the group's leader."
 
+      - alert: PhonondDeadlock
+        expr: phonond_deadlocks > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients wait for each other's locks"
+          action: "phononctl locks names them. Close one of their sessions, or force one of the locks."
+
       - alert: PhonondClientsRefused
         expr: increase(phonond_client_connections_total{outcome="refused"}[5m]) > 0
         labels: {severity: warning}
