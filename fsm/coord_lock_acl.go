@@ -39,7 +39,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 			if !ok || client.Text == "" {
 				return l, ok
 			}
-			return client.filterReply(l) // filter again after redaction, or the option could probe hidden values
+			return client.FilterReply(l) // filter again after redaction, or the option could probe hidden values
 		})
 	case "lock.audit": // older releases may have put the value of any string into an audit record
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
@@ -104,9 +104,9 @@ func clientOption(args [][]byte) (f ClientFilter) {
 	return f
 }
 
-// filterReply reports whether a lock description involves the client. An exact filter also removes other clients,
+// FilterReply reports whether a lock description involves the client. An exact filter also removes other clients,
 // which leaders of older releases include.
-func (f ClientFilter) filterReply(l resp.Value) (_ resp.Value, involved bool) {
+func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 	if !f.Exact && l.Field("native").Int == 1 {
 		return l, true // nothing was redacted, and the client may be among the omitted holders
 	}

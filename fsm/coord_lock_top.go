@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -145,6 +146,9 @@ func (v *View) longestHeldBy(q topQuery) []ranked {
 }
 
 func (v *View) heldBy(e *record, f ClientFilter) bool {
+	if e == nil {
+		return false
+	}
 	if e.lock() == nil {
 		h := e.plainHolder()
 		return f.Matches(h.owner, h.session, h.client)
@@ -162,7 +166,7 @@ func (v *View) mostContended(q topQuery, byAge bool) []ranked {
 	top := topList{n: q.count}
 	for _, k := range v.m.contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
-		if k.DB != v.db || lockRank(k.Key, e) == 0 {
+		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 { // a free key has a queue behind LOCK.MULTI
 			continue
 		}
 		queue := v.m.cfg.Queue(k.DB, k.Key)
@@ -201,7 +205,7 @@ func (v *View) describeTop(r ranked, q topQuery) resp.Value {
 	}
 	return resp.Pairs(slices.Concat(
 		[]resp.Value{resp.Str("rank"), resp.Int64(-r.rank), resp.Str("key"), resp.Str(r.name)},
-		v.lockPairsWith(v.find(key), l, holders),
+		v.lockPairsWith(cmp.Or(v.find(key), &record{}), l, holders),
 		[]resp.Value{
 			resp.Str("queue"), describeQueue(queue[:min(len(queue), q.clients)]),
 			resp.Str("holder-count"), resp.Int(l.holders.len()), resp.Str("waiter-count"), resp.Int(waiters),

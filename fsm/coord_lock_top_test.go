@@ -15,19 +15,21 @@ func TestTopLocksRanksByHoldTimeWaitTimeAndWaiters(t *testing.T) {
 	r.do("SET", "phonon_x.lock", "somebody", "PX", "100000")
 	r.do("SET", "other", "no lock")
 	r.m.cfg.Queue = func(_ int, key string) (list []QueuedCall) {
-		for range map[string]int{"lock:1": 1, "lock:3": 3}[key] {
+		for range map[string]int{"lock:1": 1, "lock:3": 3, "free": 2}[key] {
 			call := callOf(0, "LOCK.ACQUIRE", key, "waiter", "1000", "WAIT", "0")
 			list = append(list, QueuedCall{*ParseBlocking(call), map[string]int64{"lock:1": 900, "lock:3": 50}[key]})
 		}
 		return list
 	}
-	r.m.cfg.Contended = func() []ContendedKey { return []ContendedKey{{0, "lock:1", 1}, {0, "lock:3", 3}, {5, "lock:1", 1}} }
+	r.m.cfg.Contended = func() []ContendedKey {
+		return []ContendedKey{{0, "lock:1", 1}, {0, "lock:3", 3}, {0, "free", 2}, {5, "lock:1", 1}}
+	}
 	r.do("LOCK.ACQUIRE", "lock:9", "owner-20", "100000")
 	for call, want := range map[string]string{
 		"HELD 2":                  "lock:0 lock:1",
 		"held 1000000":            "lock:0 lock:1 lock:2 lock:3 lock:4 lock:9 phonon_x.lock",
-		"WANTED 10":               "lock:3 lock:1",
-		"WAITED 10":               "lock:1 lock:3",
+		"WANTED 10":               "lock:3 free lock:1",
+		"WAITED 10":               "lock:1 lock:3 free",
 		"HELD 10 owner-2":         "lock:2 lock:9",
 		"HELD 10 owner-2 1 EXACT": "lock:2",
 		"WANTED 10 owner-1":       "lock:1",

@@ -12,6 +12,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/tasks"
+	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
@@ -80,6 +81,17 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 		return errReply
 	}
 	all := concat(replies)
+	if match == "EXACT" && slices.ContainsFunc(all, func(l resp.Value) bool { return l.Field("holder-count").Kind == resp.Nil }) {
+		// A leader of an older release matches parts of names, and may have filled its reply with other clients.
+		ask[2] = strconv.Itoa(math.MaxInt32)
+		if replies, errReply = c.askOwners(client.Context(), client.DB(), ask...); errReply.IsError() {
+			return errReply
+		}
+		all = slices.DeleteFunc(concat(replies), func(l resp.Value) bool {
+			_, involved := fsm.ClientFilter{Text: name, Exact: true}.FilterReply(l)
+			return !involved
+		})
+	}
 	slices.SortStableFunc(all, func(a, b resp.Value) int { return cmp.Compare(b.Field(rank).Int, a.Field(rank).Int) })
 	return resp.List(all[:min(count, len(all))]...)
 }

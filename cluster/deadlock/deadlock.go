@@ -143,9 +143,9 @@ func (g graph) waits(q *queue) func(Waiter) (Wait, bool) {
 			return Wait{Waiter: w, Lock: q.Lock, Blocker: holders[other].Client}, true
 		}
 		// Queues are FIFO, so a waiter that the holders would admit still waits for the first one. That one is
-		// blocked at this lock by the holders, or at another one if it needs several.
+		// blocked at this lock by other holders, or at another one if it needs several.
 		first := q.Waiters[0]
-		behind := first.party() != w.party() && g.blocked[first.party()] > 0 && (first.Multi || conflicts(first, permits[first.party()]))
+		behind := first.party() != w.party() && g.blocked[first.party()] > 0 && (first.Multi || conflicts(first, permits[first.party()]+permits[w.party()]))
 		return Wait{Waiter: w, Lock: q.Lock, Blocker: first.Client, Queued: true}, behind
 	}
 }

@@ -60,6 +60,8 @@ func TestFind(t *testing.T) {
 		{"a waiter outside the cycle is not named", "a: A < C B; b: B < A", "A>b B>a"},
 		{"two cycles", "a: A < B; b: B < A; c: C < D; d: D < C", "B>a A>b; D>c C>d"},
 		{"threads of one session", "a: A < A; b: A < A", ""},
+		{"a second thread behind another session", "a: A < B A", ""},
+		{"threads of two sessions share all permits", "s/2: A B < A B", ""},
 		{"one of several readers", "a~: C A < B; b: B < A", "B>a A>b"},
 		{"a reader behind a writer", "a~: A < B C~; c: C < A", "B>a A>c C>a"},
 		{"a reader behind a writer that will be served", "a~: A < B C~; c: C < B", ""},

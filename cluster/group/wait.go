@@ -102,7 +102,9 @@ func (g *Group) replyToEnded(w *waiter, err error) {
 	case replied:
 		w.wait.Reply(replies[0], nil)
 	case next.known:
-		g.followUp(next)
+		if g.followUp(next); g.lead.Load() == nil {
+			g.failWaiters() // the leadership was lost, possibly before w entered the table
+		}
 	case errReply.IsError():
 		w.wait.Reply(errReply, nil)
 	default:

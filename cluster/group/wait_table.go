@@ -176,7 +176,7 @@ func (t *waiterTable) end(w *waiter, is readiness, next *followUp) {
 func (t *waiterTable) endWait(wait *Wait, is readiness) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if w := t.waiterOf(wait); w != nil && !wait.Ended {
+	if w := t.waiterOf(wait); w != nil && (!wait.Ended || w.deferred) {
 		wait.Ended = true
 		t.end(w, is, &next)
 	}

@@ -123,7 +123,9 @@ func (s *Sampler) values() map[Name]int64 {
 		s.entries[name] = entries
 	}
 	for _, m := range s.Mirrors() {
-		v[Name{"mirror-lag", m.Group}] = m.LagMs * 1000
+		if m.Role == "writer" {
+			v[Name{"mirror-lag", m.Group}] = m.LagMs * 1000
+		}
 	}
 	return v
 }

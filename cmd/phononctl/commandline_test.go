@@ -96,7 +96,7 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		t.Setenv("PHONONCTL_ADDR", node.Addr)
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
 		asks := ""
-		if all := node.Received(); len(all) > 0 {
+		if all := slices.DeleteFunc(node.Received(), func(s string) bool { return s == "LOCK.DEADLOCKS" }); len(all) > 0 {
 			asks = all[len(all)-1]
 		}
 		if code != tt.code || asks != tt.asks {

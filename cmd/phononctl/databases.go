@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,9 +54,9 @@ func inDatabases[T any](ctx context.Context, a *app, list func(client.Admin) ([]
 // find reads a lock or resource from the database named by --db, or else from database 0, or else from the only one
 // that has it. If none does, it returns what it has read first.
 func find[T any](ctx context.Context, a *app, name string, read func(client.Admin) (v T, found bool, err error)) (T, bool, error) {
-	first, found, err := read(a.client.Admin())
-	if found || err != nil || a.db.given {
-		return first, found, err
+	first, found, firstErr := read(a.client.Admin())
+	if found || firstErr != nil && !holdsOtherData(firstErr) || a.db.given {
+		return first, found, firstErr
 	}
 	var values [client.Databases]T
 	dbs, err := inDatabases(ctx, a, func(db client.Admin) (dbs []int, err error) {
@@ -70,7 +71,7 @@ func find[T any](ctx context.Context, a *app, name string, read func(client.Admi
 	})
 	switch {
 	case err != nil || len(dbs) == 0:
-		return first, false, err
+		return first, false, cmp.Or(err, firstErr)
 	case len(dbs) > 1:
 		return first, false, fmt.Errorf("%s is in the databases %v: choose one with --db", name, dbs)
 	}

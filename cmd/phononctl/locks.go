@@ -42,9 +42,7 @@ func (a *app) locks() *cobra.Command {
 		if err := a.out.viewByDatabase(locks, locksTable, rows); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(locks, func(l client.LockInfo) bool { return len(l.Queue) > 0 }) {
-			a.reportDeadlocks(ctx)
-		}
+		a.reportDeadlocks(ctx, slices.ContainsFunc(locks, func(l client.LockInfo) bool { return len(l.Queue) > 0 }))
 		return nil
 	})
 	return c
@@ -69,10 +67,11 @@ func lockRows(l client.LockInfo, ofClient bool) (rows [][]string) {
 	return rows
 }
 
-// reportDeadlocks writes to standard error, so that the list stays parsable.
-func (a *app) reportDeadlocks(ctx context.Context) {
+// reportDeadlocks writes to standard error, so that the list stays parsable. That older releases cannot tell is
+// worth a warning only if a listed lock is contended.
+func (a *app) reportDeadlocks(ctx context.Context, contended bool) {
 	deadlocks, err := a.client.Admin().Deadlocks(ctx)
-	if err != nil {
+	if err != nil && contended {
 		a.notify("phononctl: warning: deadlocks are unknown: %v", err)
 	}
 	for _, cycle := range deadlocks {

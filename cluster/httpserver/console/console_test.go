@@ -153,7 +153,7 @@ func TestActionsReportTheirOutcome(t *testing.T) {
 		{"/group", "name=a&node=a-2", "Node a-2 leads the group."},
 		{"/group", "name=a&node=a-3", "Unknown outcome"},
 		{"/group", "name=a&node=a-4", "Failed: node a-5 was elected"},
-		{"/group", "name=a&node=a-6", "Nothing was changed: CLUSTERDOWN"},
+		{"/group", "name=a&node=a-6", "Nothing was changed: no leader"},
 		{"/leave", "name=a-1", "Unknown outcome"},
 	} {
 		form, _ := url.ParseQuery(tt.form)

@@ -11,8 +11,8 @@ import (
 // figure is a key figure of the front page.
 type figure struct {
 	Label, Link string
-	Value       string // "" if there is none, and Note says why
-	Note        string
+	Value       string
+	Note        string // qualifies Value, or says why it is empty
 	Line, Area  string // SVG paths of the last hour, in a box of sparkWidth by sparkHeight
 }
 
@@ -30,6 +30,9 @@ func (o overview) Figures() []figure {
 			f.Note = unknownNote(o.History.Err)
 		case ok:
 			f.Value = format(v)
+			if down := len(o.down()); down > 0 {
+				f.Note = fmt.Sprintf("%d of %d nodes", len(o.Members)-down, len(o.Members))
+			}
 		case len(values) == 0 && len(lines.combined("memory", largest)) == 0:
 			f.Note = "No samples yet"
 		default:
@@ -38,7 +41,7 @@ func (o overview) Figures() []figure {
 		return f
 	}
 	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
-		f := newFigure(label, link, lines.combined(what, sum))
+		f := newFigure(label, link, lines.total(what, o.Groups))
 		if o.Stats.Err != nil {
 			f.Note = unknownNote(o.Stats.Err)
 			return f
@@ -48,6 +51,9 @@ func (o overview) Figures() []figure {
 			n = o.total(of)
 		}
 		f.Value = count(n)
+		if of != nil && o.Places.Err == nil && o.Places.value.MovedPercent != 100 { // keys in transit count twice
+			f.Note = "or fewer"
+		}
 		return f
 	}
 	mirror := newFigure("Mirror lag", "/hour", lines.combined("mirror-lag", largest))

@@ -59,12 +59,21 @@ func formatSample(unit string, v int64) string {
 const eventRows = 15
 
 // eventLog keeps audit entries separate from other events, so that a burst of commands cannot bury a failure.
-type eventLog struct{ Other, Audit table[client.Event] }
+type eventLog struct {
+	Other, Audit table[client.Event]
+	Unreachable  []string // the nodes whose latest events are unknown
+}
 
 func (r *request) eventLog(all []client.NodeHistory, node string) eventLog {
 	other, audit := events(all, node)
 	rows := min(r.rows, eventRows)
-	return eventLog{pageOfSize(r, "events", other, rows), pageOfSize(r, "audit", audit, rows)}
+	log := eventLog{Other: pageOfSize(r, "events", other, rows), Audit: pageOfSize(r, "audit", audit, rows)}
+	for _, n := range all {
+		if n.Unreachable && (node == "" || n.Node == node) {
+			log.Unreachable = append(log.Unreachable, n.Node)
+		}
+	}
+	return log
 }
 
 // events returns the events of a node, or of all nodes if node is "", newest first.

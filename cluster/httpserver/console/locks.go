@@ -45,7 +45,7 @@ type lockOrder struct {
 }
 
 var lockOrders = []lockOrder{
-	{client.LongestHeld, "Longest held", "No lock is held.", lockRow.HeldMs},
+	{client.LongestHeld, "All locks", "No lock is held.", lockRow.HeldMs},
 	{client.LongestWaited, "Longest wait", "No lock has waiters.", lockRow.WaitedMs},
 	{client.MostWanted, "Most waiters", "No lock has waiters.", func(l lockRow) int64 { return int64(l.Waiters()) }},
 }
@@ -119,6 +119,7 @@ type lock struct {
 	Grants    table[client.Holder]
 	Waiters   table[client.InLine]
 	Chosen    *client.Holder // the holder that the page offers to force-release
+	Data      bool           // the key holds data
 	Elsewhere []int          // if the lock does not exist: the other databases in which it does
 	Audits    *result[table[client.Audit]]
 }
@@ -135,9 +136,6 @@ func (l lock) Taken() (n int64) {
 // TTL or .lock suffix, which might be data.
 func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
 
-// errNoLock is returned for a key that holds data rather than a lock.
-var errNoLock = refuse("this key holds data, not a lock")
-
 func holdsData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
 
 func readLock(r *request) (any, error) {
@@ -152,9 +150,8 @@ func readLock(r *request) (any, error) {
 	})}
 	defer r.parts.Wait()
 	switch l.LockInfo, err = db.Lock(r.ctx, key); {
-	case holdsData(err):
-		return nil, errNoLock
-	case errors.Is(err, redis.Nil):
+	case holdsData(err), errors.Is(err, redis.Nil):
+		l.Data = holdsData(err)
 		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
 			if _, err := a.Lock(r.ctx, key); !errors.Is(err, redis.Nil) && !holdsData(err) {
 				return []int{a.DB()}, err
@@ -190,7 +187,7 @@ func forceLock(r *request) (string, error) {
 	// LOCK.INFO.
 	switch _, err := db.Lock(r.ctx, key); {
 	case holdsData(err):
-		return "", errNoLock
+		return "", refuse("this key holds data, not a lock")
 	case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
 		return "", notApplied{err}
 	}

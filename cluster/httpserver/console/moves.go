@@ -1,11 +1,16 @@
 package console
 
-import "phonond/client"
+import (
+	"slices"
+
+	"phonond/client"
+)
 
 // moves is the data of the page on key and replica migrations.
 type moves struct {
 	client.Places
 	ReplicasPaused bool
+	Blocked        bool // the system group cannot store changes
 }
 
 func readMoves(r *request) (any, error) {
@@ -14,7 +19,8 @@ func readMoves(r *request) (any, error) {
 		return nil, err
 	}
 	status, err := r.Status(r.ctx)
-	return moves{places, status.MembersPaused}, err
+	blocked := slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool { return g.Group == "system" && !g.Writable })
+	return moves{places, status.MembersPaused, blocked}, err
 }
 
 // controlMoves pauses or resumes key migration or replica changes.

@@ -11,9 +11,13 @@ import (
 // group is the data of the group page.
 type group struct {
 	client.Group
-	Members    []replicaView
-	Candidates []string // the nodes that can take over, best first
+	Members          []replicaView
+	Voters, VotersUp int
+	Candidates       []string // the nodes that can take over, best first
 }
+
+// Quorum returns the number of voters that the group needs.
+func (g group) Quorum() int { return g.Voters/2 + 1 }
 
 func readGroup(r *request) (any, error) {
 	groups, err := r.Groups(r.ctx)
@@ -29,6 +33,11 @@ func readGroup(r *request) (any, error) {
 	for _, replica := range g.Replicas {
 		v := newReplicaView(g.Group, replica)
 		g.Members = append(g.Members, v)
+		if v.Suffrage == "voter" {
+			if g.Voters++; v.Role != "offline" {
+				g.VotersUp++
+			}
+		}
 		switch {
 		case v.Role != "voter" || g.Leader == "":
 		case v.Region == g.HomeRegion:
@@ -70,6 +79,8 @@ func readNode(r *request) (any, error) {
 	switch needed, hint := t.Status.Needs(m.ID), restartHint(t.Slow, m.ID); {
 	case m.Status != "alive":
 		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
+	case slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable }):
+		n.Restart = finding{Class: "bad", Text: "Not all groups are available. Keep this node running until they are"}
 	case len(needed) > 0:
 		n.Restart = finding{Class: "warn", Text: "Do not restart it: " + strings.Join(needed, "; ")}
 	case !t.Status.Healthy:

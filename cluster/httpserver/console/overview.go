@@ -74,14 +74,11 @@ func (o overview) Verdict() verdict {
 			degraded = append(degraded, g.Group)
 		}
 	}
-	var down []string
-	for _, m := range o.Members {
-		if m.Status != "alive" {
-			down = append(down, m.ID)
-		}
-	}
-	nodes := ""
-	if len(down) > 0 {
+	down, nodes := o.down(), ""
+	switch {
+	case 2*len(down) >= len(o.Members) && len(down) > 0: // this node may be the one that is partitioned
+		nodes = o.Status.Node + " cannot reach " + andList(down) + ". "
+	case len(down) > 0:
 		nodes = andList(down) + pick(down, " is", " are") + " down. "
 	}
 	groups := func(names []string) string { return pick(names, "group ", "groups ") + andList(names) }
@@ -120,7 +117,7 @@ func (o overview) Findings() (list []finding) {
 		name = strings.TrimSuffix(name, ":")
 		f := finding{Class: "warn", Text: text}
 		switch {
-		case kind == "degraded:" && slices.ContainsFunc(o.Members, func(m client.Member) bool { return m.Status != "alive" }):
+		case kind == "degraded:" && len(o.down()) > 0:
 			continue
 		case kind == "node" && o.member(name) != nil:
 			f.Link, f.LinkText = link("/node", name), "View node"
@@ -137,12 +134,18 @@ func (o overview) Findings() (list []finding) {
 			list = append(list, finding{"bad", fmt.Sprintf("group %s: %s", g.Group, g.Why), link("/group", g.Group), "View group"})
 		}
 	}
+	if down := len(o.down()); down > 0 && 2*down >= len(o.Members) {
+		list = slices.Insert(list, 0, finding{Class: "bad", Text: "this node may be partitioned from a healthy cluster. Look at another node's console before you act"})
+	}
 	for _, n := range o.Slow {
 		list = append(list, finding{"warn", n.Text, "/hour?node=" + url.QueryEscape(n.Node), "View metrics"})
 	}
 	slices.SortStableFunc(list, func(a, b finding) int { return strings.Compare(a.Class, b.Class) })
 	return list
 }
+
+// Down reports whether any node is down.
+func (o overview) Down() bool { return len(o.down()) > 0 }
 
 // Restarts says which nodes may be restarted.
 func (o overview) Restarts() string {

@@ -15,7 +15,7 @@ import (
 
 const (
 	// readTimeout bounds the reads of a page, and partTimeout those of a part that the page can do without.
-	readTimeout, partTimeout = 5 * time.Second, 3 * time.Second
+	readTimeout, partTimeout = 9 * time.Second, 3 * time.Second
 	// A page is cached for cacheTTLFactor times its render time, within these bounds, to limit the load on busy nodes.
 	minCacheTTL, maxCacheTTL, cacheTTLFactor = time.Second, 5 * time.Second, 5
 	// maxPageBytes bounds a page. Tables with very long names get fewer rows.

@@ -67,6 +67,25 @@ func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 
 	return t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what }, combine)
 }
 
+// total sums a metric of the groups' leaders. It is missing wherever one of the groups lacks a sample.
+func (t timeline) total(what string, groups []client.Group) (sums []int64) {
+	for _, g := range groups {
+		line := t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what && s.Group == g.Group }, largest)
+		if sums == nil {
+			sums = line
+			continue
+		}
+		for i, v := range line {
+			if v < 0 || sums[i] < 0 {
+				sums[i] = -1
+			} else {
+				sums[i] += v
+			}
+		}
+	}
+	return sums
+}
+
 // latest combines the latest samples of the nodes that respond. ok is false if they have none.
 func (t timeline) latest(what string, combine func(a, b int64) int64) (v int64, ok bool) {
 	for _, n := range t.nodes {

@@ -37,6 +37,16 @@ func (t topology) member(id string) *client.Member {
 	return nil
 }
 
+// down returns the nodes that do not respond.
+func (t topology) down() (ids []string) {
+	for _, m := range t.Members {
+		if m.Status != "alive" {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 func (t topology) group(name string) *client.Group {
 	if i := slices.IndexFunc(t.Groups, func(g client.Group) bool { return g.Group == name }); i >= 0 {
 		return &t.Groups[i]

@@ -98,7 +98,7 @@ func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 		for _, path := range paths {
 			expectText(t, path+" without quorum", c.read("us-1", path), append(emptyAnswers, "could not be loaded")...)
 		}
-		expectText(t, "the overview", c.read("us-1", "/"), append(emptyAnswers, "Unavailable: us-2 and us-3 are down.", "Locks held Unknown", "!safe to restart")...)
+		expectText(t, "the overview", c.read("us-1", "/"), append(emptyAnswers, "Unavailable: us-1 cannot reach us-2 and us-3.", "Locks held Unknown", "Deadlocks are unknown", "!safe to restart")...)
 	}, Region{"us", 3})
 }
 
@@ -159,7 +159,7 @@ func TestConsoleRemembersDeadNodeAndDoesNotCountOnIt(t *testing.T) {
 		c.Crash("us-2")
 		time.Sleep(time.Minute)
 		expectText(t, "the overview", c.read("us-1", "/"), "Degraded: us-2 is down. One more failure loses quorum")
-		expectText(t, "the group", c.read("us-1", "/group?name=us"), "us-2 us offline", "New leader us-3 Transfer")
+		expectText(t, "the group", c.read("us-1", "/group?name=us"), "us-2 us offline voter", "2 of 3 up", "New leader us-3 Transfer")
 		expectText(t, "its history", c.read("us-1", "/hour?node=us-2"), "Memory node us-2", "The node has started", "The node is unreachable")
 		c.Start("us-2")
 		c.WaitReady("us-2")
@@ -192,7 +192,7 @@ func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
 		expectText(t, "the semaphore", c.read("us-1", "/lock?key=pool"), "10,000 of 10,000", "1–50 of 10,000", "worker-49 ", "!worker-50 ")
 		expectText(t, "its last page", c.read("us-1", "/lock?key=pool&holders=9950"), "worker-9999 ", "Previous", "!Next")
 		expectText(t, "the locks", c.read("us-1", "/locks"), "worker-0 and 9,999 more", "Next")
-		expectText(t, "the sessions", c.read("us-1", "/sessions"), "1–50 of more", "Next")
+		expectText(t, "the sessions", c.read("us-1", "/sessions"), "Rows 1–50 Next", "Next")
 		expectText(t, "the last resources", c.read("us-1", "/references?from=950"), "951–1,000", "The list is cut", "!Next")
 		expectText(t, "the names", c.read("us-1", "/lock?key="+url.QueryEscape("a\u202eb")), `a\u202eb`, `c\u2066\xff\x1b`, "!\u202e", "!\u2066")
 	}, Region{"us", 1})

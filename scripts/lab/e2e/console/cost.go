@@ -99,18 +99,22 @@ func populate(node *proctest.Node) error {
 	bulk := func(n int, format string) error {
 		return conn.Bulk(n, func(i int) []string { return strings.Fields(fmt.Sprintf(format, i)) })
 	}
-	const openers = 100 // SESSION.OPEN is not pipelined
+	const openers = 500 // SESSION.OPEN is not pipelined
 	err = proctest.Parallel(openers, func(n int) error {
 		conn, err := node.Dial()
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
-		return conn.Bulk(population/openers, func(i int) []string {
-			return strings.Fields(fmt.Sprintf("SESSION.OPEN 86400000 ID s%d NAME worker-%[1]d", i*openers+n))
-		})
+		for i := n; i < population && err == nil; i += openers {
+			_, err = conn.Must(strings.Fields(fmt.Sprintf("SESSION.OPEN 86400000 ID s%d NAME worker-%[1]d", i))...)
+		}
+		return err
 	})
-	return errors.Join(err,
+	if err != nil {
+		return err
+	}
+	return errors.Join(
 		bulk(population, "LOCK.ACQUIRE job:%d worker-%[1]d 0 SESSION s%[1]d@east"),
 		bulk(population, "REF.ACQUIRE views:%d worker-%[1]d SESSION s%[1]d@east"),
 		bulk(10_000, "SEM.ACQUIRE uploads uploader-%d 86400000 LIMIT 10000"))

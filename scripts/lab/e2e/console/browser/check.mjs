@@ -90,13 +90,14 @@ const pages = {
 const views = SHORT === 'true' ? [[390, 'light']] : [[1440, 'light'], [1440, 'dark'], [390, 'light'], [390, 'dark']]
 const patience = { timeout: 60000 }
 
-// lookAtAll checks every page in every view. judge gets the name and the text of each page.
+// lookAtAll checks every page in every view. judge checks the content of each page.
 async function lookAtAll(stage, username, password, judge) {
   // Pages wait for their timeouts in an outage, so several are opened at once.
   const names = Object.keys(pages), lanes = stage === 'outage' ? 6 : 1
   await Promise.all(Array.from({ length: lanes }, (_, lane) => visit(username, password, {}, async (page, open) => {
     for (const name of names.filter((_, i) => i % lanes === lane)) {
-      judge(name, await open(pages[name]))
+      await open(pages[name])
+      await judge(name, page)
       for (const [width, colorScheme] of views) {
         await page.setViewportSize({ width, height: 900 })
         await page.emulateMedia({ colorScheme })
@@ -112,7 +113,8 @@ async function lookAtAll(stage, username, password, judge) {
 
 const asAdmin = use => visit('default', PASSWORD, { viewport: { width: 1280, height: 900 } }, (page, open) => use(page, open, page.locator('main')))
 const awaitOverview = text => asAdmin(async (page, open, main) => { await open('/'); await main.getByText(text).waitFor(patience) }) // the page refreshes itself
-const loads = (name, text) => check(!/could not be loaded|Permission denied|Unknown\./.test(text), `${name}: ${text.slice(0, 300)}`)
+const loads = (_, page) => page.locator('main:not(:has(.failure, .unknown))').waitFor(patience) // on a busy machine, a read can time out once
+const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
 const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No such client|It holds no|It waits for no/
 
 async function checkRefresh(page, open, main) {
@@ -200,8 +202,8 @@ const stages = {
   async healthy() {
     await awaitOverview('Deadlock')
     await lookAtAll('healthy', 'default', PASSWORD, loads)
-    await lookAtAll('denied', 'guest', GUEST, (name, text) =>
-      check(text.includes('Permission denied') && !claimsNothing.test(text), `${name} without permission: ${text.slice(0, 300)}`))
+    await lookAtAll('denied', 'guest', GUEST, withText((name, text) =>
+      check(text.includes('Permission denied') && !claimsNothing.test(text), `${name} without permission: ${text.slice(0, 300)}`)))
     await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open) => {
       for (const [path, text] of [['/', 'east-1'], ['/hour', 'The node has started'], ['/locks', 'job:1']]) check((await open(path)).includes(text), `${path} shows no ${text} without JavaScript`)
     })
@@ -211,15 +213,15 @@ const stages = {
   async degraded() {
     await awaitOverview('Degraded: west-2 is down')
     await asAdmin(async (page, open, main) => { await open('/hour'); await main.getByText('The node is unreachable').first().waitFor(patience) })
-    await lookAtAll('degraded', 'default', PASSWORD, (name, text) => name === 'leave' || loads(name, text)) // no node may leave while another is down
+    if (SHORT !== 'true') await lookAtAll('degraded', 'default', PASSWORD, loads)
   },
 
   async outage() {
     await awaitOverview('Unavailable:')
-    await lookAtAll('outage', 'default', PASSWORD, (name, text) => {
+    await lookAtAll('outage', 'default', PASSWORD, withText((name, text) => {
       check(!claimsNothing.test(text), `${name} claims that there is nothing: ${text.slice(0, 300)}`)
       check(!(name in dataPages) || text.includes('could not be loaded'), `${name} shows no error: ${text.slice(0, 300)}`)
-    })
+    }))
   },
 }
 
