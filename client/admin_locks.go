@@ -23,9 +23,10 @@ type LockInfo struct {
 	Holders []Holder `json:"holders"`
 	Queue   []InLine `json:"queue"` // the waiting clients, oldest first
 	DB      int      `json:"db"`
-	// HolderCount and WaiterCount are set by [Admin.TopLocks], whose Holders and Queue may be incomplete.
-	HolderCount int `json:"holder_count,omitempty"`
-	WaiterCount int `json:"waiter_count,omitempty"`
+	// These totals are set by [Admin.TopLocks], whose Holders and Queue may be incomplete.
+	HolderCount int   `json:"holder_count,omitempty"`
+	WaiterCount int   `json:"waiter_count,omitempty"`
+	TotalHolds  int64 `json:"total_holds,omitempty"` // for a semaphore, the permits taken
 }
 
 // Holder is an owner of a lock or of permits. For a lock taken with SET NX, only Owner (the key's value) is
@@ -235,7 +236,7 @@ func (a Admin) Foremost(ctx context.Context, by string, count int, holder string
 	return a.TopLocks(ctx, TopQuery{By: by, Count: count, Client: holder})
 }
 
-// TopQuery selects locks for [Admin.TopLocks]. Holder and MaxClients need release 0.3.0.
+// TopQuery selects locks for [Admin.TopLocks]. Holder, Key and MaxClients need release 0.3.0.
 type TopQuery struct {
 	By     string // LongestHeld, LongestWaited or MostWanted
 	Count  int
@@ -243,7 +244,8 @@ type TopQuery struct {
 	// Holder is like Client, but must be a whole owner, address, connection name or session id. Only that client's
 	// grants and waits are described.
 	Holder     string
-	MaxClients int // the most holders, and the most waiters, to describe per lock; 0 for all
+	Key        string // only this lock
+	MaxClients int    // the most holders, and the most waiters, to describe per lock; 0 for all
 }
 
 // TopLocks lists the top locks and semaphores. Without Client or Holder, its cost does not depend on their number.
@@ -251,6 +253,9 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	args := []any{"LOCK.TOP", "COUNT", q.Count, "BY", q.By, "CLIENT", q.Client}
 	if q.Holder != "" {
 		args[5], args[6] = "HOLDER", q.Holder
+	}
+	if q.Key != "" {
+		args = append(args, "KEY", q.Key)
 	}
 	if q.MaxClients > 0 {
 		args = append(args, "CLIENTS", q.MaxClients)

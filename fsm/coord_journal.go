@@ -111,7 +111,7 @@ func (m *Machine) LastLockEvent() uint64 { return m.journal.last }
 var journalCommands = group("lock",
 	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]", "Lists the lock events of keys after an index, or waits for the next event.").
 		flags(command.Internal|command.Tail),
-	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT]]]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
+	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]]", "Lists the locks that are held longest, or are waited for longest or by most clients.").
 		flags(command.Internal|command.NeedsEveryKey),
 	read("lock.counts", 1, 0, lockCountsCmd, "", "Counts the sessions, and the keys, locks and references of each database.").
 		flags(command.Internal),

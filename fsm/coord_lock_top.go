@@ -40,7 +40,8 @@ func (f ClientFilter) matchesWaiter(w QueuedCall) bool {
 type topQuery struct {
 	count   int
 	client  ClientFilter
-	clients int // the most holders, and the most waiters, to describe per lock
+	key     []byte // if not nil, only this lock
+	clients int    // the most holders, and the most waiters, to describe per lock
 }
 
 func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
@@ -53,6 +54,9 @@ func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
 		clients, ok = parseCount(args[4])
 	}
 	q.client.Exact = len(args) > 5 && is(args[5], "EXACT")
+	if len(args) > 6 {
+		q.key = args[6]
+	}
 	q.count, q.clients = int(min(count, math.MaxInt32)), int(min(clients, math.MaxInt32))
 	return q, ok
 }
@@ -68,12 +72,12 @@ func topLocksCmd(v *View, args [][]byte) resp.Value {
 	v = v.current()
 	var top []ranked
 	switch {
-	case !is(args[1], "HELD"):
-		top = v.mostContended(q, is(args[1], "WAITED"))
-	case q.client.Text == "":
-		top = v.longestHeld(q.count)
+	case q.key != nil:
+		top = v.onlyLock(string(q.key))
+	case is(args[1], "HELD"):
+		top = v.longestHeld(q)
 	default:
-		top = v.longestHeldBy(q)
+		top = v.mostContended(q, is(args[1], "WAITED"))
 	}
 	list := make([]resp.Value, len(top))
 	for i, r := range top {
@@ -82,67 +86,37 @@ func topLocksCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// topList keeps the n lowest entries that it is offered, in O(n) memory.
-type topList struct {
-	n       int
-	entries []ranked
-	cutoff  *ranked // an entry that is known not to be among the lowest n
+// onlyLock returns a ranking of one key, or an empty one if the key is neither a ranked lock nor free and awaited.
+func (v *View) onlyLock(key string) []ranked {
+	e := v.find([]byte(key))
+	if lockRank(key, e) != 0 || e == nil && v.m.cfg.Queue != nil && len(v.m.cfg.Queue(v.db, key)) > 0 {
+		return []ranked{{name: key}}
+	}
+	return nil
 }
 
-func (t *topList) offer(r ranked) {
-	if t.cutoff != nil && !r.before(*t.cutoff) {
-		return
-	}
-	if t.entries = append(t.entries, r); len(t.entries) > 2*t.n+1000 {
-		t.sorted()
-	}
-}
-
-func (t *topList) sorted() []ranked {
-	slices.SortFunc(t.entries, func(a, b ranked) int {
-		if a.before(b) {
-			return -1
-		}
-		return 1 // names are unique
-	})
-	if len(t.entries) > t.n {
-		t.cutoff, t.entries = new(t.entries[t.n]), t.entries[:t.n]
-	}
-	return t.entries
-}
-
-// heldRank converts a [lockRank] to the negated age of the lock.
-func (v *View) heldRank(rank int64) int64 { return min(rank-v.now(), 0) }
-
-func (v *View) longestHeld(n int) (top []ranked) {
-	for r := range v.m.ks[v.db].rankings.locks.Scan {
-		if len(top) == n {
-			break
-		}
-		if v.find([]byte(r.name)) != nil {
-			top = append(top, ranked{v.heldRank(r.rank), r.name})
-		}
-	}
-	return top
-}
-
-// longestHeldBy scans all locks, because they are not indexed by client.
-func (v *View) longestHeldBy(q topQuery) []ranked {
+// longestHeld ranks the locks by their negated age.
+func (v *View) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
 	for _, k := range v.m.contendedLocks() {
-		if k.DB == v.db && slices.ContainsFunc(v.m.cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
+		if k.DB == v.db && q.client.Text != "" && slices.ContainsFunc(v.m.cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
 			awaited[k.Key] = true
 		}
 	}
-	d := &v.m.ks[v.db]
-	top := topList{n: q.count}
-	dense := d.keys.len() < 4*d.locks.len() // visiting every key is then cheaper than looking up every lock
-	v.eachLock(0, math.MaxInt, dense, func(name string, e record) {
-		if rank := lockRank(name, &e); rank != 0 && (v.heldBy(&e, q.client) || awaited[name]) {
-			top.offer(ranked{v.heldRank(rank), name})
+	mayMatch := q.client.mayMatch()
+	for r := range v.m.ks[v.db].rankings.locks.Scan {
+		if len(top) == q.count {
+			break
 		}
-	})
-	return top.sorted()
+		waits := awaited[r.name]
+		if !waits && !mayMatch(r.clients) {
+			continue
+		}
+		if e := v.find([]byte(r.name)); e != nil && (q.client.Text == "" || waits || v.heldBy(e, q.client)) {
+			top = append(top, ranked{rank: min(r.rank-v.now(), 0), name: r.name})
+		}
+	}
+	return top
 }
 
 func (v *View) heldBy(e *record, f ClientFilter) bool {
@@ -162,8 +136,7 @@ func (v *View) heldBy(e *record, f ClientFilter) bool {
 }
 
 // mostContended ranks the locks that have waiters, by the longest wait or else by the number of waiters.
-func (v *View) mostContended(q topQuery, byAge bool) []ranked {
-	top := topList{n: q.count}
+func (v *View) mostContended(q topQuery, byAge bool) (top []ranked) {
 	for _, k := range v.m.contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
 		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 { // a free key has a queue behind LOCK.MULTI
@@ -177,9 +150,10 @@ func (v *View) mostContended(q topQuery, byAge bool) []ranked {
 		if byAge {
 			rank = queue[0].Age
 		}
-		top.offer(ranked{-rank, k.Key})
+		top = append(top, ranked{rank: -rank, name: k.Key})
 	}
-	return top.sorted()
+	slices.SortFunc(top, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name)) })
+	return top[:min(q.count, len(top))]
 }
 
 // describeTop describes a lock as LOCK.LIST does, but with only the clients that q selects, and with the totals.
@@ -209,6 +183,7 @@ func (v *View) describeTop(r ranked, q topQuery) resp.Value {
 		[]resp.Value{
 			resp.Str("queue"), describeQueue(queue[:min(len(queue), q.clients)]),
 			resp.Str("holder-count"), resp.Int(l.holders.len()), resp.Str("waiter-count"), resp.Int(waiters),
+			resp.Str("total-holds"), resp.Int64(l.holders.totals().holds),
 		},
 	)...)
 }

@@ -63,3 +63,36 @@ func TestLockStatsCountsHeldLocks(t *testing.T) {
 		t.Errorf("Stats = %+v, want %+v", got, want)
 	}
 }
+
+// The name filters of the rankings must find a client under each of its names, however many others share its keys.
+func TestRankingsFindEveryClientByEachName(t *testing.T) {
+	r := newHarness(t)
+	const clients = 3 * fewHolders
+	sender := func(i int) string { return fmt.Sprintf("10.0.0.%d:1 connection-%[1]d", i) }
+	as := func(i int, args ...string) {
+		c := callOf(0, args...)
+		c.Client = new(sender(i))
+		if v := r.run(c)[0]; v.IsError() {
+			t.Fatalf("%q: %v", args, v)
+		}
+	}
+	session := func(i int) string { return fmt.Sprintf("s%d@%s", i, r.m.cfg.Group) }
+	for i := range clients {
+		owner := fmt.Sprint("owner-", i)
+		as(i, "SESSION.PUT", session(i), "60000", owner, "", sender(i), "", "0")
+		for _, key := range []string{fmt.Sprint("few-", i/4), "many"} {
+			as(i, "LOCK.ACQUIRE", key+".lock", owner, "0", "SHARED", "SESSION", session(i))
+			as(i, "REF.ACQUIRE", key, owner, "SESSION", session(i))
+		}
+	}
+	as(0, "SESSION.END", session(0), "")
+	for i := range clients {
+		for _, name := range append(strings.Fields(sender(i)), fmt.Sprint("owner-", i), session(i), sender(i)) {
+			count := func(args ...string) int { return len(r.m.Read(callOf(0, args...)).Elems) }
+			got := [3]int{count("foremost", "HELD", "9", name, "1", "EXACT"), count("ref.holdings", name, "9"), count("session.oldest", "9", name)}
+			if n := min(i, 1); got != [3]int{2 * n, 2 * n, n} {
+				t.Errorf("%s has these numbers of locks, references and sessions: %v", name, got)
+			}
+		}
+	}
+}

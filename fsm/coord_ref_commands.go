@@ -448,8 +448,7 @@ func refListCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD. It visits every resource,
-// because references are not indexed by process.
+// refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD.
 func refHoldingsCmd(v *View, args [][]byte) resp.Value {
 	client := ClientFilter{string(args[1]), true}
 	count, ok := parseCount(args[2])
@@ -458,38 +457,30 @@ func refHoldingsCmd(v *View, args [][]byte) resp.Value {
 	}
 	v = v.current()
 	var list []resp.Value
-	add := func(key string, h *holder) {
-		if int64(len(list)) < count && v.isListed(key) {
-			list = append(list, resp.Fields("resource", string(resourceOf(key, nodelistSuffix)), "process", h.owner, "session", h.session, "held-ms", v.heldFor(h)))
-		}
+	add := func(name string, h *holder) {
+		list = append(list, resp.Fields("resource", name, "process", h.owner, "session", h.session, "held-ms", v.heldFor(h)))
 	}
-	d := &v.m.ks[v.db]
-	visit := func(key string, e record) bool {
-		processes, ok := e.obj().(hash)
-		if _, listed := resourceOfNodelist(key); !ok || !listed || v.m.expired(&e) {
-			return true
+	mayMatch := client.mayMatch()
+	for r := range v.m.ks[v.db].rankings.resources.Scan {
+		if int64(len(list)) >= count {
+			break
 		}
-		var inSessions holders
-		if e.lock() != nil {
-			inSessions = e.lock().holders
+		if !mayMatch(r.clients) {
+			continue
 		}
+		key := resource(r.name).nodelist()
+		if !v.isListed(string(key)) {
+			continue
+		}
+		inSessions := v.lockOfMode(key, references).holders
 		for h := range inSessions.all {
 			if client.Matches(h.owner, h.session, h.client) {
-				add(key, h)
+				add(r.name, h)
 			}
 		}
-		if processes.len() > inSessions.len() && processes.has(args[1]) && inSessions.byName(client.Text) == nil {
-			add(key, &holder{owner: client.Text})
+		if _, _, has, _ := v.references(resource(r.name), args[1]); has && inSessions.byName(client.Text) == nil {
+			add(r.name, &holder{owner: client.Text})
 		}
-		return int64(len(list)) < count
 	}
-	if d.keys.len() < 8*d.rankings.resources.Len() { // visiting every key is then cheaper than looking up every resource
-		d.keys.each(visit)
-	} else {
-		d.rankings.resources.Scan(func(r ranked) bool {
-			n := d.keys.get(resource(r.name).nodelist())
-			return visit(n.key, n.val)
-		})
-	}
-	return resp.List(list...)
+	return resp.List(list[:min(int64(len(list)), count)]...)
 }

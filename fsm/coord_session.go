@@ -81,12 +81,6 @@ func (m *Machine) Sessions(f func(Session) bool) {
 // SessionCount returns the number of open sessions and sub-sessions. It must not run concurrently with Apply.
 func (m *Machine) SessionCount() int { return m.sessions.len() }
 
-// isHomeOf reports whether this group is the home of the session with a valid id.
-func (m *Machine) isHomeOf(id string) bool {
-	_, home, _ := strings.Cut(id, "@")
-	return home == m.cfg.Group
-}
-
 // session returns the open session with the given id, or nil.
 func (v *View) session(id string) *sessionState {
 	if v.tx != nil {
@@ -164,14 +158,14 @@ func (t *Tx) commitSessions() {
 	for i := range t.sessions.list {
 		c := &t.sessions.list[i]
 		m.sum.session(&c.sessionState, c.ended)
-		before := m.sessions.len()
+		if old := m.sessions.get([]byte(c.id)); old != nil {
+			m.rankSession(&old.val, false)
+		}
 		if c.ended {
 			m.sessions.delete([]byte(c.id))
 		} else {
 			m.sessions.set(c.id, c.sessionState)
-		}
-		if m.isHomeOf(c.id) {
-			m.ownSessions += m.sessions.len() - before
+			m.rankSession(&c.sessionState, true)
 		}
 		if m.cfg.SessionChanged != nil {
 			m.cfg.SessionChanged(Session{c.id, c.ttl}, c.ended)

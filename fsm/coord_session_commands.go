@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"math"
 	"slices"
 	"strconv"
 
@@ -288,26 +287,28 @@ func sessionAllCmd(v *View, args [][]byte) resp.Value {
 
 const sessionOldest = "session.oldest"
 
-// sessionOldestCmd implements SESSION.OLDEST. It visits every session, but describes only those that it returns.
+// sessionOldestCmd implements SESSION.OLDEST.
 func sessionOldestCmd(v *View, args [][]byte) resp.Value {
 	count, ok := parseCount(args[1])
 	if !ok {
 		return resp.ErrNotInteger
 	}
 	v = v.current()
-	client, oldest := ClientFilter{string(args[2]), true}, topList{n: int(min(count, math.MaxInt32))}
+	client := ClientFilter{string(args[2]), true}
+	mayMatch := client.mayMatch()
 	var list []resp.Value
-	for id, s := range v.m.sessions.each {
-		switch {
-		case !v.m.isHomeOf(id):
-			if s.losses > 0 {
-				list = append(list, v.sessionPairs(v.session(id)))
-			}
-		case client.Text == "" || client.Matches(s.name, id, s.client):
-			oldest.offer(ranked{s.opened, id})
+	for r := range v.m.sessionRankings.own.Scan {
+		if int64(len(list)) == count {
+			break
+		}
+		if !mayMatch(r.clients) {
+			continue
+		}
+		if s := v.session(r.name); client.Text == "" || client.Matches(s.name, s.id, s.client) {
+			list = append(list, v.sessionPairs(s))
 		}
 	}
-	for _, r := range oldest.sorted() {
+	for r := range v.m.sessionRankings.lossy.Scan {
 		list = append(list, v.sessionPairs(v.session(r.name)))
 	}
 	return resp.List(list...)

@@ -30,7 +30,7 @@ func (m *Machine) Stats() (sum Stats) {
 
 // OwnSessions returns the number of open sessions, without the sub-sessions of other groups' sessions. It must not
 // run concurrently with Apply.
-func (m *Machine) OwnSessions() int { return m.ownSessions }
+func (m *Machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 
 func (m *Machine) databaseStats() (all [Databases]Stats) {
 	for db := range all {
@@ -75,5 +75,5 @@ func lockCountsCmd(v *View, _ [][]byte) resp.Value {
 				"resources", s.Resources, "references", s.References, "completions", s.Completions))
 		}
 	}
-	return resp.Fields("sessions", v.m.ownSessions, "databases", resp.List(databases...))
+	return resp.Fields("sessions", v.m.OwnSessions(), "databases", resp.List(databases...))
 }

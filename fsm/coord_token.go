@@ -142,6 +142,7 @@ func (m *Machine) BeginEpoch(known uint64) {
 	for _, s := range all {
 		s.losses++
 		m.sessions.set(s.id, s)
+		m.rankSession(&s, true)
 	}
 }
 

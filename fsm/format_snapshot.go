@@ -123,9 +123,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 	for range d.count() {
 		v := d.session()
 		d.ordered(d.err != nil || m.sessions.load(v.id, v), "session")
-		if m.isHomeOf(v.id) {
-			m.ownSessions++
-		}
+		m.rankSession(&v, true)
 		if d.err != nil {
 			return nil, d.err
 		}

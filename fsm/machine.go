@@ -79,17 +79,18 @@ type Config struct {
 type Machine struct {
 	cfg Config
 
-	ks         *keyspace
-	scripts    *scripts // the script cache of EVALSHA
-	sessions   *dict[sessionState]
-	draining   *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
-	receipts   receipts      // records of applied REF.MERGE calls, which make retries idempotent
-	journal    *journal
-	audits     []audit        // records of LOCK.FORCE, oldest first
-	migration  *migration     // state of the latest key migration; nil before the first
-	restoring  *stagedRestore // nil unless an in-place restore is in progress
-	everywhere everywhere
-	proposers  map[uint64]*proposer
+	ks              *keyspace
+	scripts         *scripts // the script cache of EVALSHA
+	sessions        *dict[sessionState]
+	sessionRankings sessionRankings
+	draining        *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
+	receipts        receipts      // records of applied REF.MERGE calls, which make retries idempotent
+	journal         *journal
+	audits          []audit        // records of LOCK.FORCE, oldest first
+	migration       *migration     // state of the latest key migration; nil before the first
+	restoring       *stagedRestore // nil unless an in-place restore is in progress
+	everywhere      everywhere
+	proposers       map[uint64]*proposer
 	// partialRequests holds the chunked requests that are still incomplete, oldest first. All chunks of a
 	// request must arrive in one term.
 	partialRequests []partialRequest
@@ -124,7 +125,6 @@ type Machine struct {
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
 	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [collection]
 
-	ownSessions int   // number of sessions whose home is this group
 	expiredKeys int64 // number of expired keys, for INFO
 }
 
@@ -138,7 +138,7 @@ type checkpoint struct{ index, digest uint64 }
 func New(cfg Config) *Machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
 	return &Machine{
-		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
+		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
 	}
 }

@@ -108,7 +108,7 @@ func (m *Machine) clone() *Machine {
 	deletions := *m.deletions
 	m.sharedVersion = m.version
 	return &Machine{
-		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), ownSessions: m.ownSessions, journal: newJournal(m.journal.last), audits: m.audits,
+		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
 		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, speculative: true,

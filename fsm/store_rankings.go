@@ -18,8 +18,13 @@ type rankings struct {
 
 // ranked is an entry of a ranking. The lowest rank comes first.
 type ranked struct {
-	rank int64
-	name string
+	rank    int64
+	name    string
+	clients nameSet // not part of the order
+}
+
+func newRanking() *btree.BTreeG[ranked] {
+	return btree.NewBTreeGOptions(ranked.before, btree.Options{NoLocks: true})
 }
 
 func (a ranked) before(b ranked) bool {
@@ -36,10 +41,7 @@ const (
 )
 
 func newRankings(h hasher) rankings {
-	tree := func() *btree.BTreeG[ranked] {
-		return btree.NewBTreeGOptions(ranked.before, btree.Options{NoLocks: true})
-	}
-	return rankings{locks: tree(), resources: tree(), completions: newDict(h, func(*item[int]) int64 { return 0 })}
+	return rankings{locks: newRanking(), resources: newRanking(), completions: newDict(h, func(*item[int]) int64 { return 0 })}
 }
 
 func (r rankings) clone() rankings {
@@ -50,17 +52,17 @@ func (r rankings) clone() rankings {
 // replace updates the rankings after a key's record has changed from old to e. A nil record means that there is no
 // such key. The elements of old may have been edited in place, so only its length is read.
 func (r *rankings) replace(key string, old, e *record) {
-	if was, is := lockRank(key, old), lockRank(key, e); was != is {
-		if was != 0 {
-			r.locks.Delete(ranked{was, key})
+	if was, is := lockRank(key, old), lockRank(key, e); was != 0 || is != 0 {
+		if was != 0 && was != is {
+			r.locks.Delete(ranked{rank: was, name: key})
 		}
 		if is != 0 {
-			r.locks.Set(ranked{is, key})
+			r.locks.Set(ranked{is, key, e.holderNames()})
 		}
 		r.heldLocks += countHeld(is) - countHeld(was)
 	}
 	if name, ok := resourceOfNodelist(key); ok {
-		r.replaceResource(string(name), objectLen(old), objectLen(e))
+		r.replaceResource(string(name), objectLen(old), e)
 	}
 	if old.hasCompletions() || e.hasCompletions() {
 		r.replaceCompletions(key, e)
@@ -104,15 +106,13 @@ func objectLen(e *record) int {
 	return e.obj().len()
 }
 
-func (r *rankings) replaceResource(name string, was, is int) {
-	if was == is {
-		return
-	}
-	if was >= 0 {
-		r.resources.Delete(ranked{-int64(was), name})
+func (r *rankings) replaceResource(name string, was int, e *record) {
+	is := objectLen(e)
+	if was >= 0 && was != is {
+		r.resources.Delete(ranked{rank: -int64(was), name: name})
 	}
 	if is >= 0 {
-		r.resources.Set(ranked{-int64(is), name})
+		r.resources.Set(ranked{-int64(is), name, e.holderNames()})
 	}
 	r.references += max(is, 0) - max(was, 0)
 }
@@ -136,4 +136,27 @@ func (r *rankings) replaceCompletions(key string, e *record) {
 	})
 	r.completions.set(key, n)
 	r.pendingCompletions += n
+}
+
+// sessionRankings orders a group's sessions, like [rankings].
+type sessionRankings struct {
+	own   *btree.BTreeG[ranked] // the sessions whose home is this group, oldest first
+	lossy *btree.BTreeG[ranked] // the sub-sessions that have lost a grant
+}
+
+func (r sessionRankings) clone() sessionRankings {
+	return sessionRankings{r.own.Copy(), r.lossy.Copy()}
+}
+
+// rankSession adds a session to the rankings, or removes it.
+func (m *Machine) rankSession(s *sessionState, open bool) {
+	ranking := m.sessionRankings.own
+	if SessionGroup(s.id) != m.cfg.Group {
+		ranking, open = m.sessionRankings.lossy, open && s.losses > 0
+	}
+	if entry := (ranked{s.opened, s.id, nameSetOf(s.id) | nameSetOf(s.name) | senderNames(s.client)}); open {
+		ranking.Set(entry)
+	} else {
+		ranking.Delete(entry)
+	}
 }

@@ -78,7 +78,7 @@ func (c *InfoCommands) All() []redisproto.Command {
 		const flags = command.Local | command.NoScript | command.NeedsEveryKey
 		return redisproto.Command{Spec: command.Spec{Name: name, Arity: arity, Flags: flags, Group: group, Complexity: complexity, Syntax: syntax, Summary: summary}, Run: run}
 	}
-	top := list("lock.top", "lock", -1, "O(M); O(N) for one client", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [CLIENTS count]]",
+	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
 		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
 	top.ShowsOwners = true
 	return []redisproto.Command{

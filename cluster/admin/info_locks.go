@@ -45,6 +45,7 @@ func parseCount(arg []byte) (n int, ok bool) {
 // topLocks implements LOCK.TOP.
 func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	count, clients, by, name, match := defaultTop, math.MaxInt32, "", "", ""
+	var key []string // one or none
 	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return resp.ErrSyntax
@@ -59,6 +60,8 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 		case "BY":
 			by = strings.ToUpper(string(value))
 			ok = slices.Contains([]string{"HELD", "WAITED", "WANTED"}, by)
+		case "KEY":
+			key = []string{string(value)}
 		case "CLIENT":
 			name, match = string(value), "PART"
 		case "HOLDER":
@@ -72,8 +75,8 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 	}
 	ask, rank := []string{"hottest", strconv.Itoa(count)}, "waited-ms"
 	if by != "" {
-		ask, rank = []string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, "rank"
-	} else if name != "" {
+		ask, rank = append([]string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, key...), "rank"
+	} else if name != "" || key != nil {
 		return resp.ErrSyntax
 	}
 	replies, errReply := c.askOwners(client.Context(), client.DB(), ask...)
@@ -81,15 +84,15 @@ func (c *InfoCommands) topLocks(client *redisproto.Client, args [][]byte) resp.V
 		return errReply
 	}
 	all := concat(replies)
-	if match == "EXACT" && slices.ContainsFunc(all, func(l resp.Value) bool { return l.Field("holder-count").Kind == resp.Nil }) {
-		// A leader of an older release matches parts of names, and may have filled its reply with other clients.
+	if (match == "EXACT" || key != nil) && slices.ContainsFunc(all, func(l resp.Value) bool { return l.Field("holder-count").Kind == resp.Nil }) {
+		// A leader of an older release ignores KEY and matches parts of names, so it may have filled its reply with others.
 		ask[2] = strconv.Itoa(math.MaxInt32)
 		if replies, errReply = c.askOwners(client.Context(), client.DB(), ask...); errReply.IsError() {
 			return errReply
 		}
 		all = slices.DeleteFunc(concat(replies), func(l resp.Value) bool {
-			_, involved := fsm.ClientFilter{Text: name, Exact: true}.FilterReply(l)
-			return !involved
+			_, involved := fsm.ClientFilter{Text: name, Exact: match == "EXACT"}.FilterReply(l)
+			return !involved || key != nil && l.Field("key").Str != key[0]
 		})
 	}
 	slices.SortStableFunc(all, func(a, b resp.Value) int { return cmp.Compare(b.Field(rank).Int, a.Field(rank).Int) })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -129,14 +130,27 @@ func (l lock) Taken() (n int64) {
 	for _, h := range l.Holders {
 		n += h.Holds
 	}
-	return n
+	return max(n, l.TotalHolds)
 }
+
+// Offset returns the number of holders before those shown.
+func (l lock) Offset() int { return l.Grants.First - 1 }
 
 // Forcible reports whether the page offers to force-release the lock. It does not for a plain string without a
 // TTL or .lock suffix, which might be data.
 func (l lock) Forcible() bool { return l.Native || l.FreeMs >= 0 || strings.HasSuffix(l.Key, ".lock") }
 
 func holdsData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
+
+// describeLock returns a lock with its first clients. LOCK.INFO returns all of them, so it is only the fallback for
+// keys that LOCK.TOP does not list, and for users who may not run that.
+func describeLock(ctx context.Context, db client.Admin, key string, clients int) (client.LockInfo, error) {
+	top, err := db.TopLocks(ctx, client.TopQuery{By: client.LongestHeld, Count: 1, Key: key, MaxClients: clients})
+	if err == nil && len(top) == 1 && top[0].Key == key {
+		return top[0], nil
+	}
+	return db.Lock(ctx, key)
+}
 
 func readLock(r *request) (any, error) {
 	db, err := r.database()
@@ -149,7 +163,8 @@ func readLock(r *request) (any, error) {
 		return pageOf(r, "audit", slices.DeleteFunc(all, func(a client.Audit) bool { return a.Key != key || a.DB != db.DB() })), err
 	})}
 	defer r.parts.Wait()
-	switch l.LockInfo, err = db.Lock(r.ctx, key); {
+	clients := min(max(r.offset("holders"), r.offset("waiters")), math.MaxInt32) + r.rows + 1
+	switch l.LockInfo, err = describeLock(r.ctx, db, key, clients); {
 	case holdsData(err), errors.Is(err, redis.Nil):
 		l.Data = holdsData(err)
 		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
@@ -161,6 +176,7 @@ func readLock(r *request) (any, error) {
 		l.Elsewhere = slices.DeleteFunc(l.Elsewhere, func(other int) bool { return other == db.DB() })
 	}
 	l.Grants, l.Waiters = pageOf(r, "holders", l.Holders), pageOf(r, "waiters", l.Queue)
+	l.Grants.Total, l.Waiters.Total = max(l.Grants.Total, l.HolderCount), max(l.Waiters.Total, l.WaiterCount)
 	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
 	token := r.query.Get("token")
 	if i := slices.IndexFunc(l.Holders, func(h client.Holder) bool { return strconv.FormatUint(h.Token, 10) == token }); i >= 0 && l.Forcible() {

@@ -8,7 +8,7 @@ import (
 const (
 	pageRows = 50
 	// maxListed is how far a list can be paged whose cost grows with the offset.
-	maxListed = 1000
+	maxListed = 500
 )
 
 // table is one page of a list.

@@ -176,7 +176,7 @@ func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
 		for i := range 10_000 {
 			commands = append(commands, strings.Fields(fmt.Sprintf("SEM.ACQUIRE pool worker-%d 3600000 LIMIT 10000", i)))
 		}
-		for i := range 1100 {
+		for i := range 600 {
 			commands = append(commands, []string{"REF.ACQUIRE", fmt.Sprint("resource-", i), "p"}, []string{"SESSION.OPEN", "3600000"})
 		}
 		for i := range 60 {
@@ -193,7 +193,7 @@ func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
 		expectText(t, "its last page", c.read("us-1", "/lock?key=pool&holders=9950"), "worker-9999 ", "Previous", "!Next")
 		expectText(t, "the locks", c.read("us-1", "/locks"), "worker-0 and 9,999 more", "Next")
 		expectText(t, "the sessions", c.read("us-1", "/sessions"), "Rows 1–50 Next", "Next")
-		expectText(t, "the last resources", c.read("us-1", "/references?from=950"), "951–1,000", "The list is cut", "!Next")
+		expectText(t, "the last resources", c.read("us-1", "/references?from=450"), "451–500", "The list is cut", "!Next")
 		expectText(t, "the names", c.read("us-1", "/lock?key="+url.QueryEscape("a\u202eb")), `a\u202eb`, `c\u2066\xff\x1b`, "!\u202e", "!\u2066")
 	}, Region{"us", 1})
 }

@@ -3,7 +3,8 @@
 {
   const interval = 3000, timeout = 12000, outdatedAfter = 15000
   const main = document.querySelector('main'), button = document.getElementById('live'), banner = document.getElementById('stale')
-  let readAt = Date.now() - Number(main.dataset.age), triedAt = Date.now(), loading = false, failed = false, stopped = false
+  let readAt = Date.now() - Number(main.dataset.age), triedAt = Date.now(), loading = false, failed = false
+  let stopped = main.hasAttribute('data-once') // a search scans all keys, so it is repeated only on request
 
   // pause returns why a refresh would disturb the user, or ''.
   const pause = () => {

@@ -17,7 +17,7 @@ import (
 const (
 	// refreshInterval is that of the console's assets/live.js.
 	refreshInterval = 3 * time.Second
-	idlePeriod      = time.Minute
+	window          = 200 * time.Millisecond
 	population      = 100_000
 	refreshes       = 20
 )
@@ -27,42 +27,43 @@ const (
 func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) error {
 	node := c.Node("east-1")
 	proctest.Sleep(ctx, warmup)
-	share := func(poll bool) (float64, error) {
-		used, took, err := cpuDuring(c, func() error {
-			for end := time.Now().Add(idlePeriod); time.Now().Before(end) && proctest.Sleep(ctx, refreshInterval); {
-				if !poll {
-					continue
-				}
-				if _, err := load(node, "/"); err != nil {
-					return err
-				}
+	// Short windows with and without a refresh alternate, so that the nodes' own activity cancels out.
+	var with, without, idle time.Duration
+	for i := range 2 * refreshes {
+		used, took, err := cpuDuring(c, func() (err error) {
+			end := time.Now().Add(window)
+			if i%2 == 0 {
+				_, err = load(node, "/")
 			}
-			return ctx.Err()
+			proctest.Sleep(ctx, time.Until(end))
+			return err
 		})
-		return float64(used) / float64(took), err
+		if err != nil {
+			return err
+		}
+		if i%2 == 0 {
+			with += used
+		} else {
+			without, idle = without+used, idle+took
+		}
+		proctest.Sleep(ctx, refreshInterval/2-took)
 	}
-	closed, err := share(false)
-	if err != nil {
-		return err
-	}
-	open, err := share(true)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("idle, %d nodes together: %.2f %% of a CPU; with the front page open: %.2f %%\n", len(c.Nodes()), 100*closed, 100*open)
+	closed := float64(without) / float64(idle)
+	fmt.Printf("an open front page costs %.2f %% of a CPU\n", 100*float64(with-without)/float64(refreshes*refreshInterval))
 
 	if err := populate(node); err != nil {
 		return err
 	}
+	proctest.Sleep(ctx, 30*time.Second) // for the snapshots and garbage collections that follow
 	for _, path := range []string{
-		"/", "/locks", "/locks?by=wanted", "/locks?from=950", "/locks?match=job:5", "/locks?match=nothing", "/lock?key=uploads", "/sessions", "/holder?name=worker-5",
+		"/", "/locks", "/locks?by=wanted", "/locks?from=450", "/locks?match=job:5", "/locks?match=nothing", "/lock?key=uploads", "/sessions", "/holder?name=worker-5",
 		"/references", "/resource?name=views:5", "/hour",
 	} {
 		size, separator := 0, "?"
 		if strings.Contains(path, "?") {
 			separator = "&"
 		}
-		used, _, err := cpuDuring(c, func() (err error) {
+		used, took, err := cpuDuring(c, func() (err error) {
 			for i := 0; i < refreshes && err == nil; i++ {
 				size, err = load(node, fmt.Sprint(path, separator, "uncached=", i))
 			}
@@ -71,6 +72,7 @@ func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) err
 		if err != nil {
 			return err
 		}
+		used -= time.Duration(closed * float64(took))
 		fmt.Printf("%-24s %5.1f ms of CPU, %3d KB\n", path, used.Seconds()*1000/refreshes, size/1000)
 	}
 	return nil

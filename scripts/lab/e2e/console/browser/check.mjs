@@ -113,7 +113,11 @@ async function lookAtAll(stage, username, password, judge) {
 
 const asAdmin = use => visit('default', PASSWORD, { viewport: { width: 1280, height: 900 } }, (page, open) => use(page, open, page.locator('main')))
 const awaitOverview = text => asAdmin(async (page, open, main) => { await open('/'); await main.getByText(text).waitFor(patience) }) // the page refreshes itself
-const loads = (_, page) => page.locator('main:not(:has(.failure, .unknown))').waitFor(patience) // on a busy machine, a read can time out once
+// On a busy machine a read can time out, and the next refresh succeeds.
+const loads = async (_, page) => {
+  if (await page.locator('main[data-once]:has(.failure, .unknown)').count()) await page.locator('#live').click()
+  await page.locator('main:not(:has(.failure, .unknown))').waitFor(patience)
+}
 const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
 const claimsNothing = /Not held|No lock|No session|No resource|No process|No completion|No such client|It holds no|It waits for no/
 
