@@ -78,7 +78,7 @@ func cluster() map[string]any {
 
 // samplePages has an address of every page, with what it shows of [cluster].
 var samplePages = map[string][]string{
-	"/":                         {"prod", "Healthy:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
+	"/":                         {"prod", "Healthy, with 1 deadlock:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
 	"/locks":                    {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
 	"/locks?match=a+b":          {"1 min 5 s"},
 	"/lock?key=a+b%26c":         {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
@@ -202,7 +202,7 @@ func TestVerdictReflectsGroupHealth(t *testing.T) {
 		{"bad", "Read-only", "Writes fail in group a."}:                   {group("a", true, false, -1), group("b", true, true, 0)},
 		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
-		var o overview
+		o := overview{Deadlocks: new(result[[]client.Deadlock])}
 		o.Status, o.Members = client.Status{Healthy: want.Class != "bad", Health: health[:]}, []client.Member{{Status: "alive"}, {Status: "alive"}}
 		if got := o.Verdict(); got != want {
 			t.Errorf("verdict = %v, want %v", got, want)

@@ -21,7 +21,7 @@ import (
 
 // formats are the functions of the templates.
 var formats = template.FuncMap{
-	"ms": millis, "at": clockTime, "count": count, "plural": plural, "clip": clip, "sentence": sentence, "reason": reason, "denied": denied,
+	"ms": millis, "at": clockTime, "count": count, "clip": clip, "sentence": sentence, "reason": reason, "denied": denied,
 	"lockLink": lockLink, "resourceLink": resourceLink, "link": link, "andList": andList,
 	"ago": func(unix int64) string {
 		if unix == 0 {
@@ -161,7 +161,8 @@ func reason(err error) string {
 		err = refused.error
 	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
-		text, _, _ := strings.Cut(reply.Error(), " -READONLY ") // that part is there for Redis clients to match
+		text, _, _ := strings.Cut(reply.Error(), ", the request was not applied") // the rest is advice to Redis clients
+		text, _, _ = strings.Cut(text, " (-READONLY ")
 		return strings.TrimPrefix(strings.TrimPrefix(text, "ERR "), "CLUSTERDOWN ")
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {

@@ -59,10 +59,11 @@ func transferLeader(r *request) (string, error) {
 // node is the data of the node page.
 type node struct {
 	nodeView
-	Restart finding  // whether the node may be restarted
-	Leads   []string // the groups that the node leads
-	Slow    []slowNode
-	Log     *result[eventLog]
+	Unavailable bool     // a group has no quorum
+	Restart     finding  // whether the node may be restarted
+	Leads       []string // the groups that the node leads
+	Slow        []slowNode
+	Log         *result[eventLog]
 }
 
 func readNode(r *request) (any, error) {
@@ -76,11 +77,12 @@ func readNode(r *request) (any, error) {
 	}
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
 	n.Log = &result[eventLog]{r.eventLog(t.History.value, m.ID), t.History.Err}
+	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
 	switch needed, hint := t.Status.Needs(m.ID), restartHint(t.Slow, m.ID); {
 	case m.Status != "alive":
 		n.Restart = finding{Class: "bad", Text: "The node does not respond. Start it, or check the network between it and " + t.Status.Node}
-	case slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable }):
-		n.Restart = finding{Class: "bad", Text: "Not all groups are available. Keep this node running until they are"}
+	case n.Unavailable:
+		n.Restart = finding{Class: "bad", Text: "Keep this node running until all groups are available"}
 	case len(needed) > 0:
 		n.Restart = finding{Class: "warn", Text: "Do not restart it: " + strings.Join(needed, "; ")}
 	case !t.Status.Healthy:
@@ -125,8 +127,9 @@ func transferAllLeaderships(r *request) (string, error) {
 
 // leavePreview lists the replica changes that removing a node would cause.
 type leavePreview struct {
-	Node  string
-	Moves []string
+	Node    string
+	Moves   []string
+	Refusal string // why the node may not leave now
 }
 
 func readLeave(r *request) (any, error) {
@@ -134,7 +137,11 @@ func readLeave(r *request) (any, error) {
 	v, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", d.Node, "DRYRUN")
 	list, _ := v.([]any)
 	for _, line := range list {
-		d.Moves = append(d.Moves, fmt.Sprint(line))
+		if text := fmt.Sprint(line); strings.HasPrefix(text, "this would be refused") {
+			d.Refusal = strings.TrimSuffix(text, ". Use --force to proceed anyway")
+		} else {
+			d.Moves = append(d.Moves, text)
+		}
 	}
 	return d, err
 }

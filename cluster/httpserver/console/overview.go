@@ -76,7 +76,7 @@ func (o overview) Verdict() verdict {
 	}
 	down, nodes := o.down(), ""
 	switch {
-	case 2*len(down) >= len(o.Members) && len(down) > 0: // this node may be the one that is partitioned
+	case o.inMinority():
 		nodes = o.Status.Node + " cannot reach " + andList(down) + ". "
 	case len(down) > 0:
 		nodes = andList(down) + pick(down, " is", " are") + " down. "
@@ -94,7 +94,11 @@ func (o overview) Verdict() verdict {
 	case len(down) > 0:
 		return verdict{"warn", "Degraded", nodes + "All groups accept writes."}
 	}
-	return verdict{"good", "Healthy", pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))}
+	up := pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))
+	if len(o.Deadlocks.value) > 0 {
+		return verdict{"warn", "Healthy, with " + plural(len(o.Deadlocks.value), "deadlock"), up}
+	}
+	return verdict{"good", "Healthy", up}
 }
 
 // pick returns one for a list of one element, and otherwise many.
@@ -134,7 +138,7 @@ func (o overview) Findings() (list []finding) {
 			list = append(list, finding{"bad", fmt.Sprintf("group %s: %s", g.Group, g.Why), link("/group", g.Group), "View group"})
 		}
 	}
-	if down := len(o.down()); down > 0 && 2*down >= len(o.Members) {
+	if o.inMinority() {
 		list = slices.Insert(list, 0, finding{Class: "bad", Text: "this node may be partitioned from a healthy cluster. Look at another node's console before you act"})
 	}
 	for _, n := range o.Slow {

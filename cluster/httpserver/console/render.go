@@ -35,16 +35,16 @@ type page struct {
 
 // view is the data of the template "page", which frames the content of every page.
 type view struct {
-	Tabs       []tab
-	Tab        tab
-	Kind, Name string
-	Search     string
-	ReadAt     time.Time
-	Outcome    *outcome
-	Notice     string
-	Err        error
-	Content    template.HTML
-	Charts     bool
+	Tabs         []tab
+	Tab          tab
+	Kind, Name   string
+	User, Search string
+	ReadAt       time.Time
+	Outcome      *outcome
+	Notice       string
+	Err          error
+	Content      template.HTML
+	Charts       bool
 }
 
 // cachedPage is a rendered page, shared by requests for the same user and URL until it expires.
@@ -93,8 +93,9 @@ func (s *Console) servePage(p page) http.HandlerFunc {
 // render reads and renders a page. If the read fails, the page's own template is not executed.
 func (s *Console) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	q := hr.URL.Query()
+	user, _, _ := hr.BasicAuth()
 	v := view{
-		Tabs: tabs, Tab: p.tab, Kind: p.kind, Name: cmp.Or(q.Get("key"), q.Get("name")), Search: q.Get("match"),
+		User: user, Tabs: tabs, Tab: p.tab, Kind: p.kind, Name: cmp.Or(q.Get("key"), q.Get("name")), Search: q.Get("match"),
 		ReadAt: time.Now().UTC(), Outcome: s.outcomeIn(q), Charts: p.tab == metricsTab,
 	}
 	data, notice, err := s.read(hr, rows, p.read)

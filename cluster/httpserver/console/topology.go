@@ -47,6 +47,9 @@ func (t topology) down() (ids []string) {
 	return ids
 }
 
+// inMinority reports whether this node reaches so few others that it may be the one that is cut off.
+func (t topology) inMinority() bool { return len(t.down()) > 0 && 2*len(t.down()) >= len(t.Members) }
+
 func (t topology) group(name string) *client.Group {
 	if i := slices.IndexFunc(t.Groups, func(g client.Group) bool { return g.Group == name }); i >= 0 {
 		return &t.Groups[i]
@@ -85,6 +88,8 @@ func newReplicaView(g client.Group, r client.Replica) replicaView {
 func (t topology) nodeView(m client.Member) nodeView {
 	n := nodeView{Member: m, State: badge{"good", "Up"}}
 	switch {
+	case m.Status != "alive" && t.inMinority():
+		n.State = badge{"bad", "Unreachable"}
 	case m.Status != "alive":
 		n.State = badge{"bad", "Down"}
 	case len(slowOn(t.Slow, m.ID)) > 0:

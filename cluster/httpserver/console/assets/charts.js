@@ -57,7 +57,7 @@
       width: box.clientWidth, height, padding: [12, 24, 0, 4], legend: {show: false},
       cursor: {y: false, sync: {key: 'hour'}, drag: {x: false}}, hooks: {drawClear: [markEvents], setCursor: [showValues], setData: [showValues]},
       scales: {
-        x: {range: (_, from, to) => [Math.min(from, to - 60), to]},
+        x: {range: ({data: [times]}) => [Math.min(times[0], times.at(-1) - 120), times.at(-1)]},
         y: {range: (_, low, high) => [0, Math.max(high * 1.1, 1)]},
       },
       axes: [

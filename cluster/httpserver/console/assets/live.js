@@ -18,7 +18,7 @@
     const age = Date.now() - readAt, seconds = Math.round(age / 1000), paused = pause()
     const old = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
     const [tone, state, why] = failed ? ['bad', 'Offline', 'Disconnected from the node'] : paused ? ['warn', 'Paused', paused] :
-      age > outdatedAfter ? ['warn', 'Waiting', 'Waiting for the node'] : main.hasAttribute('data-failed') ? ['bad', 'No data', ''] : ['good', 'Live', '']
+      age > outdatedAfter ? ['warn', 'Waiting', 'Waiting for the node'] : main.dataset.failed ? ['bad', main.dataset.failed, ''] : ['good', 'Live', '']
     button.className = banner.className = tone
     button.textContent = `${state} · ${old} ago`
     button.title = stopped ? 'Resume updates' : 'Pause updates'
@@ -34,7 +34,7 @@
     const at = controls().indexOf(document.activeElement), focused = document.activeElement.outerHTML
     const open = [...main.querySelectorAll('details')].map(d => d.open)
     if (charts) next.querySelector('#charts')?.replaceWith(charts) // charts.js refreshes them
-    main.toggleAttribute('data-failed', next.hasAttribute('data-failed'))
+    main.dataset.failed = next.dataset.failed ?? ''
     main.replaceChildren(...next.childNodes)
     main.querySelectorAll('details').forEach((d, i) => { d.open = open[i] })
     if (at >= 0) [controls()[at], ...controls()].find(c => c?.outerHTML === focused)?.focus({preventScroll: true})
