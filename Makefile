@@ -40,7 +40,8 @@ GENERATE = ./cluster/config ./docs
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
-RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
+RACE_UNTIMED = ./cluster/group/... ./cluster/route
+RACE_SHORT_IN_BUBBLES = $(RACE_UNTIMED) ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take two fifths of the time of cluster/group, so only "make check" runs them under the race detector.
@@ -84,9 +85,18 @@ lint: ## Runs gofmt, vet and staticcheck, and checks file sizes, import layers a
 	$(GO) test -count=1 $(GENERATE)
 
 .PHONY: race
-race: tools ## Runs the shorter concurrent tests under the race detector.
+race: race-untimed race-timed ## Runs the shorter concurrent tests under the race detector.
+
+# This half has no real-time limits, so CI runs it on idle CPU time. It also compiles the other half.
+.PHONY: race-untimed
+race-untimed:
+	$(GO) test -race $(TESTFLAGS) -exec true $(RACE_SHORT) $(RACE_SHORT_IN_BUBBLES) >/dev/null
+	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_UNTIMED)
+
+.PHONY: race-timed
+race-timed: tools
 	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
-	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
+	$(GO) test -race $(TESTFLAGS) -cpu 1 $(filter-out $(RACE_UNTIMED),$(RACE_SHORT_IN_BUBBLES))
 
 .PHONY: check
 check: lint tools ## Runs lint, then all concurrent tests under the race detector.
