@@ -40,8 +40,8 @@ GENERATE = ./cluster/config ./docs
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
-RACE_UNTIMED = ./cluster/group/... ./cluster/route
-RACE_SHORT_IN_BUBBLES = $(RACE_UNTIMED) ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
+RACE_UNTIMED = ./cluster/group
+RACE_SHORT_IN_BUBBLES = $(RACE_UNTIMED) ./cluster/group/raftshim ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take two fifths of the time of cluster/group, so only "make check" runs them under the race detector.

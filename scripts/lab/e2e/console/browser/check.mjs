@@ -199,12 +199,12 @@ async function checkActions(page, open, main) {
 const stages = {
   readme: () => visit('default', PASSWORD, { viewport: { width: 1200, height: 600 } }, async (page, open) => {
     await open('/')
-    await page.getByText('Deadlock').waitFor(patience)
+    await page.getByText('Deadlock: 2 clients').waitFor(patience)
     await page.screenshot({ path: README, fullPage: true })
   }),
 
   async healthy() {
-    await awaitOverview('Deadlock')
+    await awaitOverview('Deadlock: 2 clients')
     await lookAtAll('healthy', 'default', PASSWORD, loads)
     await lookAtAll('denied', 'guest', GUEST, withText((name, text) =>
       check(text.includes('Permission denied') && !claimsNothing.test(text), `${name} without permission: ${text.slice(0, 300)}`)))
