@@ -72,6 +72,9 @@ func Start(cfg Config) (_ *Node, err error) {
 		Server: func() *redisproto.Server { return n.resp }, Groups: n.localGroups, Memory: func() int64 { return n.memory.Used().Heap }, Mirrors: source.Mirrors, Unreachable: n.unreachableNodes,
 	}, n.cfg.Uptime)
 	n.archive.Fetch = func(after int64) map[string]metrics.History {
+		if !n.isRunning() { // the other nodes are not known yet
+			return nil
+		}
 		return rpc.CallAllJSON[metrics.History](n.peers, "history", after)
 	}
 	n.audit.Log, n.audit.History = n.log, &n.sampler.Recorder

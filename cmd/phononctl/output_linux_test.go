@@ -83,7 +83,7 @@ func longReplies() map[string]any {
 		"LOCK.INFO":              lock(longKey),
 		"LOCK.STATS":             m{"databases", l{m{"db", 1}}},
 		"LOCK.DEADLOCKS":         l{l{m{"session", longSession, "key", longKey, "db", 1, "blocker", owner}}},
-		"LOCK.AUDIT":             l{m{"time_ms", 1766199761000, "key", longKey, "owner", owner, "token", longToken, "holder", addr, "reason", failure, "client", addr}},
+		"LOCK.AUDIT":             l{m{"time_ms", 1766199761000, "db", 1, "key", longKey, "owner", owner, "token", longToken, "holder", addr, "reason", failure, "client", addr}},
 		"SESSION.LIST":           l{m{"id", longSession, "name", owner, "ttl_ms", 30000, "open_ms", 93784005, "client", addr, "meta", failure}},
 		"REF.PENDING":            l{longKey, hugeKey},
 		"REF.LIST":               l{m{"resource", longKey, "references", 10000}, m{"resource", hugeKey, "references", 1}},
