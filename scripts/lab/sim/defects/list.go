@@ -200,8 +200,8 @@ var All = []Defect{
 		Sign: queueAnomaly + `|pop an available element`,
 		File: "cluster/group/wait.go",
 		Edits: []Edit{{
-			"	case ready:\n		g.queue.addReadyKeys(w.keys...)\n",
-			"	case ready:\n",
+			"	case is == servable:\n		g.queue.addReadyKeys(w.keys...)\n",
+			"	case is == servable:\n",
 		}},
 		MaxSeeds: 50,
 	},
