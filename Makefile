@@ -25,7 +25,8 @@ export PHONOND_VECTORS
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" runs all other packages except PLANTED and PUBLISHED, which have their own targets.
-PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands ./scripts/lab/e2e/kubernetes ./docs/examples/aggregator
+PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples/aggregator
+KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
@@ -39,10 +40,9 @@ GENERATE = ./cluster/config ./docs
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
-RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
-RACE_UNTIMED = ./cluster/group
-RACE_SHORT_IN_BUBBLES = $(RACE_UNTIMED) ./cluster/group/raftshim ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
-RACE = $(RACE_SHORT) ./fsm/...
+RACE_SHORT = ./client/... ./redisproto/... ./cluster/membership
+RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
+RACE = $(RACE_SHORT) ./cluster/mirrortoredis ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take two fifths of the time of cluster/group, so only "make check" runs them under the race detector.
 RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries)$$
@@ -85,18 +85,9 @@ lint: ## Runs gofmt, vet and staticcheck, and checks file sizes, import layers a
 	$(GO) test -count=1 $(GENERATE)
 
 .PHONY: race
-race: race-untimed race-timed ## Runs the shorter concurrent tests under the race detector.
-
-# This half has no real-time limits, so CI runs it on idle CPU time. It also compiles the other half.
-.PHONY: race-untimed
-race-untimed:
-	$(GO) test -race $(TESTFLAGS) -exec true $(RACE_SHORT) $(RACE_SHORT_IN_BUBBLES) >/dev/null
-	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_UNTIMED)
-
-.PHONY: race-timed
-race-timed: tools
+race: tools ## Runs the shorter concurrent tests under the race detector.
 	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
-	$(GO) test -race $(TESTFLAGS) -cpu 1 $(filter-out $(RACE_UNTIMED),$(RACE_SHORT_IN_BUBBLES))
+	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
 
 .PHONY: check
 check: lint tools ## Runs lint, then all concurrent tests under the race detector.

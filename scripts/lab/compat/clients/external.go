@@ -68,7 +68,11 @@ func (r *report) phononPython() string { return filepath.Join(r.programs, "../..
 
 // usePhononPython runs the tests of the package, and checks its types and style.
 func usePhononPython(ctx context.Context, r *report) error {
-	return r.execute(ctx, "/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py"))
+	args := []string{"/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py")}
+	if r.short {
+		args = append(args, "-short")
+	}
+	return r.execute(ctx, args...)
 }
 
 // phononProgram returns the command for one of the Python package's test programs.
