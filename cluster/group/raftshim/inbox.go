@@ -11,10 +11,8 @@ import (
 // inbox delivers incoming RPCs to raft, one at a time. Pipelined entries that arrive during a disk write are
 // delivered as one request. Otherwise they would queue up behind a disk that is slower than the leader's pace.
 //
-// It trims entries that this replica has already applied. They are committed, so the leader has the same ones
-// and nothing is lost. Raft would compare them with its log, which may have been compacted. It would then
-// reject the request, the leader would back up further and further, and raft would finally install a snapshot
-// older than the state that clients have already read.
+// It trims entries that this replica has already applied (see [trimApplied]), and rejects messages that no
+// leader can have sent (see [checkTerms]).
 //
 // The inbox also rejects candidates while a lease grant is in force (see [leaseGrants]), lets raft vote for a
 // newly promoted voter (see [inbox.disguiseAsVoter]), and drops log entries that conflict with an installed
@@ -27,23 +25,24 @@ type inbox struct {
 	raft          *raft.Raft
 	header        raft.RPCHeader // this replica's header for RPC responses
 	grants        *leaseGrants
+	restored      entryID    // the last entry of the snapshot that raft has last restored
 	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
 	response      chan raft.RPCResponse
-	campaigns     chan struct{}     // signalled when this replica should start an election
-	notices       chan commitNotice // holds the leader's newest notice that an entry is committed
-	pendingNotice *commitNotice     // the leader's latest commit index, if raft has yet to receive it; else nil
+	campaigns     chan struct{} // signalled when this replica should start an election
+	notices       chan entryID  // holds the leader's newest notice that an entry is committed
+	pendingNotice *entryID      // the leader's latest commit index, if raft has yet to receive it; else nil
 	stop          chan struct{}
 	stopped       chan struct{}
 }
 
-// commitNotice identifies an entry that the leader of its term has reported as committed.
-type commitNotice struct{ term, index uint64 }
+// entryID identifies an entry. By Log Matching, it also identifies the whole log up to that entry.
+type entryID struct{ term, index uint64 }
 
 // newInbox returns an inbox that delivers nothing until run is called.
 func newInbox(in <-chan raft.RPC, store *guardedStore, logs raft.LogStore, grants *leaseGrants) *inbox {
 	return &inbox{
 		in: in, out: make(chan raft.RPC), store: store, logs: logs, grants: grants,
-		response: make(chan raft.RPCResponse, 1), campaigns: make(chan struct{}, 1), notices: make(chan commitNotice, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
+		response: make(chan raft.RPCResponse, 1), campaigns: make(chan struct{}, 1), notices: make(chan entryID, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -89,34 +88,8 @@ func (b *inbox) handleWaiting() {
 	}
 }
 
-// mergeAppends returns one request that is equivalent to the first n of rpcs, as the leader would have sent it
-// later. n is 1 if there is nothing to merge.
-func mergeAppends(rpcs []raft.RPC) (merged *raft.AppendEntriesRequest, n int) {
-	bytes := 0
-	for _, rpc := range rpcs {
-		next, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if !ok || len(next.Entries) == 0 || bytes >= MaxMessageBytes {
-			break
-		}
-		if merged == nil {
-			merged = new(*next)
-			merged.Entries = slices.Clip(merged.Entries)
-		} else if next.Term == merged.Term && next.PrevLogEntry == lastIndexOf(merged) { // a term has one leader, and so one log
-			merged.Entries = append(merged.Entries, next.Entries...)
-			merged.LeaderCommitIndex = max(merged.LeaderCommitIndex, next.LeaderCommitIndex)
-		} else {
-			break
-		}
-		for _, l := range next.Entries {
-			bytes += len(l.Data)
-		}
-		n++
-	}
-	return merged, max(n, 1)
-}
-
 // notifyCommitted queues a commit notice for raft, replacing any older one.
-func (b *inbox) notifyCommitted(n commitNotice) {
+func (b *inbox) notifyCommitted(n entryID) {
 	select {
 	case <-b.notices: // discard the older notice
 	default:
@@ -163,6 +136,10 @@ func (b *inbox) handle(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	if err := b.admit(rpc.Command); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
 	snapshot, _ := rpc.Command.(*raft.InstallSnapshotRequest)
 	if snapshot != nil && snapshot.LastLogIndex <= b.raft.AppliedIndex() {
 		b.skipSnapshot(snapshot, rpc)
@@ -170,8 +147,6 @@ func (b *inbox) handle(rpc raft.RPC) {
 	}
 	var rejection any // the response to a candidate while this replica has promised not to vote
 	switch req := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		trimApplied(req, b.raft.AppliedIndex())
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
 		rejection = &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}
@@ -258,30 +233,6 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	return true
 }
 
-// trimApplied removes the entries up to index applied from a request. It also caps the commit index at the
-// request's last entry, because the leader has not verified any later entries in this replica's log.
-func trimApplied(req *raft.AppendEntriesRequest, applied uint64) {
-	req.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(req))
-	if req.PrevLogEntry > applied {
-		return
-	}
-	req.PrevLogEntry, req.PrevLogTerm = 0, 0 // disables raft's check of the previous entry
-	first := slices.IndexFunc(req.Entries, func(l *raft.Log) bool { return l.Index > applied })
-	if first < 0 {
-		first = len(req.Entries)
-	}
-	req.Entries = req.Entries[first:]
-}
-
-// lastIndexOf returns the index up to which a follower's log matches the leader's once it accepts req. It is 0
-// for a heartbeat.
-func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
-	if n := len(req.Entries); n > 0 {
-		return req.Entries[n-1].Index
-	}
-	return req.PrevLogEntry
-}
-
 // skipSnapshot acknowledges a snapshot that holds nothing new, without installing it. Raft gets a heartbeat
 // instead, from which it learns the leader and the term.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
@@ -302,6 +253,7 @@ func (b *inbox) installed(req *raft.InstallSnapshotRequest) {
 	if b.raft.AppliedIndex() < req.LastLogIndex {
 		return
 	}
+	b.restored = entryID{req.LastLogTerm, req.LastLogIndex}
 	if err := dropConflicting(b.logs, req.LastLogIndex, req.LastLogTerm); err != nil {
 		b.store.failOp("trimming the log", err)
 	}

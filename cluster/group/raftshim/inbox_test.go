@@ -9,7 +9,7 @@ import (
 func TestOnlyConsecutiveEntriesOfOneTermAreMerged(t *testing.T) {
 	entry := func(term, index uint64, bytes int) raft.RPC {
 		return raft.RPC{Command: &raft.AppendEntriesRequest{
-			Term: term, PrevLogEntry: index - 1, LeaderCommitIndex: index - 2, Entries: []*raft.Log{{Index: index, Data: make([]byte, bytes)}},
+			Term: term, PrevLogEntry: index - 1, PrevLogTerm: 1, LeaderCommitIndex: index - 2, Entries: []*raft.Log{{Index: index, Term: term, Data: make([]byte, bytes)}},
 		}}
 	}
 	vote := raft.RPC{Command: &raft.RequestVoteRequest{}}
@@ -21,6 +21,7 @@ func TestOnlyConsecutiveEntriesOfOneTermAreMerged(t *testing.T) {
 		"gap":         {[]raft.RPC{entry(1, 5, 1), entry(1, 6, 1), entry(1, 8, 1)}, 2},
 		"resent":      {[]raft.RPC{entry(1, 5, 1), entry(1, 5, 1)}, 1},
 		"new term":    {[]raft.RPC{entry(1, 5, 1), entry(2, 6, 1)}, 1},
+		"other log":   {[]raft.RPC{entry(2, 5, 1), entry(2, 6, 1)}, 1}, // the second follows an entry 5 of term 1
 		"vote":        {[]raft.RPC{entry(1, 5, 1), vote, entry(1, 6, 1)}, 1},
 		"large":       {[]raft.RPC{entry(1, 5, 1), entry(1, 6, MaxMessageBytes), entry(1, 7, 1)}, 2},
 	} {
@@ -53,7 +54,7 @@ func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 		for i := tc.prev + 1; i <= tc.last; i++ {
 			req.Entries = append(req.Entries, &raft.Log{Index: i, Term: 3})
 		}
-		trimApplied(req, tc.applied)
+		must(t, trimApplied(req, tc.applied, func(uint64) uint64 { return 3 }))
 		var first, top uint64
 		if n := len(req.Entries); n > 0 {
 			first, top = req.Entries[0].Index, req.Entries[n-1].Index
@@ -61,6 +62,43 @@ func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst || top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
 			t.Errorf("trimApplied(%+v): got prev index %d, prev term %d, entries %d to %d, commit %d",
 				tc, req.PrevLogEntry, req.PrevLogTerm, first, top, req.LeaderCommitIndex)
+		}
+	}
+}
+
+func TestEntriesAreTrimmedOnlyIfTheyMatchTheAppliedOnes(t *testing.T) {
+	const applied = 11
+	for _, tc := range []struct {
+		prev, last, localTerm uint64 // the request's entries are of term 3
+		accepted              bool
+	}{
+		{11, 12, 3, true}, {11, 12, 2, false}, {9, 12, 2, false}, {9, 10, 2, false}, {11, 11, 4, false},
+		{9, 10, 0, true}, // compacted, and nothing is appended
+		{9, 12, 0, false},
+	} {
+		req := &raft.AppendEntriesRequest{Term: 4, PrevLogEntry: tc.prev, PrevLogTerm: 3}
+		for i := tc.prev + 1; i <= tc.last; i++ {
+			req.Entries = append(req.Entries, &raft.Log{Index: i, Term: 3})
+		}
+		if err := trimApplied(req, applied, func(uint64) uint64 { return tc.localTerm }); (err == nil) != tc.accepted {
+			t.Errorf("%+v: trimApplied = %v", tc, err)
+		}
+	}
+}
+
+func TestMessageWithImpossibleTermsIsRejected(t *testing.T) {
+	for _, tc := range []struct {
+		terms    []uint64 // of the previous entry and the entries, in a request of term 5
+		accepted bool
+	}{
+		{[]uint64{0}, true}, {[]uint64{3, 3, 4, 5}, true}, {[]uint64{6}, false}, {[]uint64{5, 5, 6}, false}, {[]uint64{5, 4}, false},
+	} {
+		req := &raft.AppendEntriesRequest{Term: 5, PrevLogTerm: tc.terms[0]}
+		for _, term := range tc.terms[1:] {
+			req.Entries = append(req.Entries, &raft.Log{Term: term})
+		}
+		if err := checkTerms(req); (err == nil) != tc.accepted {
+			t.Errorf("terms %v: checkTerms = %v", tc.terms, err)
 		}
 	}
 }

@@ -66,7 +66,12 @@ func (p *leaseGrants) remaining() time.Duration {
 
 // RequestVote asks another voter for its vote.
 func (t transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.sendVoteRequest(func() error { return t.network.call(id, rpcRequestVote, args, resp, 0) })
+	return t.sendVoteRequest(func() error {
+		if err := t.checkTerm(args.Term); err != nil {
+			return err
+		}
+		return t.network.call(id, rpcRequestVote, args, resp, 0)
+	})
 }
 
 // RequestPreVote asks another voter whether it would vote for this replica.

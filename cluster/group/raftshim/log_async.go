@@ -23,6 +23,7 @@ import (
 type asyncLog struct {
 	*guardedStore
 	raft  atomic.Pointer[raft.Raft] // the raft instance that uses this log; nil until it has started
+	term  atomic.Uint64             // the replica's current term; it changes before raft acts in a new one
 	waits storage.WaitTracker       // how long entries that a quorum of followers already had waited for this disk
 
 	mu             sync.Mutex
@@ -155,6 +156,9 @@ func (e *asyncLog) DeleteRange(from, to uint64) error {
 
 // SetUint64 flushes the entries of earlier terms and then stores a number, such as a new term.
 func (e *asyncLog) SetUint64(key []byte, n uint64) error {
+	if string(key) == keyTerm {
+		e.term.Store(n)
+	}
 	e.flush()
 	return e.guardedStore.SetUint64(key, n)
 }

@@ -35,6 +35,7 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 		space: func(string) storage.Space { return storage.Space{} },
 	}
 	defer ours.Close()
+	r.asyncLog.term.Store(3)
 
 	type sender interface {
 		raft.Transport
@@ -72,7 +73,7 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 		appendEntries := func() error { return c.from.AppendEntries(id, c.to, new(*entries), stored) }
 		check(entries, nil, nil, errors.New("disk failure"), appendEntries)
 		check(entries, &raft.AppendEntriesResponse{RPCHeader: header, Term: 3, LastLog: 4, Success: true}, stored, nil, appendEntries)
-		vote, voted := &raft.RequestVoteRequest{RPCHeader: header, Term: 4, LastLogIndex: 5}, new(raft.RequestVoteResponse)
+		vote, voted := &raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 5}, new(raft.RequestVoteResponse)
 		check(vote, &raft.RequestVoteResponse{Term: 4, Granted: true}, voted, nil, func() error { return c.from.RequestVote(id, c.to, vote, voted) })
 		preVote, preVoted := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 4}, new(raft.RequestPreVoteResponse)
 		check(preVote, &raft.RequestPreVoteResponse{Term: 4, Granted: true}, preVoted, nil, func() error { return c.from.RequestPreVote(id, c.to, preVote, preVoted) })

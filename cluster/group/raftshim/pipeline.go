@@ -112,7 +112,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 }
 
 // readBacklog fills a request with the entries after its PrevLogEntry, at most up to index end. It leaves the request
-// empty if they are compacted, which raft then finds out itself, or if this replica has been deposed.
+// empty if they are compacted, which raft then finds out itself.
 func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 	var entries []*raft.Log
 	for i := request.PrevLogEntry + 1; i <= end && len(entries) < maxAppendEntries; i++ {
@@ -122,11 +122,7 @@ func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 		}
 		entries = append(entries, l)
 	}
-	// Raft changes the term before it accepts another leader's entries, so the term is checked last.
-	r := p.store.raft.Load()
-	if commit := r.CommitIndex(); r.CurrentTerm() == request.Term {
-		request.Entries, request.LeaderCommitIndex = entries, commit
-	}
+	request.Entries, request.LeaderCommitIndex = entries, p.store.raft.Load().CommitIndex()
 }
 
 // sendCommitIndex sends a request without entries once the pipeline is empty, unless new entries come first.

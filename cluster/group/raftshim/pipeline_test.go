@@ -14,7 +14,7 @@ import (
 // startPipeline returns a pipeline to a follower, whose requests arrive on trans.network.rpcs.
 func startPipeline(t *testing.T, trans transport) raft.AppendPipeline {
 	t.Helper()
-	_, err := exchange(trans, &raft.AppendEntriesRequest{Term: 1}, raft.AppendEntriesResponse{Term: 1, Success: true})
+	_, err := exchange(trans, &raft.AppendEntriesRequest{Term: 7}, raft.AppendEntriesResponse{Term: 7, Success: true})
 	must(t, err)
 	p, err := trans.AppendEntriesPipeline("a", "a")
 	must(t, err)
@@ -24,9 +24,9 @@ func startPipeline(t *testing.T, trans transport) raft.AppendPipeline {
 
 // entriesAfter returns a request with n entries of the given size.
 func entriesAfter(prev uint64, n, bytes int) *raft.AppendEntriesRequest {
-	req, data := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: prev, PrevLogTerm: 1}, make([]byte, bytes)
+	req, data := &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: prev, PrevLogTerm: 7}, make([]byte, bytes)
 	for i := range uint64(n) {
-		req.Entries = append(req.Entries, &raft.Log{Index: prev + 1 + i, Term: 1, Data: data})
+		req.Entries = append(req.Entries, &raft.Log{Index: prev + 1 + i, Term: 7, Data: data})
 	}
 	return req
 }
@@ -49,7 +49,7 @@ func received(trans transport) (rpcs []raft.RPC) {
 func TestFullPipelineReleasesItsSender(t *testing.T) {
 	ends := map[string]func(transport, raft.AppendPipeline, raft.RPC){
 		"rejection": func(_ transport, _ raft.AppendPipeline, first raft.RPC) {
-			first.Respond(&raft.AppendEntriesResponse{Term: 1}, nil)
+			first.Respond(&raft.AppendEntriesResponse{Term: 7}, nil)
 		},
 		"error": func(_ transport, _ raft.AppendPipeline, first raft.RPC) {
 			first.Respond(nil, errors.New("disk failure"))

@@ -147,6 +147,7 @@ func (r *Raft) finishInstall(logs raft.LogStore) error {
 	}
 	for _, s := range list {
 		if s.Index == r.AppliedIndex() {
+			r.inbox.restored = entryID{s.Term, s.Index}
 			return dropConflicting(logs, s.Index, s.Term)
 		}
 	}
@@ -251,7 +252,7 @@ func (r *Raft) Campaign() { r.inbox.campaign() }
 // NotifyCommitted tells raft that the leader has reported its entry at index as committed. The library alone
 // would learn that with the next entries, or up to 100 ms later.
 func (r *Raft) NotifyCommitted(term, index uint64) {
-	r.inbox.notifyCommitted(commitNotice{term, index})
+	r.inbox.notifyCommitted(entryID{term, index})
 }
 
 // SendTimeoutNow asks another voter to start an election.
@@ -263,7 +264,7 @@ func (r *Raft) SendTimeoutNow(to raft.Server) error {
 // which must be of the given term.
 func (r *Raft) Probe(to raft.Server, term uint64, resp *raft.AppendEntriesResponse) error {
 	req := &raft.AppendEntriesRequest{RPCHeader: r.header, Term: term, PrevLogEntry: r.LastIndex(), PrevLogTerm: term}
-	return r.trans.network.call(to.ID, rpcAppendEntries, req, resp, 0)
+	return r.trans.AppendEntries(to.ID, to.Address, req, resp)
 }
 
 // Seed initializes empty storage with a snapshot at position end, whose only voter is the named replica.

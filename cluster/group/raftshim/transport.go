@@ -1,6 +1,7 @@
 package raftshim
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 // transport is raft's transport. It differs from the library's in these rules, which hold for single requests and
 // in a [pipeline]:
+//   - Nothing is sent under a term that has ended: see [transport.checkTerm].
 //   - Heartbeats go through raft's main loop. The library's fast path handles them concurrently, so it can
 //     change the term in the middle of the loop's work, and a deposed leader could write an entry with the
 //     new term (hashicorp/raft#695).
@@ -109,7 +111,27 @@ func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (b
 		// args may contain the no-op placeholders that GetLog returns after a failure.
 		return 0, fmt.Errorf("not replicating after a disk failure: %w", err)
 	}
-	return bytes, nil
+	return bytes, t.checkTerm(args.Term)
+}
+
+// errTermEnded fails a message that raft has built for a term that has ended.
+var errTermEnded = errors.New("not sending a message of an earlier term")
+
+// SkipTermCheck makes senders behave like those of release 0.3.0, which send under any term. Only tests set it,
+// while no replica runs, to show that receivers protect themselves.
+var SkipTermCheck bool
+
+// checkTerm returns an error unless term is this replica's current term. It must be called after the message's
+// entries have been read.
+//
+// Raft's replication goroutines outlive the leadership, and keep reading a log that the next leader overwrites.
+// They would send that leader's entries under the old term. Raft changes the term before it accepts another leader's
+// entries, so if the term is unchanged, the message is from the log that this replica had as leader.
+func (t transport) checkTerm(term uint64) error {
+	if term != t.store.term.Load() && !SkipTermCheck {
+		return errTermEnded
+	}
+	return nil
 }
 
 // expandEntries replaces the stubs in a request with full entries, cuts the request at [MaxMessageBytes], and
@@ -161,6 +183,9 @@ func isVoter(c raft.Configuration, id raft.ServerID) bool {
 func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.space(string(id)).Level == storage.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
+	}
+	if err := t.checkTerm(args.Term); err != nil {
+		return err
 	}
 	t.log.noteSnapshotStart(id, args.LastLogIndex)
 	err := t.network.sendSnapshot(id, args, data, resp)

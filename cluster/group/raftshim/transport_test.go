@@ -125,6 +125,7 @@ func exchange(trans transport, args *raft.AppendEntriesRequest, reply raft.Appen
 func newLoopback(t *testing.T) transport {
 	r := New(Config{Storage: storage.Memory(), Fatal: func(error) {}})
 	trans := transport{network: newNetwork(make(pipeStream), time.Second, nil), store: r.asyncLog, log: r.retentionLog, failingWrites: new(sync.Map)}
+	trans.store.term.Store(7)
 	t.Cleanup(func() { trans.Close() })
 	return trans
 }
@@ -163,6 +164,30 @@ func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
 		trans.store.fail(errDisk)
 		if _, err := exchange(trans, &raft.AppendEntriesRequest{Term: 7}, raft.AppendEntriesResponse{}); !errors.Is(err, errDisk) {
 			t.Errorf("AppendEntries after a disk failure = %v, want %v", err, errDisk)
+		}
+	})
+}
+
+func TestNothingIsSentUnderAnEndedTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trans := newLoopback(t)
+		trans.grants = &leaseGrants{uptime: func() time.Duration { return 0 }}
+		trans.space = func(string) storage.Space { return storage.Space{} }
+		p := startPipeline(t, trans)
+		must(t, trans.store.SetUint64([]byte(keyTerm), 8))
+		_, pipelined := p.AppendEntries(entriesAfter(9, 1, 1), nil)
+		for name, err := range map[string]error{
+			"pipeline":        pipelined,
+			"AppendEntries":   trans.AppendEntries("a", "a", entriesAfter(9, 1, 1), nil),
+			"InstallSnapshot": trans.InstallSnapshot("a", "a", &raft.InstallSnapshotRequest{Term: 7}, nil, nil),
+			"RequestVote":     trans.RequestVote("a", "a", &raft.RequestVoteRequest{Term: 7}, nil),
+		} {
+			if !errors.Is(err, errTermEnded) {
+				t.Errorf("%s = %v, want %v", name, err, errTermEnded)
+			}
+		}
+		if rpcs := received(trans); len(rpcs) > 0 {
+			t.Errorf("the follower got %d messages", len(rpcs))
 		}
 	})
 }
