@@ -2,6 +2,7 @@ package group
 
 import (
 	"testing"
+	"time"
 
 	"phonond/cluster/placement"
 )
@@ -28,4 +29,31 @@ func TestStatusShowsMembershipChangeAsPendingUntilCommitted(t *testing.T) {
 		r.net.HealAll()
 		r.wait("the configuration to commit", func() bool { return r.leader().Status().Settled })
 	}, "a", "b", "c")
+}
+
+// After a restart the commit index is 0, so the leader cannot tell from it that an old configuration is committed.
+func TestVoterThatMissedItsPromotionCompletesQuorum(t *testing.T) {
+	runGroup(t, func(r *harness) {
+		r.openAll()
+		a := r.leader()
+		a.must("SET", "k", "1")
+		r.awaitConvergence()
+		r.net.Cut("a", "ly")
+		must(t, a.ChangeMembership(placement.Step{Action: placement.Promote, Name: "lx"}))
+		must(t, a.ChangeMembership(placement.Step{Action: placement.Promote, Name: "ly"}))
+		for _, name := range []string{"a", "lx", "ly"} {
+			r.crash(name)
+		}
+		r.net.HealAll()
+		r.open("lx")
+		r.open("ly")
+		time.Sleep(time.Minute)
+		if !r.running["lx"].IsLeader() {
+			t.Error("two of three voters have been up for a minute, and none serves")
+			r.open("a") // lets the first entry of the term complete, for which Close waits
+		}
+		if v := r.leader().must("GET", "k"); v.Str != "1" {
+			t.Errorf("GET = %+v, want 1", v)
+		}
+	}, "a", "lx", "ly")
 }

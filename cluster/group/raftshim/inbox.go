@@ -102,6 +102,9 @@ func (b *inbox) notifyCommitted(n entryID) {
 
 // deliverNotice delivers the pending commit notice to raft as an empty AppendEntries from the leader, once the
 // local log has reached its index.
+//
+// The leader of that term could have sent this message. Raft accepts it only if the local entry at the index has that
+// term, and by Log Matching the local log is then the committed one up to there.
 func (b *inbox) deliverNotice() {
 	n := b.pendingNotice
 	if n.index > b.raft.LastIndex() {
@@ -117,7 +120,7 @@ func (b *inbox) deliverNotice() {
 	b.deliver(&raft.AppendEntriesRequest{RPCHeader: header, Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index}, nil)
 }
 
-// campaign makes raft start an election immediately, as in a leadership transfer.
+// campaign makes raft start an election immediately, as in a leadership transfer. An election is safe at any time.
 func (b *inbox) campaign() {
 	select {
 	case b.campaigns <- struct{}{}:
@@ -145,7 +148,9 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.skipSnapshot(snapshot, rpc)
 		return
 	}
-	var rejection any // the response to a candidate while this replica has promised not to vote
+	// rejection is the response to a candidate while this replica has promised not to vote. Denying a vote is always
+	// safe, and so is ignoring the candidate's term, as if its request had been lost.
+	var rejection any
 	switch req := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
@@ -172,7 +177,9 @@ func (b *inbox) handle(rpc raft.RPC) {
 // arrived yet. If the leader that wrote that entry is lost, the group could never elect another: this replica's
 // log is behind the candidate's.
 //
-// Raft uses the candidate's ID only for this check, so the ID is replaced with that of a known voter.
+// Raft uses the candidate's ID only for this check, so the ID is replaced with that of a known voter. It records the
+// vote by the candidate's address, so there is still one vote per term. The algorithm has no such check (Ongaro's
+// thesis, section 4.1): the candidate counts only the voters of its own configuration.
 func (b *inbox) disguiseAsVoter(candidate *raft.RPCHeader) {
 	for _, s := range b.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -219,7 +226,8 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 //
 // It responds only if raft already follows the sender in the sender's term, in which case raft would send the
 // same response and change nothing. Raft's own heartbeat fast path is not used, because it changes the term and
-// state concurrently with the main loop (hashicorp/raft#695).
+// state concurrently with the main loop (hashicorp/raft#695). The response overtakes waiting RPCs, which the
+// network may do as well, and acknowledges no entry.
 func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || lastIndexOf(req) > 0 || req.LeaderCommitIndex > 0 {
@@ -234,7 +242,8 @@ func (b *inbox) handleHeartbeat(rpc raft.RPC) bool {
 }
 
 // skipSnapshot acknowledges a snapshot that holds nothing new, without installing it. Raft gets a heartbeat
-// instead, from which it learns the leader and the term.
+// instead, from which it learns the leader and the term. The acknowledgement is true: a snapshot holds only committed
+// entries, and this replica has applied them.
 func (b *inbox) skipSnapshot(req *raft.InstallSnapshotRequest, rpc raft.RPC) {
 	response := b.deliver(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
 	if beat, ok := response.Response.(*raft.AppendEntriesResponse); ok {

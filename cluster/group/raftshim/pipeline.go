@@ -74,6 +74,9 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress)
 
 // AppendEntries sends the entries of args and any backlog after them, in as many messages as needed. Raft continues
 // after the last entry that is in args on return. It ignores the returned future.
+//
+// Each message names the last entry of the one before, so the follower checks all of them. Raft takes the match
+// index from the response's own message.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(args.Entries) == 0 {
 		return nil, p.sendCommitIndex(args)
@@ -126,6 +129,7 @@ func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 }
 
 // sendCommitIndex sends a request without entries once the pipeline is empty, unless new entries come first.
+// Dropping it is then safe, because they carry the commit index too.
 func (p *pipeline) sendCommitIndex(args *raft.AppendEntriesRequest) error {
 	idle := false
 	err := p.await(p.log.appendedAfter(args.PrevLogEntry), func() bool {

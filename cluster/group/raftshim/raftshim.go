@@ -92,7 +92,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
 		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
-		space: r.cfg.PeerSpace, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(),
+		space: r.cfg.PeerSpace, members: r.members, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(),
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -123,6 +123,14 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.asyncLog.raft.Store(r.Raft)
 	go r.inbox.run(r.Raft, r.header)
 	return nil
+}
+
+// members returns the latest configuration, or an empty one until the library has started.
+func (r *Raft) members() (c raft.Configuration) {
+	if started := r.asyncLog.raft.Load(); started != nil {
+		c = started.GetConfiguration().Configuration()
+	}
+	return c
 }
 
 func (r *Raft) checkPosition() error {

@@ -33,6 +33,7 @@ type transport struct {
 	store   *asyncLog
 	log     *retentionLog // the log store that raft uses
 	space   func(node string) storage.Space
+	members func() raft.Configuration // returns the latest configuration in this replica's log
 	grants  *leaseGrants
 	// failingWrites is the set of followers that could not store the last entries sent to them.
 	failingWrites *sync.Map
@@ -61,7 +62,8 @@ const resendDelay = time.Second
 // To raft, the response of a follower with a full disk looks like a log mismatch: it would back up through its
 // log and finally send a needless snapshot. Returning an error would make raft back off for up to 10 s, too
 // long once space is freed. So after a pause, AppendEntries clears args.Entries and reports success, which
-// makes raft resend the same entries.
+// makes raft resend the same entries. That is safe because raft takes the match index from args.Entries, so it counts
+// nothing as stored, and the follower has responded in the leader's term.
 func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	bytes, err := t.prepare(id, args)
 	if err == nil {
@@ -100,7 +102,8 @@ func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesReques
 }
 
 // prepare applies the rules for outgoing entries to a request, and returns the size of the entries that remain.
-// Every AppendEntries of raft passes through it.
+// Every AppendEntries of raft passes through it. The rules only lower the commit index and drop entries from the
+// end, so the result is a request that the leader could have sent earlier.
 func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (bytes int, err error) {
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
 	t.withholdDemotion(id, args)
@@ -158,9 +161,15 @@ const withholdDelay = 10 * time.Millisecond
 // Otherwise the recipient could be the only holder of that entry when the leader fails. It would neither
 // campaign nor vote for the others, whose logs are shorter, and the group could not elect a leader until the
 // old one returns.
+//
+// Sending fewer entries is always safe, but it must not keep the group from committing. A new leader may not know
+// the commit index, so a configuration of an earlier term is withheld only from a replica that is still no voter.
+// A voter was promoted since, which proves that configuration committed, and the quorum may need it. For the
+// leader's own term the commit index suffices; raft replicates an entry before it adopts its configuration.
 func (t transport) withholdDemotion(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	i := slices.IndexFunc(args.Entries, func(l *raft.Log) bool {
-		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !isVoter(raft.DecodeConfiguration(l.Data), id)
+		return l.Index > args.LeaderCommitIndex && l.Type == raft.LogConfiguration && !isVoter(raft.DecodeConfiguration(l.Data), id) &&
+			(l.Term == args.Term || !isVoter(t.members(), id))
 	})
 	if i < 0 {
 		return
@@ -179,7 +188,7 @@ func isVoter(c raft.Configuration, id raft.ServerID) bool {
 	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
 }
 
-// InstallSnapshot sends a snapshot to a follower that needs one.
+// InstallSnapshot sends a snapshot to a follower that needs one. To raft, not sending it is a lost message.
 func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.space(string(id)).Level == storage.SpaceFull {
 		return fmt.Errorf("send snapshot to node %s: %w", placement.ReplicaNode(string(id)), ErrDiskFull)
@@ -200,7 +209,7 @@ func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args 
 // Consumer returns the channel from which raft gets the messages of other replicas.
 func (t transport) Consumer() <-chan raft.RPC { return t.inbox.out }
 
-// TimeoutNow asks another voter to start an election.
+// TimeoutNow asks another voter to start an election. It carries no term, because an election is safe at any time.
 func (t transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return t.network.call(id, rpcTimeoutNow, args, resp, 0)
 }

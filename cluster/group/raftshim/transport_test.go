@@ -56,8 +56,9 @@ func TestAppendEntriesIsCutAtMaxMessageBytes(t *testing.T) {
 // A replica must never be the only holder of the entry that demotes it.
 func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 	stopped := make(chan struct{})
-	close(stopped) // a stopped transport does not sleep between retries
-	trans := transport{stopped: stopped}
+	close(stopped)                                                  // a stopped transport does not sleep between retries
+	latest := raft.Configuration{Servers: []raft.Server{{ID: "b"}}} // b has been promoted again
+	trans := transport{stopped: stopped, members: func() raft.Configuration { return latest }}
 	members := func(suffrage raft.ServerSuffrage) []byte {
 		return raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b", Suffrage: suffrage}}})
 	}
@@ -65,11 +66,13 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 		to        raft.ServerID
 		suffrage  raft.ServerSuffrage
 		committed uint64
+		term      uint64 // the leader's; the entries are of term 0
 		sent      int
 	}{
-		{"b", raft.Nonvoter, 6, 1}, {"c", raft.Voter, 6, 1}, {"b", raft.Nonvoter, 7, 3}, {"b", raft.Voter, 6, 3}, {"a", raft.Nonvoter, 6, 3},
+		{"b", raft.Nonvoter, 6, 0, 1}, {"c", raft.Voter, 6, 0, 1}, {"b", raft.Nonvoter, 7, 0, 3}, {"b", raft.Voter, 6, 0, 3}, {"a", raft.Nonvoter, 6, 0, 3},
+		{"b", raft.Nonvoter, 0, 1, 3}, {"c", raft.Voter, 0, 1, 1},
 	} {
-		args := &raft.AppendEntriesRequest{LeaderCommitIndex: c.committed, Entries: []*raft.Log{
+		args := &raft.AppendEntriesRequest{Term: c.term, LeaderCommitIndex: c.committed, Entries: []*raft.Log{
 			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},
 		}}
 		if trans.withholdDemotion(c.to, args); len(args.Entries) != c.sent {
