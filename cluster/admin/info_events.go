@@ -110,14 +110,22 @@ func (c *InfoCommands) readEvents(client *redisproto.Client, args [][]byte) resp
 	if q.block < 0 || len(q.events) > 0 || reply.IsError() {
 		return reply
 	}
+	interrupted := false
 	if instead, ok := client.Block(q.block, func(ctx context.Context) {
 		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
 			reply = c.readOnce(ctx, &q, eventsPollTimeout)
 		}
+		interrupted = ctx.Err() != nil
 	}); !ok {
 		return instead
 	}
-	return q.reply()
+	switch {
+	case len(q.events) > 0: // the cursor of a group that failed has not moved
+		return q.reply()
+	case interrupted: // only a completed read shows that there are no events
+		return c.readOnce(client.Context(), &q, 0)
+	}
+	return reply
 }
 
 func (q *eventsQuery) reply() resp.Value {
