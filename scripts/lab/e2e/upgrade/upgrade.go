@@ -20,7 +20,7 @@ import (
 )
 
 // releases has the commits of the releases, the oldest first.
-const releases = "64484a1,1ff3b98,b77a793"
+const releases = "64484a1,1ff3b98,b77a793,8da3d6e7"
 
 // Run runs the subcommand "upgrade" with the given command-line arguments.
 func Run(ctx context.Context, args []string) error {
