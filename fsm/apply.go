@@ -186,11 +186,13 @@ func (m *Machine) call(c *command.Call) (reply resp.Value, writes bool) {
 // HasProposer reports whether a proposer is registered. It must not run concurrently with Apply.
 func (m *Machine) HasProposer(proposer uint64) bool { return m.proposers[proposer] != nil }
 
-// CachedReplies returns the replies of an executed request, if they are still cached. It must not run
+// CachedOutcome returns the outcome of an executed request, if its replies are still cached. It must not run
 // concurrently with Apply.
-func (m *Machine) CachedReplies(proposer, seq uint64) ([]resp.Value, bool) {
+func (m *Machine) CachedOutcome(proposer, seq uint64) (out Outcome, ok bool) {
 	if o := m.proposers[proposer]; o != nil {
-		return o.replies(seq)
+		if out.Replies, ok = o.replies(seq); ok {
+			out.Status = Duplicate
+		}
 	}
-	return nil, false
+	return out, ok
 }

@@ -168,5 +168,5 @@ var timeCommands = group("server", SetTimeCommand())
 // cluster clock, so they are unaffected.
 func setTimeCmd(t *Tx, _ [][]byte) resp.Value {
 	t.settingTime = true
-	return resp.Int64(t.m.entryWall - t.m.wall)
+	return resp.Int64(t.machine().entryWall - t.machine().wall)
 }

@@ -185,14 +185,14 @@ func TestBlockedCallIsServedOnce(t *testing.T) {
 	// The cached replies survive a snapshot.
 	r.m = restored(t, r.m)
 	r.want(r.apply(wait), "*2 $1 k $1 a")
-	if _, known := r.m.CachedReplies(testProposer, wait.Seq); !known {
+	if _, known := r.m.CachedOutcome(testProposer, wait.Seq); !known {
 		t.Error("reply is not cached after a snapshot restore")
 	}
 	// A later Wait request must acknowledge the earlier reply, even if it stays blocked itself.
 	later := r.next(Wait, "BLPOP none 0")
 	later.Done = []uint64{wait.Seq}
 	r.want(r.apply(later), stillWaiting)
-	if _, known := r.m.CachedReplies(testProposer, wait.Seq); known {
+	if _, known := r.m.CachedOutcome(testProposer, wait.Seq); known {
 		t.Error("reply is still cached after its acknowledgement")
 	}
 	if v := r.do("LLEN", "k"); v.Int != 1 {

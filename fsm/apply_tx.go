@@ -8,20 +8,23 @@ import (
 // View is the state as a read command sees it: one database at the current cluster clock. Expired keys are
 // invisible, even if they have not been deleted yet.
 type View struct {
-	m       *Machine
-	db      int
-	tx      *Tx        // set while a log entry is applied, nil for a read that is not in the log
-	local   *localRead // records the keys looked up; set only by [Machine.ReadLocal]
-	elapsed int64      // ms since the last entry: see [View.current]
+	// untracked is the machine. Commands reach it through the methods in machine_readset.go, which record what a
+	// fork has read.
+	untracked *Machine
+	db        int
+	tx        *Tx        // set while a log entry is applied, nil for a read that is not in the log
+	local     *localRead // records the keys looked up; set only by [Machine.ReadLocal]
+	elapsed   int64      // ms since the last entry: see [View.current]
 }
 
 // now returns the cluster clock in ms.
-func (v *View) now() int64 { return v.m.clock + v.elapsed }
+func (v *View) now() int64 { return v.untracked.clock + v.elapsed }
 
 // current returns a view whose clock includes the time since the last entry, for reads that report ages without
 // the cost of a log entry. Their replies are not deterministic, so they must never be logged.
 func (v *View) current() *View {
-	return &View{m: v.m, db: v.db, elapsed: v.m.estimatedClock() - v.m.clock}
+	m := v.machine()
+	return &View{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
 }
 
 func (m *Machine) estimatedClock() int64 {
@@ -33,7 +36,7 @@ func (m *Machine) estimatedClock() int64 {
 
 // wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
 // it to decide whether something has expired.
-func (v *View) wallNow() int64 { return v.m.wall }
+func (v *View) wallNow() int64 { return v.untracked.wall }
 
 // find returns the record of a key in the selected database, or nil.
 func (v *View) find(key []byte) *record { return v.findIn(v.db, key) }
@@ -48,7 +51,7 @@ func (v *View) findIn(db int, key []byte) *record {
 			return &c.record
 		}
 	}
-	if n := v.lookup(db, key); n != nil && !v.m.expired(&n.val) {
+	if n := v.lookup(db, key); n != nil && !v.expired(&n.val) {
 		return &n.val
 	}
 	return nil
@@ -60,16 +63,17 @@ func (v *View) lookup(db int, key []byte) *item[record] {
 	t := v.tx
 	switch {
 	case t == nil:
-		n := v.m.ks[db].keys.get(key)
+		n := v.untracked.ks[db].keys.get(key)
 		if v.local != nil {
-			v.local.record(v.m, key, n)
+			v.local.record(v.untracked, key, n)
 		}
 		return n
 	case t.flushed[db]:
 		return nil
 	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
 		t.seen.db, t.seen.key, t.seen.valid = db, key, true
-		t.seen.item = v.m.ks[db].keys.get(key)
+		t.seen.item = v.untracked.ks[db].keys.get(key)
+		v.readsKey(db, key, t.seen.item)
 	}
 	return t.seen.item
 }
@@ -138,7 +142,6 @@ type Tx struct {
 	index      map[dbKey]int // position of each staged key in keys; nil while there are few
 	flushed    [Databases]bool
 	swapped    [2]int // the two databases that SWAPDB exchanges; equal if there is no swap
-	tokens     uint64 // number of fencing tokens that this command has issued
 	events     []Event
 	edits      []collection        // the collections that the command is editing
 	editSet    map[collection]bool // the edits slice as a set, built if it is long: see [Tx.edited]
@@ -150,6 +153,12 @@ type Tx struct {
 		item  *item[record]
 	}
 
+	unversionedChanges
+}
+
+// unversionedChanges are the changes that a command has staged to anything but keys.
+type unversionedChanges struct {
+	tokens     uint64 // number of fencing tokens that this command has issued
 	sessions   stagedSessions
 	drained    *drainChange // ended session that starts or finishes releasing its grants; nil if none
 	lockEvents []LockEvent
@@ -188,19 +197,14 @@ type dbKey struct {
 const fewKeys = 8
 
 func (t *Tx) reset(m *Machine, db int) {
-	t.View = View{m: m, db: db, tx: t}
+	t.View = View{untracked: m, db: db, tx: t}
 	t.client, t.trackingID = "", ""
 	clear(t.keys)
 	t.keys = t.keys[:0]
 	t.index = nil
 	t.swapped = [2]int{}
 	t.flushed = [Databases]bool{}
-	t.tokens, t.events = 0, nil
-	t.scripts, t.scriptsFlushed = nil, false
-	t.sessions, t.drained, t.lockEvents, t.audits = stagedSessions{}, nil, nil, nil
-	t.receipts, t.evicted = nil, 0
-	t.migration, t.everywhere, t.intents, t.quiet, t.minToken = nil, nil, nil, false, 0
-	t.restoring, t.settingTime = nil, false
+	t.events, t.unversionedChanges = nil, unversionedChanges{}
 	clear(t.edits)
 	t.edits, t.editSet = t.edits[:0], nil
 	t.seen.valid, t.seen.item = false, nil
@@ -257,7 +261,7 @@ func (t *Tx) putIn(db int, key []byte, e record) {
 	if old := t.findIn(db, key); old != nil {
 		e.token = old.token
 		if old.lock() != nil && old.isString() {
-			e.token = t.newToken()
+			e.token = t.keyToken()
 		}
 		if e.isString() {
 			has.plain = old.plainLockAfter(e.str(), has.deadline)
@@ -269,7 +273,7 @@ func (t *Tx) putIn(db int, key []byte, e record) {
 		}
 	} else {
 		t.notifyNew(db, key)
-		e.token = t.newToken()
+		e.token = t.keyToken()
 	}
 	e.setExtras(has)
 	t.stage(db, key, false, e)
@@ -382,7 +386,7 @@ func (t *Tx) reportForced(db int, key []byte, e *record) {
 // flush deletes every key of database db.
 func (t *Tx) flush(db int) {
 	t.flushed[db] = true
-	t.m.ks[db].sessionKeys.sessions(t.countLoss)
+	t.database(db).sessionKeys.sessions(t.countLoss)
 	kept := t.keys[:0]
 	for _, c := range t.keys {
 		if c.db != db {
@@ -415,7 +419,7 @@ func (t *Tx) keepScripts() {
 
 // commit applies the staged changes to the state and adds them to the digest.
 func (t *Tx) commit() {
-	m, shared := t.m, false
+	m, shared := t.untracked, false
 	if len(t.edits) > 0 {
 		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
 	}

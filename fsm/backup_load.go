@@ -30,13 +30,13 @@ var backupCommands = group("server",
 )
 
 func openBackupCmd(v *View, _ [][]byte) resp.Value {
-	if v.m.cfg.OpenBackup == nil || v.tx != nil {
+	if v.machine().cfg.OpenBackup == nil || v.tx != nil {
 		return resp.ErrInternal
 	}
-	if v.m.Restoring().Phase == RestoreApplying {
+	if v.machine().Restoring().Phase == RestoreApplying {
 		return resp.Err("TRYAGAIN the region has only a part of its keys, because a backup is being restored")
 	}
-	return v.m.cfg.OpenBackup(v.m.Backup())
+	return v.machine().cfg.OpenBackup(v.machine().Backup())
 }
 
 // ErrBlock is returned for a block that is corrupt or has an unsupported format.
@@ -288,7 +288,7 @@ func (t *Tx) load(items []byte, wanted func(key string) bool, migrating bool) re
 	back := t.db
 	defer func() { t.db = back }()
 	t.expect(countItems(items))
-	for i, err := range backupItems(items, t.m.hasher()) {
+	for i, err := range backupItems(items, t.hasher()) {
 		if err != nil {
 			return errBackupItem
 		}
@@ -354,9 +354,9 @@ func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 // holders keep their original sessions.
 func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	for _, s := range sessions {
-		s.id += "@" + t.m.cfg.Group
+		s.id += "@" + t.machine().cfg.Group
 		if t.session(s.id) == nil {
-			s.opened, s.incarnation = t.now(), int64(t.m.epoch<<tokenBits|t.m.index)
+			s.opened, s.incarnation = t.now(), int64(t.machine().epoch<<tokenBits|t.machine().index)
 			t.putSession(s)
 		}
 	}
@@ -370,7 +370,7 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 			h.until += t.now()
 		}
 		if h.session != "" && !migrating {
-			h.session += "@" + t.m.cfg.Group
+			h.session += "@" + t.machine().cfg.Group
 		}
 	})
 	return c.seal()

@@ -204,7 +204,7 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 		return reply
 	}
 	ttl, _ := parseInt(args[2])
-	e, errReply := parseDump(args[3], t.m.hasher())
+	e, errReply := parseDump(args[3], t.hasher())
 	if errReply.IsError() {
 		return errReply
 	}

@@ -106,7 +106,7 @@ func (q *geoSearch) reply() resp.Value {
 }
 
 func (t *Tx) storeFound(q *geoSearch, event string) resp.Value {
-	z := newZSet(t.m.hasher())
+	z := newZSet(t.hasher())
 	for _, r := range q.find() {
 		if q.storeDist {
 			r.score = r.distance / q.unit

@@ -49,7 +49,7 @@ func newHash(h hasher) hash { return hash{newElements(h, fieldWeight)} }
 // edit returns a writable copy of the hash: see [collection].
 func (h hash) edit(t *Tx) hash {
 	if h.dict == nil {
-		return editing(t, newHash(t.m.hasher()))
+		return editing(t, newHash(t.hasher()))
 	}
 	return editing(t, hash{h.dict.edit(t.canEditInPlace(h))})
 }

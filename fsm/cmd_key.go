@@ -185,7 +185,7 @@ func moveCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func dbsizeCmd(v *View, _ [][]byte) resp.Value {
-	d := &v.m.ks[v.db]
+	d := v.database(v.db)
 	return resp.Int(d.keys.len() - d.countExpired(v.now()))
 }
 
@@ -221,18 +221,18 @@ func timeCmd(v *View, _ [][]byte) resp.Value {
 const randomkeyTries = 100
 
 func randomkeyCmd(v *View, _ [][]byte) resp.Value {
-	keys := v.m.ks[v.db].keys
+	keys := v.database(v.db).keys
 	if keys.len() == 0 {
 		return resp.Null
 	}
 	r := v.random()
 	for range randomkeyTries {
-		if n := keys.at(r.next()); !v.m.expired(&n.val) {
+		if n := keys.at(r.next()); !v.expired(&n.val) {
 			return resp.Str(n.key)
 		}
 	}
 	for key, e := range keys.each {
-		if !v.m.expired(&e) {
+		if !v.expired(&e) {
 			return resp.Str(key)
 		}
 	}

@@ -22,7 +22,7 @@ func objectEncodingCmd(v *View, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	p, how := v.encodingLimits(), e.revision&revisionForm
-	if v.tx != nil && v.m.applyingIndex != 0 { // inside a log entry, the reply must be the same on all replicas
+	if v.tx != nil && v.untracked.applyingIndex != 0 { // inside a log entry, the reply must be the same on all replicas
 		p, how = &DefaultEncodingLimits, storedWhole
 	}
 	if !e.isString() {
@@ -94,10 +94,10 @@ var FixedEncodingLimits = []struct {
 
 // encodingLimits returns the thresholds that OBJECT ENCODING uses.
 func (v *View) encodingLimits() *EncodingLimits {
-	if v.m.cfg.EncodingLimits == nil {
+	if v.untracked.cfg.EncodingLimits == nil {
 		return &DefaultEncodingLimits
 	}
-	return v.m.cfg.EncodingLimits()
+	return v.untracked.cfg.EncodingLimits()
 }
 
 // revision is the version of a key. Its top two bits record how a string was written, because OBJECT ENCODING

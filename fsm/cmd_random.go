@@ -15,11 +15,11 @@ type random struct{ state uint64 }
 // same choices. Other calls get a fresh seed, because no replica repeats them: a read is answered once, and a
 // speculative SPOP logs only the chosen members.
 func (v *View) random() *random {
-	if v.tx == nil || v.m.speculative {
+	if v.tx == nil || v.untracked.speculative {
 		return &random{rand.Uint64()}
 	}
-	r := &random{v.m.cfg.Seed[0] ^ v.m.version}
-	return &random{r.next() ^ v.m.index<<20 ^ uint64(v.m.clock)}
+	r := &random{v.untracked.cfg.Seed[0] ^ v.untracked.version}
+	return &random{r.next() ^ v.untracked.index<<20 ^ uint64(v.untracked.clock)}
 }
 
 // NeedsSpeculation reports whether the leader must execute a write request on a fork, and log its effects

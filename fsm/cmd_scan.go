@@ -33,10 +33,10 @@ func keysCmd(v *View, args [][]byte) resp.Value {
 	all := glob.All(pattern)
 	var names []resp.Value
 	if all { // preallocate: regrowing a slice of millions of elements would stall the process
-		names = make([]resp.Value, 0, v.m.ks[v.db].keys.len())
+		names = make([]resp.Value, 0, v.database(v.db).keys.len())
 	}
-	for key, e := range v.m.ks[v.db].keys.each {
-		if !v.m.expired(&e) && v.isListed(key) && (all || glob.Match(pattern, key)) {
+	for key, e := range v.database(v.db).keys.each {
+		if !v.expired(&e) && v.isListed(key) && (all || glob.Match(pattern, key)) {
 			names = append(names, resp.Str(key))
 		}
 	}
@@ -53,8 +53,8 @@ func scanCmd(v *View, args [][]byte) resp.Value {
 		return errReply
 	}
 	var names []resp.Value
-	next := v.m.ks[v.db].keys.scan(cursor, o.count, func(key string, e record) {
-		if !v.m.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.kind().String() == o.kind) {
+	next := v.database(v.db).keys.scan(cursor, o.count, func(key string, e record) {
+		if !v.expired(&e) && v.isListed(key) && o.matches(key) && (o.kind == "" || e.kind().String() == o.kind) {
 			names = append(names, resp.Str(key))
 		}
 	})

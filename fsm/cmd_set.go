@@ -55,7 +55,7 @@ func newSet(h hasher) set { return set{newElements(h, memberWeight)} }
 // edit returns a writable copy of the set: see [collection].
 func (s set) edit(t *Tx) set {
 	if s.dict == nil {
-		return editing(t, newSet(t.m.hasher()))
+		return editing(t, newSet(t.hasher()))
 	}
 	return editing(t, set{s.dict.edit(t.canEditInPlace(s))})
 }

@@ -162,7 +162,7 @@ func (v *View) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 		return nil, errReply
 	case e.kind() == kindSet:
 		elems = e.obj().(set).members()
-		if (o.store != nil || v.m.scripted) && !sorted {
+		if (o.store != nil || v.inScript()) && !sorted {
 			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
 			// for STORE and in scripts.
 			sorted, o.alpha, o.by = true, true, nil

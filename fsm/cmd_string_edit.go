@@ -87,7 +87,7 @@ func appendCmd(t *Tx, args [][]byte) resp.Value {
 	if found {
 		how = editedInPlace
 	}
-	t.replaceString(args[1], t.m.extend(s, args[2]), how, "append")
+	t.replaceString(args[1], t.extend(s, args[2]), how, "append")
 	return resp.Int(len(s) + len(args[2]))
 }
 

@@ -16,7 +16,7 @@ var versionCommands = group("transactions",
 func keyversionCmd(v *View, args [][]byte) resp.Value {
 	versions := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
-		versions[i] = resp.Int64(int64(v.m.watchedVersion(v.db, key)))
+		versions[i] = resp.Int64(int64(v.machine().watchedVersion(v.db, key)))
 	}
 	return resp.List(versions...)
 }
@@ -24,7 +24,7 @@ func keyversionCmd(v *View, args [][]byte) resp.Value {
 // Version returns a key's version, which increases with every write to it, or 0 if the key does not exist. It
 // must not run concurrently with Apply.
 func (m *Machine) Version(db int, key []byte) uint64 {
-	if e := (&View{m: m}).findIn(db, key); e != nil {
+	if e := (&View{untracked: m}).findIn(db, key); e != nil {
 		return e.revision.version()
 	}
 	return 0
@@ -99,5 +99,5 @@ var positionCommands = group("transactions",
 )
 
 func positionCmd(v *View, _ [][]byte) resp.Value {
-	return resp.List(resp.Int64(int64(v.m.epoch)), resp.Int64(int64(v.m.index)))
+	return resp.List(resp.Int64(int64(v.machine().epoch)), resp.Int64(int64(v.machine().index)))
 }

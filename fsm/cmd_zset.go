@@ -144,7 +144,7 @@ func zsetOf(scores *dict[float64]) zset {
 // edit returns a writable copy of the sorted set: see [collection].
 func (z zset) edit(t *Tx) zset {
 	if z.zsetElems == nil {
-		return editing(t, newZSet(t.m.hasher()))
+		return editing(t, newZSet(t.hasher()))
 	}
 	take, order := t.canEditInPlace(z), z.order
 	if !take {

@@ -197,7 +197,7 @@ func (v *View) zcombine(name string, op zop, args [][]byte, has zoptions) resp.V
 	if errReply.IsError() {
 		return errReply
 	}
-	z := op(&c, v.m.hasher())
+	z := op(&c, v.hasher())
 	return zmembersReply(z.members(ranks{0, z.len() - 1}, false), c.withScores)
 }
 
@@ -218,7 +218,7 @@ func (t *Tx) zcombineStore(name string, op zop, args [][]byte, has zoptions) res
 	if errReply.IsError() {
 		return errReply
 	}
-	z := op(&c, t.m.hasher())
+	z := op(&c, t.hasher())
 	t.replaceObject(args[1], z, name)
 	return resp.Int(z.len())
 }

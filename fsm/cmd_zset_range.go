@@ -54,7 +54,7 @@ func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	z := newZSet(t.m.hasher())
+	z := newZSet(t.hasher())
 	for _, m := range list {
 		z.set(m.name, m.score)
 	}

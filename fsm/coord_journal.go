@@ -125,10 +125,10 @@ var journalCommands = group("lock",
 
 func hottestCmd(v *View, args [][]byte) resp.Value {
 	n, ok := parseCount(args[1])
-	if !ok || v.m.cfg.Hottest == nil {
+	if !ok || v.machine().cfg.Hottest == nil {
 		return resp.EmptyArray
 	}
-	return resp.List(v.m.cfg.Hottest(int(min(n, math.MaxInt32)))...)
+	return resp.List(v.machine().cfg.Hottest(int(min(n, math.MaxInt32)))...)
 }
 
 // compacted is the prefix of the error reply for events that the journal has dropped.
@@ -138,7 +138,7 @@ const compacted = "COMPACTED "
 // pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
 // of the latest event.
 func lockEventsCmd(v *View, args [][]byte) resp.Value {
-	j := v.m.journal
+	j := v.machine().journal
 	if is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))
 	}

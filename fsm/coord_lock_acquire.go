@@ -201,7 +201,7 @@ func (q *claim) grant(t *Tx) resp.Value {
 	if rejection, rejected := q.rejected(&t.View); rejected {
 		return rejection
 	}
-	if !q.holds(&t.View) && t.m.reserved.any(t.db, q.keys) {
+	if !q.holds(&t.View) && t.isReserved(q.keys) {
 		return resp.NullArray // older waiters have priority
 	}
 	var h *holder

@@ -34,8 +34,8 @@ func lockAuditCmd(v *View, args [][]byte) resp.Value {
 		return errReply
 	}
 	list := []resp.Value{}
-	for i := len(v.m.audits) - 1; i >= 0 && int64(len(list)) < count; i-- {
-		a := &v.m.audits[i]
+	for i := len(v.machine().audits) - 1; i >= 0 && int64(len(list)) < count; i-- {
+		a := &v.machine().audits[i]
 		list = append(list, resp.Pairs(
 			resp.Str("time-ms"), resp.Int64(a.wall), resp.Str("key"), resp.Str(a.key), resp.Str("db"), resp.Int(a.db),
 			resp.Str("owner"), resp.Str(a.owner), resp.Str("token"), resp.Str(strconv.FormatUint(a.token, 10)), resp.Str("holder"), resp.Str(a.holder),

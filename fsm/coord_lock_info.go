@@ -79,10 +79,10 @@ func infoCmd(v *View, args [][]byte) resp.Value {
 // queue describes the waiters of a key. Inside a log entry it returns nil, because logged replies must be
 // deterministic and only the leader tracks waiters.
 func (v *View) queue(key []byte) resp.Value {
-	if v.tx != nil || v.m.cfg.Queue == nil {
+	if v.tx != nil || v.machine().cfg.Queue == nil {
 		return resp.NullArray
 	}
-	return describeQueue(v.m.cfg.Queue(v.db, string(key)))
+	return describeQueue(v.machine().cfg.Queue(v.db, string(key)))
 }
 
 func describeQueue(queue []QueuedCall) resp.Value {
@@ -152,9 +152,9 @@ func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 // eachLock calls f for a page of about count locks, starting at cursor, and returns the next cursor, or 0 at
 // the end. If any == true it visits all keys, because clients may use every string as a lock.
 func (v *View) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
-	d := &v.m.ks[v.db]
+	d := &v.machine().ks[v.db]
 	visit := func(name string, e record) {
-		if !v.m.expired(&e) {
+		if !v.expired(&e) {
 			f(name, e)
 		}
 	}

@@ -89,7 +89,7 @@ func topLocksCmd(v *View, args [][]byte) resp.Value {
 // onlyLock returns a ranking of one key, or an empty one if the key is neither a ranked lock nor free and awaited.
 func (v *View) onlyLock(key string) []ranked {
 	e := v.find([]byte(key))
-	if lockRank(key, e) != 0 || e == nil && v.m.cfg.Queue != nil && len(v.m.cfg.Queue(v.db, key)) > 0 {
+	if lockRank(key, e) != 0 || e == nil && v.machine().cfg.Queue != nil && len(v.machine().cfg.Queue(v.db, key)) > 0 {
 		return []ranked{{name: key}}
 	}
 	return nil
@@ -98,13 +98,13 @@ func (v *View) onlyLock(key string) []ranked {
 // longestHeld ranks the locks by their negated age.
 func (v *View) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
-	for _, k := range v.m.contendedLocks() {
-		if k.DB == v.db && q.client.Text != "" && slices.ContainsFunc(v.m.cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
+	for _, k := range v.machine().contendedLocks() {
+		if k.DB == v.db && q.client.Text != "" && slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
 			awaited[k.Key] = true
 		}
 	}
 	mayMatch := q.client.mayMatch()
-	for r := range v.m.ks[v.db].rankings.locks.Scan {
+	for r := range v.machine().ks[v.db].rankings.locks.Scan {
 		if len(top) == q.count {
 			break
 		}
@@ -137,12 +137,12 @@ func (v *View) heldBy(e *record, f ClientFilter) bool {
 
 // mostContended ranks the locks that have waiters, by the longest wait or else by the number of waiters.
 func (v *View) mostContended(q topQuery, byAge bool) (top []ranked) {
-	for _, k := range v.m.contendedLocks() {
+	for _, k := range v.machine().contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
 		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 { // a free key has a queue behind LOCK.MULTI
 			continue
 		}
-		queue := v.m.cfg.Queue(k.DB, k.Key)
+		queue := v.machine().cfg.Queue(k.DB, k.Key)
 		if len(queue) == 0 || q.client.Text != "" && !v.heldBy(e, q.client) && !slices.ContainsFunc(queue, q.client.matchesWaiter) {
 			continue
 		}
@@ -170,8 +170,8 @@ func (v *View) describeTop(r ranked, q topQuery) resp.Value {
 		}
 	}
 	var queue []QueuedCall
-	if v.m.cfg.Queue != nil {
-		queue = v.m.cfg.Queue(v.db, r.name)
+	if v.machine().cfg.Queue != nil {
+		queue = v.machine().cfg.Queue(v.db, r.name)
 	}
 	waiters := len(queue)
 	if q.client.Exact {

@@ -12,13 +12,13 @@ func lockWaitsCmd(v *View, args [][]byte) resp.Value {
 	}
 	v = v.current()
 	var list []resp.Value
-	for _, k := range v.m.contendedLocks() {
+	for _, k := range v.machine().contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
 		if e != nil && e.lock() == nil || !v.isListed(k.Key) {
 			continue
 		}
 		var waiters, holders []resp.Value
-		for _, w := range v.m.cfg.Queue(k.DB, k.Key) {
+		for _, w := range v.machine().cfg.Queue(k.DB, k.Key) {
 			if q, ok := w.Call.claim.(*claim); ok && w.Age >= age {
 				waiters = append(waiters, resp.Fields("owner", q.owner, "session", q.session, "shared", q.shared, "multi", len(q.keys) > 1,
 					"permits", q.permits, "age-ms", w.Age))

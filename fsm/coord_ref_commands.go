@@ -298,7 +298,7 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 	case q.holds(&t.View):
 		c, _ = t.oldestCompletion(q.resource)
 		token = t.addRepeats(q.resource, 1)
-	case t.m.reserved.any(t.db, [][]byte{q.resource.completions()}):
+	case t.isReserved([][]byte{q.resource.completions()}):
 		return resp.NullArray
 	default:
 		c, token = t.elect(q.resource, q.process, q.session)
@@ -421,7 +421,7 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 		return errReply
 	}
 	list := []resp.Value{}
-	v.m.ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
+	v.machine().ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
 		if int64(len(list)) < count && v.find([]byte(key)) != nil {
 			list = append(list, resp.Str(string(resourceOf(key, completionsSuffix))))
 		}
@@ -437,7 +437,7 @@ func refListCmd(v *View, args [][]byte) resp.Value {
 		return errReply
 	}
 	list := []resp.Value{}
-	for r := range v.m.ks[v.db].rankings.resources.Scan {
+	for r := range v.machine().ks[v.db].rankings.resources.Scan {
 		if int64(len(list)) >= count {
 			break
 		}
@@ -461,7 +461,7 @@ func refHoldingsCmd(v *View, args [][]byte) resp.Value {
 		list = append(list, resp.Fields("resource", name, "process", h.owner, "session", h.session, "held-ms", v.heldFor(h)))
 	}
 	mayMatch := client.mayMatch()
-	for r := range v.m.ks[v.db].rankings.resources.Scan {
+	for r := range v.machine().ks[v.db].rankings.resources.Scan {
 		if int64(len(list)) >= count {
 			break
 		}

@@ -70,7 +70,7 @@ func (q *merge) noOp(v *View) (resp.Value, bool) {
 	case errReply.IsError():
 		return errReply, true
 	case !has:
-		return resp.List(resp.Str("noref"), resp.Int64(v.m.receipts.window(v.now()))), true
+		return resp.List(resp.Str("noref"), resp.Int64(v.machine().receipts.window(v.now()))), true
 	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued
 		return resp.ErrWrongType, true
 	case stored == nil:

@@ -138,7 +138,7 @@ func (s *receipts) from(first *receipt) iter.Seq[*receipt] {
 
 // receipt returns the record of an owner's applied REF.MERGE on a resource, or nil.
 func (v *View) receipt(r resource, owner string) *receipt {
-	s := &v.m.receipts
+	s := &v.machine().receipts
 	if s.byName == nil {
 		return nil
 	}
@@ -150,12 +150,12 @@ func (v *View) receipt(r resource, owner string) *receipt {
 
 func (t *Tx) commitReceipts() {
 	if t.evicted != 0 {
-		t.m.receipts.evictUpTo(t.evicted)
+		t.machine().receipts.evictUpTo(t.evicted)
 	}
 	for _, r := range t.receipts {
-		t.m.receipts.add(r)
+		t.machine().receipts.add(r)
 	}
-	t.m.sum.receipts(&t.m.receipts)
+	t.machine().sum.receipts(&t.machine().receipts)
 }
 
 func (d *digest) receipts(s *receipts) {

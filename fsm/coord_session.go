@@ -91,10 +91,10 @@ func (v *View) session(id string) *sessionState {
 			return &c.sessionState
 		}
 	}
-	if v.m.sessions == nil {
+	if v.machine().sessions == nil {
 		return nil
 	}
-	if n := v.m.sessions.get([]byte(id)); n != nil {
+	if n := v.machine().sessions.get([]byte(id)); n != nil {
 		return &n.val
 	}
 	return nil
@@ -154,7 +154,7 @@ func (t *Tx) countLoss(id string) {
 }
 
 func (t *Tx) commitSessions() {
-	m := t.m
+	m := t.machine()
 	for i := range t.sessions.list {
 		c := &t.sessions.list[i]
 		m.sum.session(&c.sessionState, c.ended)

@@ -46,7 +46,7 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 	}
 	s := sessionState{
 		id: id, ttl: ttl, name: string(args[3]), meta: string(args[4]), client: string(args[5]), bound: string(args[6]), grace: grace, opened: t.now(),
-		incarnation: int64(t.m.epoch<<tokenBits | t.m.index),
+		incarnation: int64(t.machine().epoch<<tokenBits | t.machine().index),
 	}
 	old, isSubSession := t.session(id), len(args) > 8
 	if isSubSession {
@@ -87,8 +87,8 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 // sessionPutGrows exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
 // session's grants here, because their keys are unavailable until the session is open.
 func sessionPutGrows(v *View, args [][]byte) bool {
-	for g := range v.m.grantsOf(string(args[1])) {
-		if !v.m.migration.has(v.m.cfg.Group, []byte(g.key)) {
+	for g := range v.machine().grantsOf(string(args[1])) {
+		if !v.machine().migration.has(v.machine().cfg.Group, []byte(g.key)) {
 			return false
 		}
 	}
@@ -204,7 +204,7 @@ func sessionDrainCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	n := t.m.draining.get(args[1])
+	n := t.machine().draining.get(args[1])
 	if n == nil {
 		return resp.Int(0)
 	}
@@ -251,7 +251,7 @@ const sessionOwns = "session.owns"
 
 func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
 	var list []resp.Value
-	for g := range v.m.grantsOf(string(args[1])) {
+	for g := range v.machine().grantsOf(string(args[1])) {
 		e := v.findIn(g.db, []byte(g.key))
 		if e == nil || e.lock() == nil {
 			continue
@@ -276,8 +276,8 @@ func sessionAllCmd(v *View, args [][]byte) resp.Value {
 		return resp.ErrInvalidCursor
 	}
 	list := []resp.Value{resp.Null}
-	next := v.m.sessions.scan(cursor, sessionPageSize, func(id string, s sessionState) {
-		if SessionGroup(id) == v.m.cfg.Group || s.losses > 0 {
+	next := v.machine().sessions.scan(cursor, sessionPageSize, func(id string, s sessionState) {
+		if SessionGroup(id) == v.machine().cfg.Group || s.losses > 0 {
 			list = append(list, v.sessionPairs(&s))
 		}
 	})
@@ -297,7 +297,7 @@ func sessionOldestCmd(v *View, args [][]byte) resp.Value {
 	client := ClientFilter{string(args[2]), true}
 	mayMatch := client.mayMatch()
 	var list []resp.Value
-	for r := range v.m.sessionRankings.own.Scan {
+	for r := range v.machine().sessionRankings.own.Scan {
 		if int64(len(list)) == count {
 			break
 		}
@@ -308,7 +308,7 @@ func sessionOldestCmd(v *View, args [][]byte) resp.Value {
 			list = append(list, v.sessionPairs(s))
 		}
 	}
-	for r := range v.m.sessionRankings.lossy.Scan {
+	for r := range v.machine().sessionRankings.lossy.Scan {
 		list = append(list, v.sessionPairs(v.session(r.name)))
 	}
 	return resp.List(list...)

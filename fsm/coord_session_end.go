@@ -82,11 +82,11 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 		how = releaseDeferEmpty
 	}
 	defer func(db int) { t.db = db }(t.db)
-	for g := range t.m.releasable(t.m.migration, id) {
-		if t.m.released >= limit {
+	for g := range t.machine().releasable(t.machine().migration, id) {
+		if t.machine().released >= limit {
 			return true
 		}
-		t.m.released++
+		t.machine().released++
 		t.db = g.db
 		t.releaseGrant([]byte(g.key), g.token, reason, how)
 	}
@@ -95,7 +95,7 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 
 // endSession ends a session and releases all its grants in one log entry, the only way below feature level 5.
 func (t *Tx) endSession(s sessionState, reason string) {
-	t.releaseAll(t.m.releasable(t.m.migration, s.id), reason)
+	t.releaseAll(t.machine().releasable(t.machine().migration, s.id), reason)
 	t.removeSession(s, reason)
 }
 
@@ -109,14 +109,14 @@ func (t *Tx) removeSession(s sessionState, reason string) {
 // session ends while its keys are migrating here.
 func (t *Tx) endOrphans() {
 	for db := range Databases {
-		index := t.m.ks[db].sessionKeys
+		index := t.machine().ks[db].sessionKeys
 		index.sessions(func(id string) {
 			if t.session(id) != nil || t.draining(id) {
 				return
 			}
 			t.releaseAll(func(yield func(grant) bool) {
 				index.each(id, func(key string, token uint64) bool {
-					return !t.migration.has(t.m.cfg.Group, []byte(key)) || yield(grant{db, key, token})
+					return !t.migration.has(t.machine().cfg.Group, []byte(key)) || yield(grant{db, key, token})
 				})
 			}, "its session has ended")
 		})
@@ -175,7 +175,7 @@ func (t *Tx) dropReference(key []byte, l lock, h *holder, reason string, how rel
 
 // draining reports whether a session has ended and has grants left. It does not see staged changes.
 func (v *View) draining(id string) bool {
-	return v.m.draining.len() > 0 && v.m.draining.has([]byte(id))
+	return v.machine().draining.len() > 0 && v.machine().draining.has([]byte(id))
 }
 
 // Draining returns about limit ended sessions that still have grants, from cursor on, and a cursor just past
@@ -200,7 +200,7 @@ type drainChange struct {
 }
 
 func (t *Tx) commitDrained() {
-	m, c := t.m, t.drained
+	m, c := t.machine(), t.drained
 	if c.done {
 		m.draining.delete([]byte(c.id))
 	} else {

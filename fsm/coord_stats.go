@@ -69,11 +69,11 @@ func (m *Machine) contendedLocks() (list []ContendedKey) {
 // lockCountsCmd implements the internal command LOCK.COUNTS, a group's part of LOCK.STATS.
 func lockCountsCmd(v *View, _ [][]byte) resp.Value {
 	var databases []resp.Value
-	for db, s := range v.m.databaseStats() {
+	for db, s := range v.machine().databaseStats() {
 		if s != (Stats{}) {
 			databases = append(databases, resp.Fields("db", db, "keys", s.Keys, "locks", s.Locks, "waiters", s.Waiters,
 				"resources", s.Resources, "references", s.References, "completions", s.Completions))
 		}
 	}
-	return resp.Fields("sessions", v.m.OwnSessions(), "databases", resp.List(databases...))
+	return resp.Fields("sessions", v.machine().OwnSessions(), "databases", resp.List(databases...))
 }

@@ -75,8 +75,8 @@ func (m *Machine) advanceTokens(token uint64) {
 
 // newToken returns a fencing token that is higher than all earlier ones.
 func (t *Tx) newToken() uint64 {
-	t.tokens++
-	return t.m.token(t.tokens)
+	t.readsUnversioned()
+	return t.keyToken()
 }
 
 func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
@@ -92,12 +92,12 @@ func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
 // different releases may apply the same call.
 func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
-	last := t.m.token(t.tokens)
+	last := t.machine().token(t.tokens)
 	switch {
 	case err != nil:
 		return errToken
 	case token <= last:
-	case token >= t.m.epoch<<tokenBits+1<<(tokenBits-1):
+	case token >= t.machine().epoch<<tokenBits+1<<(tokenBits-1):
 		return resp.Err("ERR the token " + string(args[1]) + " is too high to go on from: this cluster is at " + strconv.FormatUint(last, 10))
 	default:
 		t.tokens += token - last

@@ -51,12 +51,12 @@ func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
 	for _, prefix := range args[2:] {
 		list = append(list, everywherePrefix{prefix: string(prefix)})
 	}
-	for _, old := range t.m.everywhere.prefixes {
+	for _, old := range t.machine().everywhere.prefixes {
 		if slices.ContainsFunc(list, func(p everywherePrefix) bool { return p.prefix == old.prefix }) {
 			continue
 		}
 		if old.ended == 0 {
-			old.ended = t.m.applyingIndex
+			old.ended = t.machine().applyingIndex
 		}
 		if old.ended > appliedIndex {
 			list = append(list, old)

@@ -34,7 +34,7 @@ func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.specu
 
 // missingIntents returns the buckets of read-everywhere keys that the command writes without a declared intent.
 func (t *Tx) missingIntents() (missing Buckets) {
-	m := t.m
+	m := t.untracked
 	switch {
 	case m.intents.Covers(AllKeys):
 		return nil

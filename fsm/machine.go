@@ -7,7 +7,7 @@
 //
 // Files are grouped by prefix:
 //
-//	machine*      the Machine, and forks for speculative execution
+//	machine*      the Machine, and forks for speculative execution with their read sets
 //	apply*        executing an entry: deduplication, clocks, transactions, the digest
 //	cmd_*         the command table and the Redis commands
 //	coord_*       locks, semaphores, sessions, references and fencing tokens
@@ -115,10 +115,12 @@ type Machine struct {
 	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
+	loggedVersion uint64       // on a fork: the last version that a log entry has assigned
 	cloning       sync.Mutex   // held by clone, because copying a tree also writes to the original
 	recent        []checkpoint // ring buffer of recent digests, by Raft index modulo recentDigests
 	eventClasses  EventClass   // classes of keyspace events that this entry collects
 	events        []Event      // keyspace events of the last entry
+	reads         *ReadSet     // on a fork: records what the current request reads; may be nil
 	scripted      bool         // on a fork: the current call comes from a script
 	reserved      reservedKeys // keys that older blocked lock requests in this entry are waiting for
 	tx            Tx
@@ -169,8 +171,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 	} else {
 		m.advance(e, term)
 		m.sum.begin(index, term, m.clock, m.wall)
-		m.expireDue(maxExpiries)
-		m.receipts.expire(m.clock)
+		m.expire()
 		for i := range e.Requests {
 			if err := a.request(i, &e.Requests[i]); err != nil {
 				return nil, fmt.Errorf("entry %d: %w", index, err)
@@ -182,6 +183,12 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 	m.sum.end()
 	m.recent[index%recentDigests] = checkpoint{index, m.sum.sum}
 	return a.outcomes, nil
+}
+
+// expire removes what has expired by the cluster clock, as an entry does before its requests.
+func (m *Machine) expire() {
+	m.expireDue(maxExpiries)
+	m.receipts.expire(m.clock)
 }
 
 // check compares the leader's digest of an earlier entry with this replica's.
@@ -196,7 +203,7 @@ func (m *Machine) check(e *Entry) error {
 
 // Read executes a read-only call on the current state. The caller is responsible for the state being fresh
 // enough. It must not run concurrently with Apply.
-func (m *Machine) Read(c command.Call) resp.Value { return m.read(&View{m: m, db: c.DB}, c) }
+func (m *Machine) Read(c command.Call) resp.Value { return m.read(&View{untracked: m, db: c.DB}, c) }
 
 func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 	cmd := m.cfg.Table.Lookup(c.Args)
@@ -224,7 +231,7 @@ func (m *Machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	}
 	ok = true
 	defer m.recovered(cmd, &reply)
-	v := &View{m: m, db: c.DB}
+	v := &View{untracked: m, db: c.DB}
 	switch {
 	case m.fenced(cmd, &c):
 		return ErrRestoring, true

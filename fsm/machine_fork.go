@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"reflect"
 	"slices"
 
 	"phonond/redisproto/command"
@@ -14,9 +15,10 @@ import (
 // A fork is not safe for concurrent use. Fork itself must not run concurrently with Apply.
 func (m *Machine) Fork(stamp, wall int64) *Machine {
 	f := m.clone()
+	f.loggedVersion = m.version
 	f.advance(&Entry{Stamp: stamp, Wall: wall}, f.term)
 	f.detach()
-	f.expireDue(maxExpiries) // as the next entry will, so that key versions match
+	f.expire() // as the next entry will
 	return f
 }
 
@@ -42,7 +44,7 @@ func (m *Machine) detach() {
 // Copy returns a copy of a fork. It costs O(1).
 func (m *Machine) Copy() *Machine {
 	c := m.clone()
-	c.sum = newDigest()
+	c.sum, c.reads, c.loggedVersion = newDigest(), m.reads, m.loggedVersion
 	return c
 }
 
@@ -58,7 +60,14 @@ func (m *Machine) try(c command.Call, scripted bool) resp.Value {
 	if cmd == nil {
 		return resp.ErrInternal
 	}
+	m.reads.noteCommand(&cmd.Spec, c.Args)
+	m.tx.reset(m, c.DB) // run may return before it does so, and Wrote must not see the previous call
 	return m.run(cmd, &c)
+}
+
+// Wrote reports whether the last call on a fork changed anything. stateVersion is [Machine.StateVersion] before it.
+func (m *Machine) Wrote(stateVersion uint64) bool {
+	return m.version != stateVersion || !reflect.ValueOf(&m.tx.unversionedChanges).Elem().IsZero()
 }
 
 // longReadElements is the number of elements that a read may visit while it blocks Apply.
@@ -88,7 +97,7 @@ func (m *Machine) isLongRead(c *command.Call) bool {
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
 		return m.ks[c.DB].keys.len() > longReadElements
 	}
-	n, v := 0, View{m: m, db: c.DB}
+	n, v := 0, View{untracked: m, db: c.DB}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
 	for _, key := range keys {

@@ -242,7 +242,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 	take := func(what string) {
 		t.Helper()
 		r.do("SET", "lock", "owner", "NX", "PX", "100")
-		e := (&View{m: r.m}).find([]byte("lock"))
+		e := (&View{untracked: r.m}).find([]byte("lock"))
 		if e.token <= last {
 			t.Fatalf("%s: token %d is not above %d", what, e.token, last)
 		}
@@ -251,7 +251,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 		}
 		last = e.token
 		r.do("SET", "lock", "same", "KEEPTTL")
-		if e = (&View{m: r.m}).find([]byte("lock")); e.token != last {
+		if e = (&View{untracked: r.m}).find([]byte("lock")); e.token != last {
 			t.Fatalf("%s: overwriting the value changed its token", what)
 		}
 	}

@@ -103,7 +103,7 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 // isListed reports whether KEYS and SCAN show a key. An outgoing key is shown until it is deleted here, because
 // its destination may not show it yet.
 func (v *View) isListed(key string) bool {
-	return v.m.migration == nil || v.m.migration.has(v.m.cfg.Group, []byte(key)) || v.m.MigratedOut([]byte(key))
+	return v.owns([]byte(key)) || v.machine().MigratedOut([]byte(key))
 }
 
 // misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
@@ -275,10 +275,10 @@ var errMigration = resp.Err("ERR another move of keys is under way, or the argum
 // currentMigration returns the current migration, if its number matches the call's first argument.
 func (t *Tx) currentMigration(args [][]byte) (s migration, ok bool) {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if t.m.migration == nil || err != nil || t.m.migration.number != n {
+	if t.machine().migration == nil || err != nil || t.machine().migration.number != n {
 		return s, false
 	}
-	return *t.m.migration, true
+	return *t.machine().migration, true
 }
 
 func (m *Machine) parsePlan(text string) (MigrationPlan, error) {
@@ -298,12 +298,12 @@ const AllSlots = 1 << 14
 
 func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if old := t.m.migration; old != nil && old.number >= n {
+	if old := t.machine().migration; old != nil && old.number >= n {
 		return resp.OK // this migration has already started
 	}
 	s := migration{number: n, text: string(args[2])}
 	if err == nil {
-		s.plan, err = t.m.parsePlan(s.text)
+		s.plan, err = t.machine().parsePlan(s.text)
 	}
 	if err != nil {
 		return errMigration
@@ -318,9 +318,9 @@ func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := migration{number: n, text: string(args[2]), closed: AllSlots}
 	if err == nil {
-		s.plan, err = t.m.parsePlan(s.text)
+		s.plan, err = t.machine().parsePlan(s.text)
 	}
-	old := t.m.migration
+	old := t.machine().migration
 	if err != nil || old != nil && old.number > n {
 		return errMigration
 	}
@@ -338,14 +338,14 @@ const MoveHalt = "move.halt"
 // working on the migration: the group rejects their commands, so the progress that it reports here is final.
 func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
-	s, old := migration{text: string(args[2])}, t.m.migration
+	s, old := migration{text: string(args[2])}, t.machine().migration
 	switch {
 	case err != nil, old != nil && old.number > n:
 		return errMigration
 	case old != nil && old.number+1 >= n:
 		s = *old
 	default: // the migration never started in this group
-		if s.plan, err = t.m.parsePlan(s.text); err != nil {
+		if s.plan, err = t.machine().parsePlan(s.text); err != nil {
 			return errMigration
 		}
 	}
@@ -370,7 +370,7 @@ func moveCloseCmd(t *Tx, args [][]byte) resp.Value {
 		s.closed = slot
 		t.migration = &s
 	}
-	return resp.Int64(int64(t.m.LastToken()))
+	return resp.Int64(int64(t.machine().LastToken()))
 }
 
 func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
@@ -401,7 +401,7 @@ func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
 	if err != nil {
 		return errBackupItem
 	}
-	return t.load(items, func(key string) bool { return !s.has(t.m.cfg.Group, []byte(key)) }, true)
+	return t.load(items, func(key string) bool { return !s.has(t.machine().cfg.Group, []byte(key)) }, true)
 }
 
 // moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
@@ -416,7 +416,7 @@ func moveClearCmd(t *Tx, args [][]byte) resp.Value {
 	t.quiet = true
 	t.expect(len(args) - 4)
 	for _, key := range args[4:] {
-		if !s.has(t.m.cfg.Group, key) && t.findIn(int(db), key) != nil {
+		if !s.has(t.machine().cfg.Group, key) && t.findIn(int(db), key) != nil {
 			t.stage(int(db), key, true, record{})
 		}
 	}
@@ -428,7 +428,7 @@ func moveClearCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 func moveStateCmd(v *View, _ [][]byte) resp.Value {
-	s := v.m.Migration()
+	s := v.machine().Migration()
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
 
@@ -446,7 +446,7 @@ func (s *migration) fences(before *migration) bool { return s.begins(before) || 
 
 // commitMigration applies the staged migration state.
 func (t *Tx) commitMigration() {
-	m, s := t.m, t.migration
+	m, s := t.machine(), t.migration
 	closes := s.closes(m.migration)
 	m.migration = s
 	if closes { // invalidate speculative script runs that may have read the outgoing keys

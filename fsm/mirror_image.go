@@ -27,7 +27,7 @@ func (m *Machine) Image(db int, key string) (i Image, ok bool) {
 func (m *Machine) imageOf(e *record) Image {
 	i := Image{record: e, clock: m.clock, offset: m.Offset()}
 	if e.deadline() != 0 {
-		i.expireAt = (&View{m: m}).unixTimeOf(e.deadline())
+		i.expireAt = (&View{untracked: m}).unixTimeOf(e.deadline())
 	}
 	return i
 }

@@ -89,7 +89,7 @@ var ErrRestoreEnded = resp.Err("ERR this restore has ended: it was cancelled, or
 
 func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
 	number, err := strconv.ParseUint(string(args[2]), 10, 64)
-	switch old := t.m.restoring; {
+	switch old := t.machine().restoring; {
 	case err != nil || len(args[1]) == 0:
 		return resp.ErrSyntax
 	case old == nil:
@@ -108,10 +108,10 @@ func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
 // the restore state, which is stored unless f fails.
 func restoreStepCmd(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
 	return func(t *Tx, args [][]byte) resp.Value {
-		if t.m.restoring == nil || t.m.restoring.ID != string(args[1]) {
+		if t.machine().restoring == nil || t.machine().restoring.ID != string(args[1]) {
 			return ErrRestoreEnded
 		}
-		s := *t.m.restoring
+		s := *t.machine().restoring
 		reply := f(t, &s, args)
 		if !reply.IsError() {
 			t.restoring = &s
@@ -143,7 +143,7 @@ func restoreStageCmd(t *Tx, s *stagedRestore, args [][]byte) resp.Value {
 			count++
 		}
 	}
-	for _, err := range backupItems(slices.Concat(keys, nodelists), t.m.hasher()) {
+	for _, err := range backupItems(slices.Concat(keys, nodelists), t.hasher()) {
 		if err != nil {
 			return errBackupItem
 		}
@@ -166,17 +166,17 @@ func withChunk(chunks []string, chunk []byte) []string {
 }
 
 func restoreAbortCmd(t *Tx, args [][]byte) resp.Value {
-	if s := t.m.restoring; s != nil && s.ID == string(args[1]) && s.Phase != RestoreApplying {
+	if s := t.machine().restoring; s != nil && s.ID == string(args[1]) && s.Phase != RestoreApplying {
 		t.restoring = &stagedRestore{}
 	}
 	return resp.OK
 }
 
-func restoreIDCmd(v *View, _ [][]byte) resp.Value { return resp.Str(v.m.Restoring().ID) }
+func restoreIDCmd(v *View, _ [][]byte) resp.Value { return resp.Str(v.machine().Restoring().ID) }
 
 // commitRestore applies the staged restore state.
 func (t *Tx) commitRestore() {
-	m, fences := t.m, t.restoring.fences(t.m.restoring)
+	m, fences := t.machine(), t.restoring.fences(t.machine().restoring)
 	if m.restoring = t.restoring; m.restoring.Phase == RestoreNone {
 		m.restoring = nil
 	}
@@ -300,6 +300,6 @@ func (m *Machine) fencedKey(db int, key []byte) bool {
 	if s == nil || s.Phase < RestoreFenced || !s.covers(key) {
 		return false
 	}
-	e := (&View{m: m}).findIn(db, key)
+	e := (&View{untracked: m}).findIn(db, key)
 	return e == nil || !e.isString() || !e.held() || s.stores(db, string(key))
 }

@@ -41,7 +41,7 @@ func (v *View) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && e.held() {
 		return true
 	}
-	if v.m.ks[db].locks.len() == 0 {
+	if v.machine().ks[db].locks.len() == 0 {
 		return false
 	}
 	if name, ok := ResourceOf(key); ok {
@@ -61,7 +61,7 @@ func restoreCompareCmd(v *View, args [][]byte) resp.Value {
 		}
 	}
 	prefix, database, deleted, bytes, held := string(args[1]), 0, 0, int64(0), []string{}
-	at = v.m.scanKeys(at, func(db int, key string, e *record) {
+	at = v.machine().scanKeys(at, func(db int, key string, e *record) {
 		database = db
 		_, nodelist := resourceOfNodelist(key)
 		switch covered := RestoreCovers(prefix, key); {
@@ -89,7 +89,7 @@ func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 	s.Phase = RestoreApplying
 	switch {
 	case s.deleted.db < Databases:
-		s.deleted = t.m.scanKeys(s.deleted, func(db int, key string, e *record) {
+		s.deleted = t.machine().scanKeys(s.deleted, func(db int, key string, e *record) {
 			if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {
 				t.delete([]byte(key))
 			}
@@ -112,7 +112,7 @@ func (t *Tx) applyChunks(s *stagedRestore, chunks []string) []string {
 		items = append(items, chunks[0]...)
 	}
 	t.expect(countItems(items))
-	for i, err := range backupItems(items, t.m.hasher()) {
+	for i, err := range backupItems(items, t.hasher()) {
 		if err != nil {
 			break // cannot happen: the items were decoded when they were staged
 		}

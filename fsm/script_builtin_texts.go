@@ -18,7 +18,7 @@ func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool)
 	if errReply.IsError() {
 		return errReply, false
 	}
-	reply, isNoOp := lockScripts[shaOf(c.Args[1])].noOp(&View{m: m, db: c.DB}, keys, argv)
+	reply, isNoOp := lockScripts[shaOf(c.Args[1])].noOp(&View{untracked: m, db: c.DB}, keys, argv)
 	return reply, !isNoOp
 }
 

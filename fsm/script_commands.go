@@ -114,7 +114,7 @@ func (v *View) hasScript(sha string) bool {
 			return false
 		}
 	}
-	return v.m.scripts.bySHA.has([]byte(sha))
+	return v.cachedScripts().bySHA.has([]byte(sha))
 }
 
 func evalCmd(t *Tx, args [][]byte) resp.Value {
@@ -208,6 +208,7 @@ func scriptLoadNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 func scriptExistsCmd(v *View, args [][]byte) resp.Value {
+	v.readsUnversioned()
 	elems := make([]resp.Value, len(args)-2)
 	for i, sha := range args[2:] {
 		elems[i] = resp.Flag(v.hasScript(string(appendLower(nil, sha))))

@@ -130,7 +130,7 @@ func (m *Machine) owns(e *record) bool { return e.revision.version() > m.sharedV
 // looked-up key, and returns false for all others.
 func (t *Tx) canEditInPlace(c collection) bool {
 	n := t.seen.item
-	return t.seen.valid && n != nil && n.val.obj() == c && t.m.owns(&n.val)
+	return t.seen.valid && n != nil && n.val.obj() == c && t.untracked.owns(&n.val)
 }
 
 // editing registers c as being edited by the command, and returns it.
@@ -167,6 +167,6 @@ func (t *Tx) shares(k *stagedKey) bool {
 	if !ok {
 		return false
 	}
-	kept := k.old != nil && k.old.val.obj() == c && t.m.owns(&k.old.val) // the command stored the same collection again, as EXPIRE does
+	kept := k.old != nil && k.old.val.obj() == c && t.untracked.owns(&k.old.val) // the command stored the same collection again, as EXPIRE does
 	return !kept && !t.edited(c)
 }

@@ -145,10 +145,10 @@ func memoryUsageCmd(v *View, args [][]byte) resp.Value {
 
 func keyspaceCmd(v *View, _ [][]byte) resp.Value {
 	dbs := resp.EmptyArray
-	for i := range v.m.ks {
-		if keys, expires := v.m.DBSize(i); keys > 0 {
+	for i := range v.machine().ks {
+		if keys, expires := v.machine().DBSize(i); keys > 0 {
 			dbs.Elems = append(dbs.Elems, resp.List(
-				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.m.ks[i].meanTTL(v.now()))))
+				resp.Int(i), resp.Int(keys), resp.Int(expires), resp.Int64(v.machine().ks[i].meanTTL(v.now()))))
 		}
 	}
 	return dbs
@@ -175,7 +175,7 @@ func (m *Machine) Grows(c command.Call) (grows bool) {
 			grows = true
 		}
 	}()
-	return cmd.Grows(&View{m: m, db: c.DB}, c.Args)
+	return cmd.Grows(&View{untracked: m, db: c.DB}, c.Args)
 }
 
 // evalGrows and evalshaGrows report whether a script would create a key. EVAL also stores the

@@ -80,7 +80,7 @@ func (m *Machine) Poppable(db int, key string) bool {
 	if !m.migration.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
-	e := (&View{m: m}).findIn(db, []byte(key))
+	e := (&View{untracked: m}).findIn(db, []byte(key))
 	return e != nil && (e.kind() == kindList || e.kind() == kindZSet)
 }
 
@@ -120,7 +120,7 @@ func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 
 // groupGone returns the error for a blocked XREADGROUP whose stream or consumer group was deleted.
 func (m *Machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
-	v := &View{m: m, db: c.DB}
+	v := &View{untracked: m, db: c.DB}
 	for _, key := range c.Keys {
 		switch s, ok := get[stream](v, key); {
 		case !ok, s.streamData == nil:

@@ -139,7 +139,7 @@ func (m *Machine) Ready(c *BlockingCall) bool {
 // Holds reports whether the client of a queued call already holds the requested grant. Such a call is served
 // immediately, ahead of older waiters. It must not run concurrently with Apply.
 func (m *Machine) Holds(c *BlockingCall) bool {
-	v := &View{m: m, db: c.DB}
+	v := &View{untracked: m, db: c.DB}
 	return c.valid(v) && c.claim.holds(v)
 }
 
@@ -147,7 +147,7 @@ func (m *Machine) Holds(c *BlockingCall) bool {
 // fail. It must not run concurrently with Apply.
 func (m *Machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
-	if v := (&View{m: m, db: c.DB}); c.valid(v) {
+	if v := (&View{untracked: m, db: c.DB}); c.valid(v) {
 		reply, _ = c.claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
@@ -169,7 +169,7 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 	if m.Misrouted([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
 	}
-	v := &View{m: m, db: c.DB}
+	v := &View{untracked: m, db: c.DB}
 	if c.Queued {
 		return c.Call, c.grantable(v, reserved)
 	}
@@ -231,6 +231,21 @@ func (r reservedKeys) any(db int, keys [][]byte) bool {
 	return len(r) > 0 && slices.ContainsFunc(keys, func(key []byte) bool {
 		_, is := r[dbKey{db, string(key)}]
 		return is
+	})
+}
+
+// isReserved reports whether an older call waits for any of the keys. An entry carries such waiters ahead of its
+// requests, but behind the effects of forks. So a fork consults the leader's queues, and a call that they turn away
+// leaves no effect.
+func (t *Tx) isReserved(keys [][]byte) bool {
+	m := t.machine()
+	if !m.speculative || m.cfg.Queue == nil {
+		return m.reserved.any(t.db, keys)
+	}
+	return slices.ContainsFunc(keys, func(key []byte) bool {
+		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool {
+			return !w.Call.valid(&t.View) || !w.Call.claim.holds(&t.View)
+		})
 	})
 }
 

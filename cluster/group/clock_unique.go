@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -89,5 +90,7 @@ func (g *Group) exactTimes(calls []command.Call, replies []resp.Value, inTx bool
 // withExactTimes makes the TIME replies of a proposal unique: see [Group.exactTimes].
 func (g *Group) withExactTimes(c *proposal) {
 	done, inTx := c.Done, fsm.RequestKind(c.Request[0]) == fsm.Exec
-	c.Done = func(replies []resp.Value, err error) { done(g.exactTimes(c.Calls, replies, inTx), err) }
+	c.Done = func(a answer.Answer) {
+		done(a.Refine(func(replies []resp.Value) []resp.Value { return g.exactTimes(c.Calls, replies, inTx) }))
+	}
 }

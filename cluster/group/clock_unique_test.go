@@ -101,7 +101,7 @@ func TestTimeReplyIsFrozenOnlyWithinTransaction(t *testing.T) {
 				}
 				read <- at
 			})
-			replies, err := (<-read).Read([]command.Call{call("TIME"), call("TIME")})
+			replies, err := unpack((<-read).Read([]command.Call{call("TIME"), call("TIME")}))
 			must(t, err)
 			for _, reply := range replies {
 				later(microsOf(reply))

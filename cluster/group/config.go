@@ -169,8 +169,8 @@ type Limits struct {
 	// TrailingEntries is the minimum number of entries kept after a snapshot, regardless of their size. Default
 	// 256.
 	TrailingEntries uint64
-	// QueueBytes limits the size of the requests waiting to be proposed. Further requests fail with [ErrBusy].
-	// Default 64 MiB.
+	// QueueBytes limits the size of the requests that the leader has accepted and not yet answered. Further requests
+	// fail with [ErrBusy]: see [budget]. Default 64 MiB.
 	QueueBytes int64
 }
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 // noIntentError means that a request was rolled back because it changed locally readable keys without first
@@ -45,11 +45,11 @@ func (i *intent) missesAny(buckets fsm.Buckets) bool {
 // widen adds key buckets to a request's write intent, and calls next once no replica reads them locally. If the
 // leadership ends first, the request fails with [ErrNotLeader]. On first use, widen wraps *done, the request's
 // result callback, so that it closes the intent.
-func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Value, error), next func()) {
+func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func(answer.Answer), next func()) {
 	if inner := *done; i.widened == 0 {
-		*done = func(replies []resp.Value, err error) {
+		*done = func(a answer.Answer) {
 			i.open.Close()
-			inner(replies, err)
+			inner(a)
 		}
 	}
 	if i.buckets, i.widened = i.buckets.Union(more), i.widened+1; i.widened > maxWidened {
@@ -60,7 +60,7 @@ func (i *intent) widen(lead *leadership, more fsm.Buckets, done *func([]resp.Val
 		if i.open = wider; ready {
 			next()
 		} else {
-			(*done)(nil, ErrNotLeader)
+			(*done)(answer.Failed(ErrNotLeader))
 		}
 	})
 }
@@ -103,14 +103,14 @@ func (g *Group) submitAfter(lead *leadership, c *proposal, more fsm.Buckets) {
 
 func (g *Group) enqueue(lead *leadership, c *proposal) {
 	if err := g.queue.addProposalIf(c, func() bool { return g.lead.Load() == lead }); err != nil {
-		c.Done(nil, err)
+		c.Done(answer.Failed(err))
 	}
 }
 
 // declaration returns the internal request that lists the key buckets an entry may change: its write intents.
 func (g *Group) declaration(buckets fsm.Buckets) *proposal {
 	r := fsm.Request{Kind: fsm.FromLeader, Calls: []command.Call{{Args: [][]byte{[]byte(fsm.DeclareIntents), buckets.Append(nil)}}}}
-	return &proposal{Request: r.Append(nil), Done: func([]resp.Value, error) {}}
+	return &proposal{Request: r.Append(nil), Done: func(answer.Answer) {}}
 }
 
 // announce notifies the replicas with read leases of upcoming writes (write intents), until lead ends.

@@ -23,7 +23,8 @@
 //     another entry for its waiters: see serveReadyKeys.
 //
 // A client that times out while its call is in an entry in flight gets the outcome of that entry. If it got
-// nil, the entry could still pop an element for it, and the element would be lost.
+// nil, the entry could still pop an element for it, and the element would be lost. Any other timeout is a read, and
+// waits for a ReadIndex round: see package answer.
 //
 // A deposed leader drops its waiters. Their nodes resend the calls to the next leader, with the same request
 // IDs and the time already waited. The state machine deduplicates by request ID, so a call that was already
@@ -44,6 +45,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
 	"phonond/cluster/storage"
 	"phonond/cluster/tasks"
@@ -61,7 +63,7 @@ var (
 	// ErrUncertain is returned when the leadership was lost after the request reached the log. The next leader
 	// may or may not apply it. Retrying with the same request ID is safe and reveals the outcome.
 	ErrUncertain = errors.New("leadership lost; outcome unknown")
-	// ErrBusy is returned when the proposal queue is full, or the request's proposer has too many
+	// ErrBusy is returned when the leader's [budget] is used up, or the request's proposer has too many
 	// unacknowledged requests. The request was not applied.
 	ErrBusy = errors.New("too many pending requests")
 	// ErrUnknownProposer is returned when the request's proposer ID is not registered with the group: see
@@ -69,14 +71,11 @@ var (
 	ErrUnknownProposer = errors.New("proposer is not registered with the group")
 	// ErrConflict is returned when a key that the request read has changed since. The request was not applied.
 	ErrConflict = errors.New("a key in the read set has changed")
-	// errNotServed means that a blocking call was in an entry, but found no element or free lock.
-	errNotServed = errors.New("blocking call not served")
+	// errNotProposed means that a blocking call was left out of an entry, because it needs none.
+	errNotProposed = errors.New("blocking call not proposed")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.
 	ErrStopped = errors.New("group is stopped")
 )
-
-// noReply is the reply that accompanies an error.
-var noReply resp.Value
 
 // proposal is an encoded request that waits to be proposed, or is in flight.
 type proposal struct {
@@ -88,9 +87,8 @@ type proposal struct {
 	Calls []command.Call
 	// Clock is true if the reply to one of the calls depends on the time.
 	Clock bool
-	// Done is called exactly once, with one reply per call or with one of this package's errors. It must not
-	// block, because its goroutine serves other requests too.
-	Done func(replies []resp.Value, err error)
+	// Done is called exactly once. It must not block, because its goroutine serves other requests too.
+	Done func(answer.Answer)
 
 	intent *intent // the notice to replicas to stop reading the request's keys locally; nil if none is needed
 	// once forbids an automatic retry: if the request's writes were not announced, Done gets a noIntentError.
@@ -110,6 +108,7 @@ type Group struct {
 	clockRef clockRef
 	failed   atomic.Bool // the process is about to exit; nothing is applied or served
 
+	budget          budget
 	queue           queue
 	roundTrips      roundTrips
 	readRounds      readRounds
@@ -160,7 +159,7 @@ type Group struct {
 func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits.QueueBytes), membershipLock: make(chan struct{}, 1),
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(), budget: budget{limit: cfg.Limits.QueueBytes}, membershipLock: make(chan struct{}, 1),
 		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{pacer: pacer{minSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)

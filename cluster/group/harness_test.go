@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -243,11 +244,26 @@ func call(args ...string) command.Call {
 
 func oneCall(args ...string) []command.Call { return []command.Call{call(args...)} }
 
+// sendTo returns a Done callback that sends the result to a channel.
+func sendTo(results chan<- result) func(answer.Answer) {
+	return func(a answer.Answer) {
+		replies, err := unpack(a)
+		results <- result{replies, err}
+	}
+}
+
+// send submits an attempt of a request, as a node does, and returns a channel for its outcome.
+func (n *replica) send(req fsm.Request, retry bool) <-chan result {
+	done := make(chan result, 2)
+	n.Submit(Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r Result) { done <- result{r.Replies, r.Err} })
+	return done
+}
+
 // submit proposes a request and returns a channel for its outcome.
 func (n *replica) submit(req fsm.Request) <-chan result {
 	done := make(chan result, 2) // capacity 2, so that an erroneous second call of Done does not block
 	clock := slices.ContainsFunc(req.Calls, func(c command.Call) bool { return c.Spec != nil && c.Spec.Has(command.Clock) })
-	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+	n.submitProposal(&proposal{Request: req.Append(nil), Calls: req.Calls, Clock: clock, Done: sendTo(done)})
 	return done
 }
 

@@ -19,6 +19,8 @@ type leadership struct {
 	clock  int64     // the cluster clock when the leadership began, in ms
 	start  time.Time // when the leadership began, on this node's monotonic clock
 	ledger *everywhere.Ledger
+
+	evaluations evaluations
 }
 
 // now returns the current cluster clock in ms, which is the timestamp of the leader's next entry.
@@ -165,6 +167,14 @@ func (g *Group) LeaderTerm() (term uint64, ok bool) {
 		return lead.term, true
 	}
 	return 0, false
+}
+
+// TermWithLeader returns this replica's term if it knows of a leader in it, else 0.
+func (g *Group) TermWithLeader() uint64 {
+	if term := g.raft.CurrentTerm(); g.Leader() != "" && g.raft.CurrentTerm() == term {
+		return term
+	}
+	return 0
 }
 
 // IsFirstLeader reports whether this replica is the leader and has seen no other since it started. That is the

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/cluster/placement"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -145,7 +146,7 @@ func TestEntryEncodedInOlderTermIsNotApplied(t *testing.T) {
 		old := &leadership{term: lead.term - 1, clock: lead.clock + 1e9, start: lead.start}
 		var got []error
 		req := n.request(call("INCR", "k"))
-		calls := []*proposal{{Request: req.Append(nil), Done: func(_ []resp.Value, err error) { got = append(got, err) }}}
+		calls := []*proposal{{Request: req.Append(nil), Done: func(a answer.Answer) { got = append(got, a.Err()) }}}
 		f := n.raft.ApplyLog(raft.Log{Data: n.entry(old.term, old.now(), time.Now().UnixMilli(), calls)}, 0)
 		n.complete(&proposed{lead: old, calls: calls, done: make(chan struct{})}, f, n.outcome(f, old))
 		if len(got) != 1 || !errors.Is(got[0], ErrNotLeader) {
@@ -312,7 +313,7 @@ func TestCloseCompletesAllRequestsInFlight(t *testing.T) {
 					wg.Go(func() {
 						for {
 							asked.Add(2)
-							n.submitProposal(&proposal{Request: incr, Done: func([]resp.Value, error) { answered.Add(1) }})
+							n.submitProposal(&proposal{Request: incr, Done: func(answer.Answer) { answered.Add(1) }})
 							n.readIndex(j%2 == 0, func(error) { answered.Add(1) })
 							select {
 							case <-stop:

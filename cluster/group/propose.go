@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
 	"phonond/fsm"
 )
@@ -29,14 +30,14 @@ const (
 func (g *Group) submitProposal(c *proposal) {
 	lead := g.lead.Load()
 	if lead == nil {
-		c.Done(nil, ErrNotLeader)
+		c.Done(answer.Failed(ErrNotLeader))
 		return
 	}
 	if c.Clock {
 		g.withExactTimes(c)
 	}
 	if err := g.admit(c); err != nil {
-		c.Done(nil, err)
+		c.Done(answer.Failed(err))
 		return
 	}
 	g.submit(lead, c, g.predict(c.Calls))
@@ -280,34 +281,15 @@ func (g *Group) complete(e *proposed, f raft.ApplyFuture, err error) {
 		}
 		switch out := &outcomes[i]; {
 		case out.Status != fsm.NoIntent:
-			c.Done(out.Replies, statusError(out.Status))
+			c.Done(answer.Logged(*out))
 		case c.once:
-			c.Done(nil, &noIntentError{out.Missing})
+			c.Done(answer.Failed(&noIntentError{out.Missing}))
 		default:
 			g.submitAfter(e.lead, c, out.Missing)
 		}
 	}
 	finish(nil, reads, nil)
 	g.rearm()
-}
-
-// statusError returns the error for a request's status.
-func statusError(s fsm.Status) error {
-	switch s {
-	case fsm.Applied, fsm.Duplicate:
-		return nil
-	case fsm.UnknownProposer:
-		return ErrUnknownProposer
-	case fsm.Conflict:
-		return ErrConflict
-	case fsm.Overrun:
-		return ErrBusy
-	case fsm.Waiting:
-		return errNotServed
-	case fsm.Void: // an earlier chunk of the request was not written
-		return ErrNotLeader
-	}
-	return ErrUncertain // fsm.Stale: the proposer has already acknowledged the reply and is not waiting for it
 }
 
 // raftError maps an error of raft to ErrNotLeader if the entry will never be applied, else to

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/answer"
 	"phonond/cluster/group/raftshim"
 	"phonond/fsm"
-	"phonond/redisproto/resp"
 )
 
 // Requests larger than chunkBytes are split into chunks, one per entry, alongside other requests. A huge entry
@@ -90,9 +90,9 @@ func (q *queue) nextChunk() *proposal {
 		chunk.Calls, chunk.Done, chunk.complete = l.Calls, l.Done, l.proposal
 		return chunk
 	}
-	chunk.Done = func(_ []resp.Value, err error) {
-		if err != nil && q.dropLarge(l) { // the request was not applied, because its last chunk is not in the log
-			l.Done(nil, ErrNotLeader)
+	chunk.Done = func(a answer.Answer) {
+		if a.Status() != fsm.Applied && q.dropLarge(l) { // the request was not applied, because its last chunk is not in the log
+			l.Done(answer.Failed(ErrNotLeader))
 		}
 	}
 	return chunk

@@ -77,7 +77,7 @@ func (p *proposer) previewEntry(index uint64) error {
 	outcomes, err := p.preview.Apply(index, l.Term, e)
 	for i, out := range outcomes {
 		if r := &e.Requests[i]; r.Kind == fsm.Wait && out.Status == fsm.Applied {
-			p.waiters.noteServed(waitID{r.ProposerID, r.Seq})
+			p.waiters.noteServed(requestID{r.ProposerID, r.Seq})
 		}
 	}
 	return err

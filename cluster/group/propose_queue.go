@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"phonond/cluster/group/answer"
 )
 
 // The bounds of one log entry. Every write waits for the entries before it, so entries must be quick to write.
@@ -35,15 +37,14 @@ type queue struct {
 	// keys stay queued while the disks are full.
 	readyKeys map[dbKey]struct{}
 	bytes     int64
-	limit     int64
 	flow      flow
 	closed    error
 	// wake is signalled when the proposer has work.
 	wake chan struct{}
 }
 
-func newQueue(limit int64) queue {
-	return queue{limit: limit, flow: flow{pacer: pacer{minSpacing: minEntrySpacing}}, wake: make(chan struct{}, 1)}
+func newQueue() queue {
+	return queue{flow: flow{pacer: pacer{minSpacing: minEntrySpacing}}, wake: make(chan struct{}, 1)}
 }
 
 func (q *queue) addProposal(c *proposal) error {
@@ -54,7 +55,6 @@ func (q *queue) addProposal(c *proposal) error {
 // the leadership, g.lead is cleared before the queue is failed, so a request that passes this check is either
 // proposed or failed.
 func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
-	n := int64(len(c.Request))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -63,11 +63,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 	case !leads():
 		return ErrNotLeader
 	}
-	// A request larger than the queue's limit is accepted if the queue is empty.
-	if q.bytes > 0 && q.bytes+n > q.limit {
-		return ErrBusy
-	}
-	q.bytes += n
+	q.bytes += int64(len(c.Request))
 	if len(c.Request) > chunkBytes && c.waiter == nil && q.mayChunk() {
 		q.large = append(q.large, &largeRequest{proposal: c})
 	} else {
@@ -107,14 +103,13 @@ func (q *queue) addScript(e *evaluation) error {
 	return nil
 }
 
-// takeScripts dequeues the next batch of script requests. A script that has been retried maxConflicts times,
-// because keys that it read kept changing, is returned alone.
+// takeScripts dequeues the next batch of script requests. One that the log waits for is returned alone.
 func (q *queue) takeScripts() []*evaluation {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := 0
 	for n < len(q.scripts) && n < maxScriptBatch {
-		if q.scripts[n].tries >= maxConflicts {
+		if q.scripts[n].holdsLog {
 			n = max(n, 1)
 			break
 		}
@@ -203,7 +198,7 @@ func (q *queue) fail(err error) {
 
 func failScripts(scripts []*evaluation, err error) {
 	for _, e := range scripts {
-		e.Done(nil, err)
+		e.Done(answer.Failed(err))
 	}
 }
 
@@ -217,7 +212,7 @@ func (q *queue) close(err error) {
 
 func finish(calls []*proposal, reads []func(error), err error) {
 	for _, c := range calls {
-		c.Done(nil, err)
+		c.Done(answer.Failed(err))
 	}
 	for _, done := range reads {
 		done(err)

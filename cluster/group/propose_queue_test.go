@@ -5,43 +5,29 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/resp"
+	"phonond/cluster/group/answer"
 )
 
 // sized returns a proposal of n bytes whose Done appends its error to outcomes.
 func sized(n int, outcomes *[]error) *proposal {
-	return &proposal{Request: make([]byte, n), Done: func(_ []resp.Value, err error) { *outcomes = append(*outcomes, err) }}
+	return &proposal{Request: make([]byte, n), Done: func(a answer.Answer) { *outcomes = append(*outcomes, a.Err()) }}
 }
 
-func TestProposalQueueRejectsRequestsAboveByteLimit(t *testing.T) {
+func TestClosedQueueFailsItsRequests(t *testing.T) {
 	var outcomes []error
-	q := newQueue(1000)
-	for i, step := range []struct {
-		size int
-		want error
-	}{
-		{5000, nil}, // an empty queue accepts a request of any size
-		{1, ErrBusy},
-	} {
-		if err := q.addProposal(sized(step.size, &outcomes)); !errors.Is(err, step.want) {
-			t.Errorf("step %d: unexpected addProposal result %v", i, err)
-		}
-	}
-	q.take()
-	for i, want := range []error{nil, nil, ErrBusy} {
-		if err := q.addProposal(sized(500, &outcomes)); !errors.Is(err, want) {
-			t.Errorf("request %d: unexpected addProposal result %v", i, err)
-		}
+	q := newQueue()
+	for range 2 {
+		must(t, q.addProposal(sized(500, &outcomes)))
 	}
 	if err := q.addRead(func(err error) { outcomes = append(outcomes, err) }); err != nil {
-		t.Errorf("addRead on a full queue: %v", err)
+		t.Errorf("addRead: %v", err)
 	}
 	q.fail(ErrNotLeader)
 	if len(outcomes) != 3 {
 		t.Errorf("%d requests were failed, want 3", len(outcomes))
 	}
 	if err := q.addProposal(sized(1000, &outcomes)); err != nil {
-		t.Errorf("failed requests still count as queued: %v", err)
+		t.Errorf("addProposal after fail: %v", err)
 	}
 	q.close(ErrStopped)
 	if err := q.addProposal(sized(1, &outcomes)); !errors.Is(err, ErrStopped) {
@@ -65,7 +51,7 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 		{"huge", 3, 2 * maxEntryBytes, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			q := newQueue(1 << 30)
+			q := newQueue()
 			for range tc.calls {
 				must(t, q.addProposal(sized(tc.size, new([]error))))
 			}
@@ -100,7 +86,7 @@ func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 		var waiting []<-chan result
 		rejected := 0
 		for range 100 {
-			done := n.submit(n.request(call("APPEND", "k", strings.Repeat("x", 500))))
+			done := n.send(n.request(call("APPEND", "k", strings.Repeat("x", 500))), false)
 			select {
 			case out := <-done:
 				if !errors.Is(out.err, ErrBusy) {
@@ -111,9 +97,8 @@ func TestRequestRejectedAsBusyIsNotApplied(t *testing.T) {
 				waiting = append(waiting, done)
 			}
 		}
-		// The queue holds at most 20 requests, and so does each of the two entries in flight.
-		if rejected < 40 || rejected > 85 {
-			t.Errorf("%d of 100 requests were rejected, want 40 to 85", rejected)
+		if rejected < 80 || rejected > 82 {
+			t.Errorf("%d of 100 requests were rejected, want all but the 18 to 20 that fill the budget", rejected)
 		}
 		r.disks["v"].repair()
 		for _, done := range waiting {

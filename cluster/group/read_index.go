@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phonond/cluster/group/answer"
 )
 
 // roundTimeout returns how long a ReadIndex round may take before its reads go through the log instead: half of
@@ -37,6 +39,11 @@ func (g *Group) readIndex(clock bool, done func(error)) {
 		return
 	}
 	g.nextRound(func(rs *readRounds) { rs.waiting = append(rs.waiting, done) })
+}
+
+// confirm is [Group.readIndex] for a request that is answered from the state, without an entry.
+func (g *Group) confirm(clock bool, done func(answer.Confirmation)) {
+	g.readIndex(clock, func(err error) { done(answer.Confirm(err)) })
 }
 
 // readThroughLog calls done once the next log entry is applied, or with an error.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 // lease is the period in which the leader may serve reads without a ReadIndex round, because a quorum has
@@ -165,15 +165,15 @@ func (g *Group) beginRead(clock bool, done func(confirmedRead, error)) {
 // Ready reports whether the state can be read.
 func (r confirmedRead) Ready() bool { return r.g != nil }
 
-// Read executes read-only calls. It returns [ErrNotLeader] if the lease has expired, because a new leader may
+// Read executes read-only calls. It fails with [ErrNotLeader] if the lease has expired, because a new leader may
 // have changed the state.
-func (r confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
+func (r confirmedRead) Read(calls []command.Call) answer.Answer {
 	replies := r.g.Read(calls)
 	if r.lead != nil && !r.g.leaseValid(r.lead) {
-		return nil, ErrNotLeader
+		return answer.Failed(ErrNotLeader)
 	}
 	if r.clock {
 		replies = r.g.exactTimes(calls, replies, false)
 	}
-	return replies, nil
+	return answer.Confirm(nil).Replies(replies...)
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 
+	"phonond/cluster/group/answer"
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -36,9 +38,10 @@ func (s *scriptCalls) noteAudited(c command.Call, reply resp.Value) {
 	s.audited = append(s.audited, auditedCall{c, reply})
 }
 
-// auditCalls writes the buffered calls to the audit log. err is the outcome of proposing the script's writes.
-func (t *speculation) auditCalls(err error) {
-	if err != nil && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
+// auditCalls writes the buffered calls to the audit log. outcome is that of the script's request.
+func (t *speculation) auditCalls(outcome answer.Answer) {
+	err := outcome.Err()
+	if outcome.Status() != fsm.Applied && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStopped) {
 		return // the script's effects were not applied, so there is nothing to audit
 	}
 	for _, a := range t.audited {

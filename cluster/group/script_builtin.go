@@ -3,9 +3,9 @@ package group
 import (
 	"crypto/sha1"
 	"encoding/hex"
-	"errors"
 	"strings"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -91,13 +91,9 @@ func (n *builtinScript) run() {
 		n.propose()
 		return
 	}
-	n.readIndex(false, func(err error) {
-		if err != nil {
-			n.Done(nil, err)
-			return
-		}
-		if reply, changes, ok, _ := n.try(); ok && !changes {
-			n.Done([]resp.Value{reply}, nil)
+	n.confirm(false, func(c answer.Confirmation) {
+		if reply, changes, ok, _ := n.try(); ok && !changes || !c.OK() {
+			n.Done(c.Replies(reply))
 			return
 		}
 		n.propose()
@@ -114,12 +110,12 @@ func (n *builtinScript) propose() {
 	}
 	r := n.Request
 	r.Calls, r.Reads = []command.Call{n.call}, reads
-	n.submitProposal(&proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(replies []resp.Value, err error) {
-		if errors.Is(err, ErrConflict) {
+	n.submitProposal(&proposal{Request: r.Append(nil), Calls: r.Calls, Done: func(a answer.Answer) {
+		if a.Status() == fsm.Conflict {
 			n.evaluate()
 			return
 		}
-		n.Done(replies, err)
+		n.Done(a)
 	}})
 }
 

@@ -1,36 +1,26 @@
 package group
 
 import (
-	"cmp"
 	"errors"
-	"runtime"
 	"slices"
 	"sync"
-	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
+// An attempt conflicts if a key that the script read has changed in the meantime. After maxConflicts conflicts, the
+// request holds the log. After maxAttempts, the client gets an error.
 const (
-	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that is still running
-	// then counts as slow: it continues in the background, and its writes go into a later entry.
-	slowScriptThreshold = 4 * time.Millisecond
-	// scriptBatchTime is how long a batch keeps starting scripts. The rest of the wait lets the last one finish.
-	scriptBatchTime = slowScriptThreshold / 2
-	// maxScriptBatch limits the script requests evaluated for one entry.
-	maxScriptBatch = 512
-	// An attempt conflicts if a key that the script read has changed in the meantime. After maxConflicts
-	// conflicts, proposals pause until the script finishes, however long it takes. After maxAttempts, the
-	// client gets an error.
 	maxConflicts = 3
 	maxAttempts  = 10
 )
 
-// maxSlowScripts limits concurrent slow scripts, to keep some CPUs free. At the limit, no other script is
-// started.
-var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
+// errMustHoldLog means that a run is valid only in the entry of its fork, but cannot go into it. The request runs
+// again, so callers never see this error.
+var errMustHoldLog = errors.New("the request must run while the log waits")
 
 // evaluation is a request with scripts that is waiting to be evaluated.
 //
@@ -38,13 +28,11 @@ var maxSlowScripts = max(1, int64(runtime.GOMAXPROCS(0)/2))
 // [preview]). A script's writes to the fork are its effects. They go first in the next entry, which therefore
 // changes the state as if it had run the scripts itself.
 //
-// A slow script's effects go into a later entry, so they carry the versions of the keys that the script read.
-// If one of those has changed by then, the script is evaluated again.
+// The effects are conditional on the request's [fsm.ReadSet]. If an earlier request on the same fork is not applied,
+// all later versions in the entry are lower than on the fork, so a request that has read its writes conflicts.
 //
-// A script may read a key that an earlier script wrote on the same fork. It sees the version that the next
-// entry will assign to that write. If the leadership ends first, that entry may never be applied and a
-// different write may get the same version. A script's result is therefore discarded once the leadership under
-// which it ran has ended.
+// A slow script's effects go into a later entry, if that can validate its read set. Otherwise it runs again. Its
+// result is discarded once the leadership has ended, because the entries that were in flight may be lost.
 type evaluation struct {
 	Request fsm.Request
 	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even if
@@ -52,15 +40,68 @@ type evaluation struct {
 	// No entry is needed if this replica already has the replies.
 	Retry bool
 	// Done is called exactly once, like [proposal.Done].
-	Done func(replies []resp.Value, err error)
+	Done func(answer.Answer)
 
 	tries       int
+	holdsLog    bool   // the request runs alone, and proposals pause until it finishes, however long that takes
 	skipBuiltin bool   // evaluate the script even if it is a known lock script
 	refreshed   bool   // the node has already refreshed its function libraries for this request
 	intent      intent // stops replicas from locally reading the keys that earlier attempts tried to write
 }
 
-// submitScript queues a request with scripts for evaluation. e.Done receives the outcome.
+// evaluations holds the requests with scripts that one leadership has accepted and not yet answered, with the
+// callbacks of their later attempts.
+type evaluations struct {
+	mu      sync.Mutex
+	retries map[requestID][]func(answer.Answer)
+}
+
+// join reports whether an earlier attempt of a request is being evaluated. If so, done will get its answer. Otherwise
+// the caller must evaluate the request, and then call finish.
+func (es *evaluations) join(id requestID, done func(answer.Answer)) (joined bool) {
+	es.mu.Lock()
+	defer es.mu.Unlock()
+	retries, joined := es.retries[id]
+	if joined {
+		retries = append(retries, done)
+	} else if es.retries == nil {
+		es.retries = map[requestID][]func(answer.Answer){}
+	}
+	es.retries[id] = retries
+	return joined
+}
+
+func (es *evaluations) finish(id requestID, a answer.Answer) {
+	es.mu.Lock()
+	retries := es.retries[id]
+	delete(es.retries, id)
+	es.mu.Unlock()
+	for _, done := range retries {
+		done(a)
+	}
+}
+
+// beginScript evaluates a request with scripts, unless an earlier attempt is still being evaluated. e.Done receives
+// the outcome.
+func (g *Group) beginScript(e *evaluation) {
+	lead, id, done := g.lead.Load(), requestID{e.Request.ProposerID, e.Request.Seq}, e.Done
+	if lead == nil {
+		done(answer.Failed(ErrNotLeader))
+		return
+	}
+	if lead.evaluations.join(id, done) {
+		return
+	}
+	e.Done = func(a answer.Answer) {
+		lead.evaluations.finish(id, a)
+		done(a)
+	}
+	// This only saves the run that would find out that it is exclusive.
+	e.holdsLog = slices.ContainsFunc(e.Request.Calls, func(c command.Call) bool { return c.Spec.Has(command.Write) && fsm.IsExclusive(c.Spec) })
+	g.submitScript(e)
+}
+
+// submitScript queues a request with scripts for its next run.
 func (g *Group) submitScript(e *evaluation) {
 	err := ErrNotLeader
 	if g.lead.Load() != nil {
@@ -78,7 +119,7 @@ func (g *Group) submitScript(e *evaluation) {
 		}
 	}
 	if err != nil {
-		e.Done(nil, err)
+		e.Done(answer.Failed(err))
 	}
 }
 
@@ -102,11 +143,12 @@ type evaluated struct {
 	speculation
 	lead     *leadership     // the leadership during which the scripts ran
 	after    <-chan struct{} // if not nil, the scripts saw uncommitted entries, and it is closed when those are complete
-	redirect *fsm.WrongGroup // not nil if another group owns some of the keys
+	redirect *fsm.WrongGroup // not nil if another group owns some of the keys; nothing has run
+	watched  bool            // a key that the client WATCHed has changed; nothing has run
 	pristine bool            // no earlier script in the batch had changed the copy of the state
 	replayed bool            // an earlier attempt was applied, and replies holds its replies
 	replies  []resp.Value
-	err      error
+	err      error // why the run is void
 }
 
 // try runs a request with scripts on its fork, a private copy of the state.
@@ -116,17 +158,12 @@ func (g *Group) try(t *evaluated) {
 	}
 	t.tries++
 	g.stats.scripts.Add(1)
-	for _, r := range t.Request.Reads {
-		if !t.fork.Unchanged(r) {
-			t.err = ErrConflict // the client WATCHed this key, so a retry cannot help
-			return
-		}
+	t.watched = slices.ContainsFunc(t.Request.Reads, func(r command.KeyVersion) bool { return !t.fork.Unchanged(r) })
+	if !t.watched {
+		t.redirect = t.fork.Misrouted(t.Request.Calls)
 	}
-	if t.redirect = t.fork.Misrouted(t.Request.Calls); t.redirect != nil {
-		if !t.Retry {
-			t.err = t.redirect
-		}
-		t.replies = make([]resp.Value, len(t.Request.Calls)) // placeholders: only the log can tell whether an earlier attempt was applied
+	if t.watched || t.redirect != nil {
+		t.replies = make([]resp.Value, len(t.Request.Calls)) // if the log applies these, the router resends the calls
 		return
 	}
 	if t.Request.Kind == fsm.Exec && t.fork.Fenced(t.Request.Calls...) {
@@ -144,146 +181,18 @@ func (g *Group) try(t *evaluated) {
 	}
 }
 
-// scriptBatch is a batch of script requests whose results the proposer waits for.
-type scriptBatch struct {
-	mu       sync.Mutex
-	waiting  []*evaluated // script requests that have not started yet
-	done     []*evaluated
-	closed   bool // the proposer has stopped waiting for this batch
-	finished chan struct{}
+// needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
+// log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
+func (t *evaluated) needsEntry() bool {
+	return !t.replayed && (len(t.speculation.effects)+len(t.messages) > 0 || t.Retry || !t.pristine)
 }
 
-// next returns the next script request to start, or nil if none is left or the batch is closed.
-func (b *scriptBatch) next() *evaluated {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed || len(b.waiting) == 0 {
-		return nil
-	}
-	t := b.waiting[0]
-	b.waiting = b.waiting[1:]
-	return t
-}
-
-// add adds a result to the batch. It returns false if the proposer has stopped waiting.
-func (b *scriptBatch) add(t *evaluated) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.closed {
-		b.done = append(b.done, t)
-	}
-	return !b.closed
-}
-
-// close marks the end of the proposer's wait. It returns the results so far and the script requests that were
-// not started.
-func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.closed = true
-	for _, t := range b.waiting {
-		left = append(left, t.evaluation)
-	}
-	return b.done, left
-}
-
-// fork prepares a batch of scripts to run on a copy of a state as of the given timestamp. state is the result of
-// [proposer.previewState].
-func (p *proposer) fork(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) *scriptBatch {
-	var after <-chan struct{}
-	if state != nil {
-		after = p.last.done
-	} else {
-		p.mu.RLock()
-		defer p.mu.RUnlock()
-		state = p.machine
-	}
-	fork := state.Fork(timestamp, wall)
-	// Only an entry can expire a key, and readIndex does not know the deadlines that are still in flight.
-	expired := after != nil && fork.StateVersion() != state.StateVersion()
-	b := &scriptBatch{finished: make(chan struct{})}
-	for _, e := range batch {
-		t := &evaluated{evaluation: e, lead: lead, after: after, speculation: speculation{g: p.Group, fork: fork, clock: expired}}
-		if e.Retry {
-			t.replies, t.replayed = state.CachedReplies(e.Request.ProposerID, e.Request.Seq)
-		}
-		b.waiting = append(b.waiting, t)
-	}
-	return b
-}
-
-// workerIdleTimeout is how long a worker waits for another batch of scripts.
-const workerIdleTimeout = time.Second
-
-// work runs batches of scripts until it is idle. Growing a new goroutine's stack costs more than a small script.
-func (p *proposer) work(b *scriptBatch) {
-	idle := time.NewTimer(workerIdleTimeout)
-	defer idle.Stop()
-	for {
-		p.run(b)
-		idle.Reset(workerIdleTimeout)
-		select {
-		case b = <-p.batches:
-		case <-idle.C:
-			return
-		case <-p.stopped.Done():
-			return
-		}
-	}
-}
-
-// run runs the script requests of a batch in order, until their writes fill a log entry.
-func (g *Group) run(b *scriptBatch) {
-	defer close(b.finished)
-	size, alone, began := 0, true, time.Now()
-	for t := b.next(); t != nil; t = b.next() {
-		t.pristine, t.stateVersion = alone, t.fork.StateVersion()
-		g.try(t)
-		if !b.add(t) {
-			g.finishSlow(t)
-			return
-		}
-		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
-		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
-		// back or must announce its writes first), if the writes fill an entry, if blocked calls must be
-		// served next, or if its time is up.
-		if t.undone || missingIntents(t.err) != nil || size > maxEntryBytes || g.waiters.awaited(t.effects) || time.Since(began) >= scriptBatchTime {
-			return
-		}
-	}
-}
-
-// evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
-// were not started.
-func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) []*evaluated {
-	b := p.fork(lead, state, batch, timestamp, wall)
-	unlimited := batch[0].tries >= maxConflicts // a script that keeps conflicting runs alone, without a time limit
-	select {
-	case p.batches <- b:
-	default: // every worker is busy
-		p.loops.Go(func() { p.work(b) })
-	}
-	var over <-chan time.Time
-	if !unlimited {
-		timer := time.NewTimer(slowScriptThreshold)
-		defer timer.Stop()
-		over = timer.C
-	}
-	select {
-	case <-b.finished:
-	case <-over:
-	}
-	done, left := b.close()
-	p.queue.returnScripts(left)
-	if len(done)+len(left) < len(batch) {
-		p.slowScripts.Add(1) // the script counts as slow until finishSlow has handled its result
-	}
-	return done
-}
-
-// finishSlow handles the result of a slow script.
+// finishSlow handles the result of a slow script, which has missed the entry of its fork.
 func (g *Group) finishSlow(t *evaluated) {
-	if c, read := g.effects(t); c != nil {
+	if t.err == nil && t.needsEntry() && !t.reads.ValidLater() {
+		t.holdsLog = t.reads.Exclusive()
+		g.evaluateAgain(t.evaluation)
+	} else if c, read := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)
 	} else if read {
 		t.confirmRead()
@@ -293,50 +202,68 @@ func (g *Group) finishSlow(t *evaluated) {
 }
 
 // proposeUnder proposes the effects of a script that ran under lead. If that leadership has ended, the proposal
-// fails with [ErrNotLeader].
+// fails with [ErrNotLeader]. The effects are charged, because they can be far larger than their request.
 func (g *Group) proposeUnder(c *proposal, lead *leadership) {
-	if err := g.spaceFull(); err != nil {
-		c.Done(nil, err)
+	size, done := int64(len(c.Request)), c.Done
+	err := g.spaceFull()
+	if err == nil {
+		err = g.budget.take(classBrief, size)
+	}
+	if err != nil {
+		done(answer.Failed(err))
 		return
+	}
+	c.Done = func(a answer.Answer) {
+		g.budget.release(classBrief, size)
+		done(a)
 	}
 	g.enqueue(lead, c)
 }
 
-// effects returns a proposal with the writes that a request's scripts made. It returns nil in three cases:
-//   - The writes must first be announced to replicas that read locally. The scripts then run again.
-//   - The request failed on committed state. Done has received the error.
-//   - The request's replies or error can be served like a read. read is true, and the caller must reply.
+// effects returns a proposal with the writes that a request's scripts made. It returns nil in two cases:
+//   - The run is void. The request runs again, or Done has received the error.
+//   - The request can be served like a read. read is true, and the caller must reply.
 func (g *Group) effects(t *evaluated) (c *proposal, read bool) {
 	switch {
 	case missingIntents(t.err) != nil:
 		g.evaluateAfter(t, missingIntents(t.err))
-		return nil, false
-	case t.err != nil && t.after == nil && t.pristine:
-		t.Done(nil, t.err)
-		return nil, false
-	case t.err != nil, t.replayed, len(t.speculation.effects) == 0 && !t.Retry && t.pristine:
+	case t.err == errMustHoldLog:
+		t.holdsLog = true
+		g.evaluateAgain(t.evaluation)
+	case t.err != nil:
+		t.Done(answer.Failed(t.err))
+	case t.needsEntry():
+		return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, once: true, Done: t.finishWrite}, false
+	default:
 		return nil, true
 	}
-	return &proposal{Request: t.request(&t.Request, t.replies), Calls: t.speculation.effects, once: true, Done: func(replies []resp.Value, err error) {
-		if missing := missingIntents(err); missing != nil {
-			g.evaluateAfter(t, missing)
-			return
+	return nil, false
+}
+
+// finishWrite handles the outcome of a request's effects.
+func (t *evaluated) finishWrite(a answer.Answer) {
+	conflict := a.Status() == fsm.Conflict
+	switch missing := missingIntents(a.Err()); {
+	case missing != nil:
+		t.g.evaluateAfter(t, missing)
+	case t.redirect != nil && (conflict || a.Status() == fsm.Applied): // the log has shown that no attempt was applied
+		t.Done(answer.Failed(t.redirect))
+	case conflict && !t.watched && t.tries < maxAttempts:
+		t.g.evaluateAgain(t.evaluation)
+	default:
+		if a.Status() == fsm.Applied && len(t.messages) > 0 && t.g.cfg.Publish != nil {
+			t.g.cfg.Publish(t.messages)
 		}
-		if t.redirect != nil && (errors.Is(err, ErrConflict) || err == nil && replies[0].Kind == resp.None) {
-			t.Done(nil, t.redirect)
-			return
-		}
-		if errors.Is(err, ErrConflict) && t.tries < maxAttempts {
-			g.stats.scriptRetries.Add(1)
-			g.submitScript(t.evaluation)
-			return
-		}
-		if err == nil {
-			g.publish(t.messages)
-		}
-		t.auditCalls(err)
-		t.Done(replies, err)
-	}}, false
+		t.auditCalls(a)
+		t.Done(a)
+	}
+}
+
+// evaluateAgain reruns a request after a conflict.
+func (g *Group) evaluateAgain(e *evaluation) {
+	g.stats.scriptRetries.Add(1)
+	e.holdsLog = e.holdsLog || e.tries >= maxConflicts
+	g.submitScript(e)
 }
 
 // evaluateAfter reruns a script request once replicas have stopped reading the given key buckets locally. The
@@ -368,34 +295,15 @@ func (t *evaluated) finishRead(err error) {
 	if err == nil && t.g.lead.Load() != t.lead {
 		err = ErrNotLeader
 	}
-	if err = cmp.Or(err, t.err); err != nil {
-		t.Done(nil, err)
-		return
+	c := answer.Confirm(err)
+	switch {
+	case t.watched:
+		t.Done(c.Conflict())
+	case t.redirect != nil:
+		t.Done(c.Reject(t.redirect))
+	default:
+		a := c.Replies(t.replies...)
+		t.auditCalls(a)
+		t.Done(a)
 	}
-	t.g.publish(t.messages)
-	t.auditCalls(nil)
-	t.Done(t.replies, nil)
-}
-
-func (g *Group) publish(messages []Message) {
-	if len(messages) > 0 && g.cfg.Publish != nil {
-		g.cfg.Publish(messages)
-	}
-}
-
-// scripts runs a batch of script requests. It returns proposals for those that wrote something, which go first
-// in the next entry, and the others, which are served like reads.
-func (p *proposer) scripts(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
-	if len(batch) == 0 {
-		return nil, nil
-	}
-	for _, t := range p.evaluate(lead, state, batch, timestamp, wall) {
-		switch c, read := p.effects(t); {
-		case c != nil:
-			calls = append(calls, c)
-		case read:
-			reads = append(reads, t)
-		}
-	}
-	return calls, reads
 }

@@ -104,7 +104,7 @@ func runScripted(t *testing.T, test func(r *harness)) {
 // evaluate submits a request with scripts.
 func (n *replica) evaluate(req fsm.Request) <-chan result {
 	done := make(chan result, 2)
-	n.submitScript(&evaluation{Request: req, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+	n.beginScript(&evaluation{Request: req, Done: sendTo(done)})
 	return done
 }
 
@@ -200,8 +200,8 @@ func TestRequestTimestampIsNotEarlierThanItsArrival(t *testing.T) {
 		held := n.nextDeadline.Load()
 		scriptDone := make(chan result, 1)
 		n.submitScript(&evaluation{
-			Request: n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k")), tries: maxConflicts,
-			Done: func(replies []resp.Value, err error) { scriptDone <- result{replies, err} },
+			Request: n.request(call("EVAL", "sleep 50ms\nSET KEYS[1] 1", "1", "k")), holdsLog: true,
+			Done: sendTo(scriptDone),
 		})
 		time.Sleep(25 * time.Millisecond)
 		now := n.lead.Load().now()
@@ -351,7 +351,7 @@ func TestScriptRetriedOnNewLeaderRunsOnce(t *testing.T) {
 		r.crash(first.name)
 		next := r.leader()
 		done := make(chan result, 1)
-		next.submitScript(&evaluation{Request: req, Retry: true, Done: func(replies []resp.Value, err error) { done <- result{replies, err} }})
+		next.submitScript(&evaluation{Request: req, Retry: true, Done: sendTo(done)})
 		if out := <-done; out.err != nil || out.replies[0].Int != 1 {
 			t.Fatalf("retried script = %+v, want the first reply, 1", out)
 		}

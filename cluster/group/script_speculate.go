@@ -49,15 +49,12 @@ type Message struct {
 // speculation runs one request on a fork (a private copy of the state), to capture its reads, writes and
 // replies.
 type speculation struct {
-	g            *Group
-	ctx          context.Context
-	fork         *fsm.Machine
-	stateVersion uint64 // the version of the state before the request ran
+	g    *Group
+	ctx  context.Context
+	fork *fsm.Machine
 
-	reads       []command.KeyVersion
-	seen        map[dbKey]struct{} // the keys in reads, as a set
-	everyKey    bool               // the calls may have read any key: any change of the state is a conflict
-	clock       bool               // whether the replies depend on the current time
+	reads       fsm.ReadSet
+	clock       bool // whether the replies depend on the current time
 	effects     []command.Call
 	messages    []Message
 	audited     []auditedCall
@@ -89,6 +86,7 @@ var (
 func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 	replies := make([]resp.Value, len(calls))
 	t.replyBudget, t.inTx = maxScriptReply, inTx
+	t.fork.Track(&t.reads)
 	for i, c := range calls {
 		if !inTx {
 			if t.undone || t.size > maxEntryBytes {
@@ -121,15 +119,15 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 // call executes a call that is not inside a script.
 func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.fork.Try) }
 
-// record executes a call with the function try, and records the keys that it read and the writes that it made.
+// record executes a call with the function try, and records its writes.
 func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
-	t.noteReads(c)
+	t.clock = t.clock || c.Spec.Has(command.Clock)
 	before := t.fork.StateVersion()
 	reply := try(c)
 	if isTimeCommand(c) {
 		return t.time(reply)
 	}
-	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.StateVersion() != before || c.Spec.Scripting != command.NoScripting) {
+	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting) {
 		if effect, ok := t.effectOf(c, reply); ok {
 			t.add(effect)
 		}
@@ -165,28 +163,6 @@ func (t *speculation) time(reply resp.Value) resp.Value {
 	return timeReply(t.timeMicros)
 }
 
-// noteReads adds the keys that a call may read to the read set: those that it names, or all keys.
-func (t *speculation) noteReads(c command.Call) {
-	t.clock = t.clock || c.Spec.Has(command.Clock)
-	t.everyKey = t.everyKey || c.Spec.Has(command.EveryKey) || c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
-	if t.everyKey {
-		return // no need to list keys: any change to the state counts as a conflict
-	}
-	var buf [8][]byte
-	keys, _ := c.Spec.Keys(buf[:0], c.Args)
-	for _, key := range keys {
-		k := dbKey{c.DB, string(key)}
-		if _, ok := t.seen[k]; ok {
-			continue
-		}
-		if t.seen == nil {
-			t.seen = map[dbKey]struct{}{}
-		}
-		t.seen[k] = struct{}{}
-		t.reads = append(t.reads, command.KeyVersion{DB: c.DB, Key: []byte(k.key), Version: t.fork.Version(c.DB, key)})
-	}
-}
-
 func sizeOf(args [][]byte) (n int) {
 	for _, a := range args {
 		n += len(a) + effectOverhead
@@ -213,11 +189,9 @@ func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command
 func (t *speculation) request(of *fsm.Request, replies []resp.Value) []byte {
 	r := fsm.Request{
 		Kind: fsm.Effects, ProposerID: of.ProposerID, Seq: of.Seq, Acked: of.Acked,
-		Reads: append(t.reads, of.Reads...), Calls: t.effects, Replies: replies,
+		Reads: of.Reads, Calls: t.effects, Replies: replies,
 	}
-	if t.everyKey {
-		r.StateVersion = t.stateVersion
-	}
+	t.reads.Guard(&r)
 	return r.Append(nil)
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -109,7 +110,8 @@ func (g *Group) proposeForSessions(lead *leadership, buckets fsm.Buckets, name s
 		req.Calls = append(req.Calls, g.cfg.Machine.Table.Call(append([]string{name, id}, args...)...))
 	}
 	done := make(chan error, 1)
-	call := &proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(replies []resp.Value, err error) {
+	call := &proposal{Request: req.Append(nil), Calls: req.Calls, Done: func(a answer.Answer) {
+		replies, err := unpack(a)
 		if at := slices.IndexFunc(replies, resp.Value.IsError); err == nil && at >= 0 {
 			err = errors.New(replies[at].Str)
 		}

@@ -1,8 +1,10 @@
 package group
 
 import (
+	"errors"
 	"slices"
 
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -13,7 +15,7 @@ type Request struct {
 	fsm.Request        // the request ID and calls; a read-only request sets only Calls
 	Encoded     []byte // the encoded fsm.Request, copied into the log as is; nil if the request is read-only
 	Retry       bool   // an earlier attempt may have been applied
-	// Wait is set for a blocking call; Submit sets its Reply. It identifies this attempt in [Group.EndWait] and
+	// Wait is set for a blocking call; it identifies this attempt in [Group.EndWait] and
 	// [Group.CancelWait].
 	Wait *Wait
 }
@@ -35,28 +37,84 @@ func (r *Result) Deferred() bool { return r.read.Ready() }
 // for other results.
 func (r *Result) Resolve(calls []command.Call) {
 	if r.Deferred() {
-		r.Replies, r.Err = r.read.Read(calls)
+		r.Replies, r.Err = unpack(r.read.Read(calls))
 		r.read = confirmedRead{}
 	}
+}
+
+// unpack returns the replies of an answer, or one of this package's errors. It is the only origin of [ErrConflict]
+// and [ErrCancelled], which describe the state, and tell the caller that no attempt of the request was applied.
+func unpack(a answer.Answer) ([]resp.Value, error) {
+	switch a.Status() {
+	case fsm.Applied, fsm.Duplicate:
+		return a.Replies(), nil
+	case fsm.UnknownProposer:
+		return nil, ErrUnknownProposer
+	case fsm.Conflict:
+		return nil, ErrConflict
+	case fsm.Overrun:
+		return nil, ErrBusy
+	case fsm.Waiting:
+		return nil, ErrCancelled
+	case fsm.Void: // an earlier chunk of the request was not written
+		return nil, ErrNotLeader
+	}
+	if err := a.Err(); err != nil && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrCancelled) {
+		return nil, err
+	}
+	return nil, ErrUncertain // usually fsm.Stale: the proposer has acknowledged the reply, and is not waiting for it
 }
 
 // Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
 // proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
 func (g *Group) Submit(r Request, done func(Result)) {
+	class, size := r.charge()
+	if size > 0 {
+		if err := g.budget.take(class, size); err != nil {
+			done(Result{Err: err})
+			return
+		}
+	}
+	reply := func(a answer.Answer) {
+		g.budget.release(class, size)
+		replies, err := unpack(a)
+		done(Result{Replies: replies, Err: err, Scripted: class == classScript})
+	}
 	clock := slices.ContainsFunc(r.Calls, func(c command.Call) bool { return c.Spec.Has(command.Clock) })
 	switch {
 	case r.Wait != nil:
-		r.Wait.Reply = func(reply resp.Value, err error) { done(Result{Replies: []resp.Value{reply}, Err: err}) }
+		r.Wait.reply = reply
 		g.submitWait(r.Wait)
-	case r.Encoded == nil:
+	case class == classScript:
+		g.beginScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: reply})
+	case r.Encoded != nil:
+		g.submitWrite(&r, clock, reply)
+	case size == 0:
 		g.submitRead(r.Calls, clock, done)
-	case fsm.NeedsSpeculation(r.Calls):
-		g.submitScript(&evaluation{Request: r.Request, Retry: r.Retry, Done: func(replies []resp.Value, err error) {
-			done(Result{Replies: replies, Err: err, Scripted: true})
-		}})
 	default:
-		g.submitWrite(&r, clock, done)
+		g.submitRead(r.Calls, clock, func(res Result) {
+			g.budget.release(class, size)
+			done(res)
+		})
 	}
+}
+
+// charge returns what a request costs in the leader's [budget].
+func (r *Request) charge() (c class, bytes int64) {
+	switch {
+	case r.Wait != nil && r.Wait.Ended:
+		return classBrief, callBytes(r.Wait.Call.Call)
+	case r.Wait != nil:
+		return classWaiter, callBytes(r.Wait.Call.Call)
+	case r.Encoded == nil:
+		if bytes = callBytes(r.Calls...); bytes <= freeReadBytes {
+			bytes = 0
+		}
+		return classBrief, bytes
+	case fsm.NeedsSpeculation(r.Calls):
+		return classScript, int64(len(r.Encoded))
+	}
+	return classBrief, int64(len(r.Encoded))
 }
 
 // submitRead records the session keep-alives among calls and starts a linearizable read.
@@ -73,19 +131,15 @@ func (g *Group) submitRead(calls []command.Call, clock bool, done func(Result)) 
 // submitWrite proposes a write, unless it is a no-op such as SET NX on an existing key. A no-op is served like
 // a read, after a ReadIndex round. A retry always goes through the log: the earlier attempt may be the one that
 // created the key.
-func (g *Group) submitWrite(r *Request, clock bool, done func(Result)) {
-	p := &proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: func(replies []resp.Value, err error) {
-		done(Result{Replies: replies, Err: err})
-	}}
+func (g *Group) submitWrite(r *Request, clock bool, done func(answer.Answer)) {
+	p := &proposal{Request: r.Encoded, Calls: r.Calls, Clock: clock, Done: done}
 	if _, ok := g.noOpReplies(r.Calls); !ok || r.Retry || len(r.Reads) > 0 {
 		g.submitProposal(p)
 		return
 	}
-	g.readIndex(clock, func(err error) {
-		if err != nil {
-			p.Done(nil, err)
-		} else if replies, ok := g.noOpReplies(p.Calls); ok {
-			p.Done(replies, nil)
+	g.confirm(clock, func(c answer.Confirmation) {
+		if replies, ok := g.noOpReplies(p.Calls); ok || !c.OK() {
+			done(c.Replies(replies...))
 		} else {
 			g.submitProposal(p)
 		}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 // ErrCancelled is returned for a blocking call that ended without being served. The call has not consumed
@@ -25,37 +25,47 @@ type Wait struct {
 	// Ended is true if the client has stopped waiting. The call then gets the reply of an earlier attempt that
 	// was served, or else is tried once, or else fails with ErrCancelled.
 	Ended bool
-	// Reply is called once, with the reply or with one of the errors of this package. It must not
-	// block.
-	Reply func(reply resp.Value, err error)
+	// Term is the latest term in which the sender knew of a leader, or 0 if the call was not delayed on its way. The
+	// leader of a later term rejects the call. Another leader may have answered it since, and the state machine keeps
+	// no trace of a blocking call once its reply is acknowledged, so it would run again.
+	Term uint64
+
+	reply func(answer.Answer) // called once; must not block
+	// confirming is set when a ReadIndex round starts for the ended call, and confirmation when it ends. The waiter
+	// table's lock guards both.
+	confirming   bool
+	confirmation answer.Confirmation
 }
 
 // submitWait serves a blocking call, immediately or once it is ready. If a waiter with the same ID exists, its
-// reply is redirected to wait.Reply.
+// reply is redirected to this attempt.
 func (g *Group) submitWait(wait *Wait) {
-	if g.lead.Load() == nil {
-		wait.Reply(noReply, ErrNotLeader)
+	if lead := g.lead.Load(); lead == nil || wait.Term != 0 && wait.Term < lead.term {
+		wait.reply(answer.Failed(ErrNotLeader))
 		return
 	}
 	if wait.Call.Reads {
 		g.waitToRead(wait)
 		return
 	}
-	w := newWaiter(wait)
-	full := g.admit(&proposal{Request: w.request})
+	w, ended := newWaiter(wait), wait.Ended
+	var full error
+	if !ended {
+		full = g.admit(&proposal{Request: w.request})
+	}
 	g.mu.RLock()
-	replies, replied := g.machine.CachedReplies(wait.ProposerID, wait.Seq)
+	cached, replied := g.machine.CachedOutcome(wait.ProposerID, wait.Seq)
 	errReply := g.machine.ErrorReply(wait.Call)
 	rejected := errReply.IsError() || full != nil
 	is := g.readinessOf(w)
 	// Check now that the caller's proposer ID is registered. Otherwise the entry that could serve the call
 	// would reject it and serve a younger waiter instead.
-	unknown := !wait.Ended && !g.machine.HasProposer(wait.ProposerID)
+	unknown := !ended && !g.machine.HasProposer(wait.ProposerID)
 	// Add the waiter while g.mu still blocks Apply. Otherwise an entry could push to its key unnoticed.
 	var next followUp
 	switch {
 	case replied, unknown:
-	case wait.Call.Queued && is == servable && !rejected && !wait.Ended:
+	case !rejected && (ended || wait.Call.Queued && is == servable):
 		next = g.waiters.addReady(w, is)
 	default:
 		next = g.waiters.add(w, is, rejected)
@@ -63,52 +73,20 @@ func (g *Group) submitWait(wait *Wait) {
 	g.mu.RUnlock()
 	switch {
 	case replied:
-		wait.Reply(replies[0], nil)
+		wait.reply(answer.Logged(cached))
 	case next.known:
 		g.followUp(next)
 	case unknown:
-		wait.Reply(noReply, ErrUnknownProposer)
-	case wait.Ended:
-		g.readIndex(false, func(err error) { g.replyToEnded(w, err) })
+		wait.reply(answer.Failed(ErrUnknownProposer))
 	case errReply.IsError():
-		g.readIndex(false, func(err error) { wait.Reply(errReply, err) })
-	case full != nil:
-		wait.Reply(noReply, full)
+		g.confirm(false, func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
+	case full != nil: // a later leader may have served an earlier attempt
+		g.confirm(false, func(c answer.Confirmation) { wait.reply(c.Reject(full)) })
 	case is == servable:
 		g.queue.addReadyKeys(w.keys...)
 	}
 	if g.lead.Load() == nil {
 		g.failWaiters() // the leadership was lost, possibly before w entered the table
-	}
-}
-
-// replyToEnded replies to a call whose client has stopped waiting, and which is not in the table. err is the
-// result of [Group.readIndex]. If a previous leader served the call, the client gets that reply. Otherwise the
-// call is tried once, as every call is, however short its timeout.
-func (g *Group) replyToEnded(w *waiter, err error) {
-	if err != nil {
-		w.wait.Reply(noReply, err)
-		return
-	}
-	g.mu.RLock()
-	replies, replied := g.machine.CachedReplies(w.id.proposerID, w.id.seq)
-	errReply := g.machine.ErrorReply(w.call)
-	var next followUp
-	if is := g.readinessOf(w); !replied && is != blocked {
-		next = g.waiters.addReady(w, is)
-	}
-	g.mu.RUnlock()
-	switch {
-	case replied:
-		w.wait.Reply(replies[0], nil)
-	case next.known:
-		if g.followUp(next); g.lead.Load() == nil {
-			g.failWaiters() // the leadership was lost, possibly before w entered the table
-		}
-	case errReply.IsError():
-		w.wait.Reply(errReply, nil)
-	default:
-		w.wait.Reply(noReply, ErrCancelled)
 	}
 }
 
@@ -187,10 +165,19 @@ func (g *Group) EndWait(wait *Wait) {
 		}
 		return
 	}
+	g.endWait(wait, answer.Confirmation{})
+}
+
+// endWait serves an ended call if it is ready. Otherwise it cancels the call, once c is decided.
+func (g *Group) endWait(wait *Wait, c answer.Confirmation) {
 	var next followUp
 	g.mu.RLock()
 	if w := g.waiters.find(wait); w != nil {
-		next = g.waiters.endWait(wait, g.readinessOf(w))
+		is := blocked
+		if c.OK() || !c.Decided() {
+			is = g.readinessOf(w)
+		}
+		next = g.waiters.endWait(wait, is, c)
 	}
 	g.mu.RUnlock()
 	g.followUp(next)
@@ -207,8 +194,8 @@ func (g *Group) decideDeferred() {
 }
 
 // CancelWait ends a blocking call whose client can no longer receive a reply. Unlike EndWait it does not try to
-// serve the call, although an entry already in flight still may.
-func (g *Group) CancelWait(wait *Wait) { g.followUp(g.waiters.endWait(wait, blocked)) }
+// serve the call, although an entry already in flight still may. The attempt fails without a ReadIndex round.
+func (g *Group) CancelWait(wait *Wait) { g.endWait(wait, answer.Confirm(ErrUncertain)) }
 
 // followUp does the work that is left after a change to the waiter table: it sends replies and proposes a call.
 // No lock may be held.
@@ -222,23 +209,26 @@ func (g *Group) followUp(next followUp) {
 // deliver is [Group.followUp] without the recheck of other waiters.
 func (g *Group) deliver(next followUp) {
 	if next.replaced != nil {
-		next.replaced.Reply(noReply, ErrUncertain)
+		next.replaced.reply(answer.Failed(ErrUncertain))
 	}
 	if next.cancelled != nil {
-		next.cancelled.Reply(noReply, ErrCancelled)
+		next.cancelled.reply(next.cancelled.confirmation.Blocked())
+	}
+	if wait := next.confirm; wait != nil {
+		g.confirm(false, func(c answer.Confirmation) { g.endWait(wait, c) })
 	}
 	if w := next.propose; w != nil {
 		if buckets := g.predict([]command.Call{w.call.Call}); len(buckets) > 0 {
 			g.proposeWaiterAfter(w, buckets)
 		} else if err := g.queue.addProposal(g.proposal(w)); err != nil {
-			g.entryDone(w, nil, err)
+			g.entryDone(w, answer.Failed(err))
 		}
 	}
 }
 
 // proposal wraps a waiter's call for the next entry. The caller must have called [waiter.joinEntry].
 func (g *Group) proposal(w *waiter) *proposal {
-	return &proposal{Request: w.request, once: true, Done: func(replies []resp.Value, err error) { g.entryDone(w, replies, err) }}
+	return &proposal{Request: w.request, once: true, Done: func(a answer.Answer) { g.entryDone(w, a) }}
 }
 
 // proposeWaiterAfter queues a blocked call once replicas have stopped reading the given key buckets locally.
@@ -247,20 +237,20 @@ func (g *Group) proposal(w *waiter) *proposal {
 func (g *Group) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 	lead := g.lead.Load()
 	if lead == nil {
-		g.entryDone(w, nil, ErrNotLeader)
+		g.entryDone(w, answer.Failed(ErrNotLeader))
 		return
 	}
 	lead.ledger.Open(buckets, func(i *everywhere.Intent, ready bool) {
-		c := &proposal{Request: w.request, once: true, waiter: w, Done: func(replies []resp.Value, err error) {
-			if !errors.Is(err, errNotServed) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
+		c := &proposal{Request: w.request, once: true, waiter: w, Done: func(a answer.Answer) {
+			if !unserved(a) || !g.awaitsOrdinaryKey(w) || !g.waiters.keepIntent(w, i) {
 				i.Close()
 			}
-			g.entryDone(w, replies, err)
+			g.entryDone(w, a)
 		}}
 		if ready {
 			g.enqueue(lead, c)
 		} else {
-			c.Done(nil, ErrNotLeader)
+			c.Done(answer.Failed(ErrNotLeader))
 		}
 	})
 }
@@ -271,26 +261,22 @@ func (g *Group) awaitsOrdinaryKey(w *waiter) bool {
 	return c != nil && slices.ContainsFunc(w.call.Keys, func(key []byte) bool { return !c.Contains(key) })
 }
 
-// entryDone handles the outcome of an entry that contained the call of a waiter.
-func (g *Group) entryDone(w *waiter, replies []resp.Value, err error) {
-	if missing := missingIntents(err); missing != nil {
+// unserved reports whether a proposal has left its blocking call waiting.
+func unserved(a answer.Answer) bool { return a.Status() == fsm.Waiting || a.Err() == errNotProposed }
+
+// entryDone handles the outcome of an entry that contained the call of a waiter. An unserved call gets that outcome
+// only if its client has stopped waiting.
+func (g *Group) entryDone(w *waiter, a answer.Answer) {
+	if missing := missingIntents(a.Err()); missing != nil {
 		g.proposeWaiterAfter(w, missing.Union(g.predict([]command.Call{w.call.Call})))
 		return
 	}
-	unserved := errors.Is(err, errNotServed)
-	if unserved {
-		err = ErrCancelled // delivered only if the client has stopped waiting; otherwise the waiter stays queued
-	}
-	receiver, recheck := g.waiters.entryDone(w, unserved)
-	switch {
-	case receiver == nil:
-	case err != nil:
-		receiver.Reply(noReply, err)
-	default:
-		if w.call.Queued && !replies[0].IsError() {
+	receiver, recheck := g.waiters.entryDone(w, unserved(a))
+	if receiver != nil {
+		if replies := a.Replies(); w.call.Queued && len(replies) > 0 && !replies[0].IsError() {
 			g.locks.waited(w.keys, time.Since(receiver.Since))
 		}
-		receiver.Reply(replies[0], nil)
+		receiver.reply(a)
 	}
 	if recheck {
 		g.serveReadyKeys()
@@ -319,7 +305,29 @@ func (g *Group) serveReadyKeys() {
 	g.mu.RUnlock()
 	g.queue.addReadyKeys(left...)
 	g.replyToReaders(false, readers...)
+	g.replyToFailing()
 	g.decideDeferred()
+}
+
+// replyToFailing tells the waiters whose sessions have ended, wherever they stand in their queues. It answers them as
+// reads, because an entry serves no waiter that is behind another, not even with an error.
+func (g *Group) replyToFailing() {
+	list := g.waiters.takeFailing()
+	if len(list) == 0 {
+		return
+	}
+	g.confirm(false, func(c answer.Confirmation) {
+		for _, w := range list {
+			g.mu.RLock()
+			errReply := g.machine.ErrorReply(w.call)
+			receiver := g.waiters.removeFailing(w, errReply.IsError() || !c.OK())
+			g.mu.RUnlock()
+			if receiver != nil {
+				receiver.reply(c.Replies(errReply))
+			}
+		}
+		g.serveReadyKeys()
+	})
 }
 
 // sessionChanged is called when an entry has opened, updated or closed a session.
@@ -334,6 +342,6 @@ func (g *Group) sessionChanged(s fsm.Session, ended bool) {
 // its replies when their nodes resend the calls to the next leader.
 func (g *Group) failWaiters() {
 	for _, wait := range g.waiters.clear() {
-		wait.Reply(noReply, ErrNotLeader)
+		wait.reply(answer.Failed(ErrNotLeader))
 	}
 }

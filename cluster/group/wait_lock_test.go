@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/redisproto/resp"
+	"phonond/cluster/group/answer"
 )
 
 // lockWait makes owner wait for the lock k. The reply is the granted TTL in ms.
@@ -121,10 +121,10 @@ func TestLockAcquireDoesNotWaitBehindCallOfSameOwner(t *testing.T) {
 func TestLockWaitTimesOutOnlyAfterNewHolderIsVisibleToReads(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		first, late := n.lockWait(1, "first", "60000"), newWait(2, "LOCK.ACQUIRE", "k", "late", "60000", "WAIT", "1")
-		answer, holder := late.Reply, ""
-		late.Reply = func(reply resp.Value, err error) {
+		reply, holder := late.reply, ""
+		late.reply = func(a answer.Answer) {
 			holder = n.Read(oneCall("GET", "k"))[0].Str
-			answer(reply, err)
+			reply(a)
 		}
 		n.submitWait(late.Wait)
 		n.EndWait(late.Wait)
@@ -303,7 +303,7 @@ func TestLockIsNotGrantedToCancelledWaiter(t *testing.T) {
 		gone, over, next := n.lockWait(1, "gone", "60000"), n.lockWait(2, "over", "60000"), n.lockWait(3, "next", "60000")
 		n.CancelWait(gone.Wait)
 		n.EndWait(over.Wait)
-		gone.want(t, ErrCancelled.Error())
+		gone.want(t, ErrUncertain.Error())
 		over.want(t, ErrCancelled.Error())
 		n.must("LOCK.RELEASE", "k", token)
 		next.want(t, "60000")

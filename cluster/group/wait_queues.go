@@ -120,12 +120,12 @@ func (t *waiterTable) takeMarked() []dbKey {
 }
 
 // next returns the first call waiting for lock k that still needs serving, or nil. It skips calls that have
-// ended, and calls whose clients already hold the lock: those are about to get their replies and block no one.
+// ended or are failing, and calls whose clients already hold the lock: those are about to get their replies and block no one.
 func (t *waiterTable) next(k dbKey, holds func(*waiter) bool) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range t.queued[k] {
-		if !w.wait.Ended && !holds(w) {
+		if !w.wait.Ended && !w.failing && !holds(w) {
 			return w
 		}
 	}
@@ -153,7 +153,7 @@ func (t *waiterTable) contended() []fsm.ContendedKey {
 	return list
 }
 
-// sessionEnded lets the blocked calls of a closed session skip their queues, since they can only get an error.
+// sessionEnded marks the blocked calls of a closed session, which can only get an error.
 func (t *waiterTable) sessionEnded(id string) {
 	if t.count.Load() == 0 {
 		return
@@ -161,13 +161,43 @@ func (t *waiterTable) sessionEnded(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range t.bySession[id] {
-		t.markUrgent(w)
+		t.markFailing(w)
 	}
 }
 
+// markFailing lists a waiter for [Group.replyToFailing]. t.mu must be held.
+func (t *waiterTable) markFailing(w *waiter) {
+	w.failing, t.failing = true, append(t.failing, w)
+	t.mark(w.keys[0])
+}
+
+// takeFailing returns and clears the list of failing waiters.
+func (t *waiterTable) takeFailing() (list []*waiter) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list, t.failing = t.failing, nil
+	return list
+}
+
+// removeFailing removes a failing waiter, and returns the attempt to reply to. If fails is false, its session has been
+// reopened, and it waits on. If its call is in flight, the entry's outcome decides.
+func (t *waiterTable) removeFailing(w *waiter, fails bool) *Wait {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.byID[w.id] != w || w.state != stateWaiting:
+		return nil
+	case !fails:
+		w.failing = false
+		t.mark(w.keys[0])
+		return nil
+	}
+	t.leavePosition(w, false)
+	return t.remove(w)
+}
+
 // markUrgent makes the next entry serve a waiter regardless of its queue position. That is needed when its
-// session has closed, or when its client got the grant through another call, for example via a second node.
-// t.mu must be held.
+// client got the grant through another call, for example via a second node. t.mu must be held.
 func (t *waiterTable) markUrgent(w *waiter) {
 	if !w.urgent {
 		w.urgent = true

@@ -25,12 +25,12 @@ const (
 func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*proposal {
 	t := &g.waiters
 	if t.count.Load() == 0 {
-		finish(announced, nil, errNotServed)
+		finish(announced, nil, errNotProposed)
 		return nil
 	}
 	released := g.releasedBy(calls)
 	var unused []*proposal
-	defer func() { finish(unused, nil, errNotServed) }() // fail the unused proposals after t.mu is released
+	defer func() { finish(unused, nil, errNotProposed) }() // fail the unused proposals after t.mu is released
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.newSelection()
@@ -173,7 +173,7 @@ func (c *selection) add(queue []*waiter, n int) {
 		switch {
 		case n == 0, len(c.waiters) == maxWaitersPerEntry, c.bytes > maxEntryBytes:
 			return
-		case w.selectedIn == c.t.selections, w.wait.Ended, w.served:
+		case w.selectedIn == c.t.selections, w.wait.Ended, w.served, w.failing:
 			continue
 		}
 		if w.state == stateWaiting {

@@ -6,12 +6,13 @@ import (
 	"sync/atomic"
 
 	"phonond/cluster/followerread/everywhere"
+	"phonond/cluster/group/answer"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 )
 
-// waitID identifies a blocking call by its proposer and sequence number.
-type waitID struct{ proposerID, seq uint64 }
+// requestID identifies a request by its proposer and sequence number.
+type requestID struct{ proposerID, seq uint64 }
 
 // dbKey is a key qualified by its database number.
 type dbKey struct {
@@ -21,7 +22,7 @@ type dbKey struct {
 
 // waiter is a blocked call in the leader's table.
 type waiter struct {
-	id      waitID
+	id      requestID
 	call    *fsm.BlockingCall
 	request []byte  // the call as encoded in log entries
 	keys    []dbKey // the distinct keys that the call waits on; the waiter is in the queue of each
@@ -34,6 +35,7 @@ type waiter struct {
 	ready         bool               // an XREAD that could be served on arrival, possibly with an error
 	served        bool               // an entry in flight serves the call, as a [preview] has shown
 	urgent        bool               // serve regardless of queue position: see [waiterTable.markUrgent]
+	failing       bool               // its session has ended, so it blocks no one: see [Group.replyToFailing]
 	deferred      bool               // listed in waiterTable.deferred
 	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
 	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [waiterTable.keepIntent]
@@ -55,7 +57,7 @@ const (
 func newWaiter(w *Wait) *waiter {
 	c := w.Call
 	r := fsm.Request{Kind: fsm.Wait, ProposerID: w.ProposerID, Seq: w.Seq, Done: w.Done, Calls: []command.Call{c.Call}}
-	added := &waiter{id: waitID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
+	added := &waiter{id: requestID{w.ProposerID, w.Seq}, call: c, request: r.Append(nil), keys: distinct(c.DB, c.Keys, nil), wait: w}
 	if !c.Queued {
 		all, _ := c.Spec.Keys(nil, c.Args)
 		added.targets = distinct(c.DB, all, added.keys)
@@ -78,7 +80,7 @@ func distinct(db int, all [][]byte, except []dbKey) []dbKey {
 type waiterTable struct {
 	count      atomic.Int64 // number of waiters without a reply; may be read without mu
 	mu         sync.Mutex
-	byID       map[waitID]*waiter
+	byID       map[requestID]*waiter
 	pops       map[dbKey][]*waiter  // pop calls by key, oldest first
 	streams    map[dbKey][]*waiter  // XREAD and XREADGROUP calls by key, oldest first
 	queued     map[dbKey][]*waiter  // lock and other queued calls by key, oldest first
@@ -86,6 +88,7 @@ type waiterTable struct {
 	positions  map[positionID]*queuePosition
 	marked     map[dbKey]struct{} // keys whose waiters must be rechecked: see [Group.serveReadyKeys]
 	deferred   []*waiter          // ended calls whose replies depend on a pending grant: see behindGrant
+	failing    []*waiter          // the failing waiters that still need a ReadIndex round
 	urgent     int                // number of waiters that must be served out of turn
 	selections uint64             // how many times waiters have been selected for an entry
 }
@@ -94,11 +97,12 @@ type waiterTable struct {
 type followUp struct {
 	known     bool    // the waiter is in the table and will get a reply
 	replaced  *Wait   // the attempt that a resend has replaced; it gets ErrUncertain
-	cancelled *Wait   // the attempt to fail with ErrCancelled
+	cancelled *Wait   // the attempt that ends unserved, as its confirmation allows
+	confirm   *Wait   // the ended attempt that needs a ReadIndex round before it can be cancelled
 	propose   *waiter // the waiter to include in the next entry
 }
 
-// add puts a waiter in the table, unless its client has stopped waiting or the call was rejected. If a waiter
+// add puts a waiter in the table, unless the call was rejected. If a waiter
 // with the same ID exists, its reply is redirected to the new attempt instead.
 func (t *waiterTable) add(w *waiter, is readiness, rejected bool) followUp {
 	t.mu.Lock()
@@ -106,14 +110,13 @@ func (t *waiterTable) add(w *waiter, is readiness, rejected bool) followUp {
 	if old := t.byID[w.id]; old != nil {
 		return t.replace(old, w.wait, is)
 	}
-	if !w.wait.Ended && !rejected {
+	if !rejected {
 		t.enter(w)
 	}
 	return followUp{}
 }
 
-// addReady is like add for a waiter that is not blocked. If it is servable, its call goes into the next entry.
-// Otherwise its client must have stopped waiting.
+// addReady is like add for a waiter that will not wait: it is servable, or its client has stopped waiting.
 func (t *waiterTable) addReady(w *waiter, is readiness) followUp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +132,7 @@ func (t *waiterTable) addReady(w *waiter, is readiness) followUp {
 // enter inserts a new waiter. t.mu must be held.
 func (t *waiterTable) enter(w *waiter) {
 	if t.byID == nil {
-		t.byID, t.bySession = map[waitID]*waiter{}, map[string][]*waiter{}
+		t.byID, t.bySession = map[requestID]*waiter{}, map[string][]*waiter{}
 		t.pops, t.streams, t.queued = map[dbKey][]*waiter{}, map[dbKey][]*waiter{}, map[dbKey][]*waiter{}
 	}
 	t.byID[w.id] = w
@@ -153,13 +156,18 @@ func (t *waiterTable) replace(w *waiter, receiver *Wait, is readiness) followUp 
 }
 
 // end handles a client that has stopped waiting. If its call is in flight, the entry's outcome is the reply.
-// Otherwise the call is proposed if it can be served, and cancelled if it is blocked. t.mu must be held.
+// Otherwise the call is proposed if it can be served, and cancelled if it is still blocked after a ReadIndex round.
+// t.mu must be held.
 func (t *waiterTable) end(w *waiter, is readiness, next *followUp) {
 	switch {
 	case w.state == stateInFlight:
 	case is == servable:
 		w.joinEntry()
 		next.propose = w
+	case !w.wait.confirmation.Decided():
+		if !w.wait.confirming {
+			w.wait.confirming, next.confirm = true, w.wait
+		}
 	case is == behindGrant:
 		if !w.deferred {
 			w.deferred, t.deferred = true, append(t.deferred, w)
@@ -173,11 +181,13 @@ func (t *waiterTable) end(w *waiter, is readiness, next *followUp) {
 }
 
 // endWait ends the blocked call whose client has stopped waiting. It does nothing if the call was resent since.
-func (t *waiterTable) endWait(wait *Wait, is readiness) (next followUp) {
+func (t *waiterTable) endWait(wait *Wait, is readiness, c answer.Confirmation) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if w := t.waiterOf(wait); w != nil && (!wait.Ended || w.deferred) {
-		wait.Ended = true
+	if w := t.waiterOf(wait); w != nil {
+		if wait.Ended = true; c.Decided() {
+			wait.confirmation = c
+		}
 		t.end(w, is, &next)
 	}
 	return next
@@ -209,7 +219,7 @@ func (t *waiterTable) find(wait *Wait) *waiter {
 
 // waiterOf returns the waiter whose current attempt is wait, or nil. t.mu must be held.
 func (t *waiterTable) waiterOf(wait *Wait) *waiter {
-	w := t.byID[waitID{wait.ProposerID, wait.Seq}]
+	w := t.byID[requestID{wait.ProposerID, wait.Seq}]
 	if w == nil || w.wait != wait || w.state == stateAnswered {
 		return nil
 	}
@@ -217,7 +227,7 @@ func (t *waiterTable) waiterOf(wait *Wait) *waiter {
 }
 
 // noteServed records that an entry in flight serves a call, so that later entries need not contain it.
-func (t *waiterTable) noteServed(id waitID) {
+func (t *waiterTable) noteServed(id requestID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.byID[id]; w != nil && w.entries > 0 {
@@ -248,7 +258,10 @@ func (t *waiterTable) entryDone(w *waiter, unserved bool) (receiver *Wait, reche
 		if w.call.Grouped { // the XREADGROUP call's consumer group may have been deleted
 			t.mark(w.keys[0])
 		}
-		return nil, w.call.Grouped
+		if w.failing {
+			t.markFailing(w)
+		}
+		return nil, w.call.Grouped || w.failing
 	}
 	t.leavePosition(w, unserved)
 	if w.call.Queued && !unserved {
@@ -302,7 +315,7 @@ func (t *waiterTable) clear() []*Wait {
 			left = append(left, w.wait)
 		}
 	}
-	t.byID, t.pops, t.streams, t.queued, t.bySession, t.positions, t.marked, t.deferred, t.urgent = nil, nil, nil, nil, nil, nil, nil, nil, 0
+	t.byID, t.pops, t.streams, t.queued, t.bySession, t.positions, t.marked, t.deferred, t.failing, t.urgent = nil, nil, nil, nil, nil, nil, nil, nil, nil, 0
 	t.count.Store(0)
 	return left
 }

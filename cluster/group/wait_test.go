@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/group/answer"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -57,8 +58,9 @@ func (n *replica) waitFor(seq uint64, args ...string) *blockedCall {
 
 func newWait(seq uint64, args ...string) *blockedCall {
 	w := &blockedCall{got: make(chan result, 2)}
-	w.Wait = &Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), Reply: func(reply resp.Value, err error) {
-		w.got <- result{[]resp.Value{reply}, err}
+	w.Wait = &Wait{ProposerID: waitProposer, Seq: seq, Call: fsm.ParseBlocking(call(args...)), Since: time.Now(), reply: func(a answer.Answer) {
+		replies, err := unpack(a)
+		w.got <- result{append(slices.Clip(replies), resp.Value{})[:1], err}
 	}}
 	return w
 }
@@ -309,7 +311,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 	runWaitTest(t, func(r *harness, n *replica) {
 		w, v := n.waitFor(1, "BLPOP", "k", "0"), n.waitFor(2, "BLPOP", "k", "0")
 		n.CancelWait(w.Wait)
-		w.want(t, ErrCancelled.Error())
+		w.want(t, ErrUncertain.Error())
 		n.must("RPUSH", "k", "a")
 		v.want(t, "a")
 		w.want(t, "") // the call gets no second reply
@@ -320,7 +322,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		r.wait("the waiter's entry to be proposed", func() bool {
 			n.waiters.mu.Lock()
 			defer n.waiters.mu.Unlock()
-			found := n.waiters.byID[waitID{waitProposer, 3}]
+			found := n.waiters.byID[requestID{waitProposer, 3}]
 			return found == nil || found.state == stateInFlight
 		})
 		n.CancelWait(served.Wait)
@@ -328,7 +330,7 @@ func TestCancelledBlockingPopConsumesNoElement(t *testing.T) {
 		<-pushed
 		<-deleted
 		served.want(t, "b")
-		empty.want(t, ErrCancelled.Error())
+		empty.want(t, ErrUncertain.Error())
 		if n.Waiters() != 0 || len(n.waiters.byID) != 0 {
 			t.Errorf("%d waiters are blocked and %d are in the table, want none", n.Waiters(), len(n.waiters.byID))
 		}
@@ -347,7 +349,7 @@ func TestTimedOutBlockingPopStillGetsAvailableElement(t *testing.T) {
 		again.Ended = true
 		n.submitWait(again.Wait)
 		ended.want(t, "a")
-		cancelled.want(t, ErrCancelled.Error())
+		cancelled.want(t, ErrUncertain.Error())
 		again.want(t, "b")
 		if v := n.must("LRANGE", "k", "0", "-1"); len(v.Elems) != 1 || n.Waiters() != 0 || len(n.waiters.byID) != 0 {
 			t.Errorf("%d elements remain, %d waiters are blocked and %d are in the table; want 1, 0, 0", len(v.Elems), n.Waiters(), len(n.waiters.byID))
@@ -393,15 +395,15 @@ func TestResentBlockingPopIsDeduplicated(t *testing.T) {
 func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 	reply := []resp.Value{resp.List(resp.Str("k"), resp.Str("a"))}
 	for _, over := range []bool{false, true} {
-		g := &Group{}
+		g := &Group{machine: fsm.New(fsm.Config{Table: dataTable})}
 		first := newWait(1, "BLPOP", "k", "0")
 		g.waiters.add(newWaiter(first.Wait), blocked, false)
-		g.queue = newQueue(1 << 20)
+		g.queue = newQueue()
 		var entries [][]*proposal
 		for range 2 {
 			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
 		}
-		entries[0][0].Done(nil, ErrUnknownProposer)
+		entries[0][0].Done(answer.Logged(fsm.Outcome{Status: fsm.UnknownProposer}))
 		if out := <-first.got; !errors.Is(out.err, ErrUnknownProposer) {
 			t.Fatalf("first attempt = %+v, want ErrUnknownProposer", out)
 		}
@@ -415,7 +417,7 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 		if len(again.got) > 0 {
 			t.Fatal("waiter got a reply before its entry completed")
 		}
-		entries[1][0].Done(reply, nil)
+		entries[1][0].Done(answer.Logged(fsm.Outcome{Status: fsm.Applied, Replies: reply}))
 		if out := <-again.got; out.err != nil || out.replies[0].Elems[1].Str != "a" {
 			t.Fatalf("resent call = %+v, want element a", out)
 		}
@@ -523,7 +525,7 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 }
 
 func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
-	g := &Group{queue: newQueue(1 << 20)}
+	g := &Group{queue: newQueue()}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), blocked, false)
 	}
@@ -546,7 +548,7 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 }
 
 func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
-	g := &Group{queue: newQueue(1 << 20)}
+	g := &Group{queue: newQueue()}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), blocked, false)
 	}

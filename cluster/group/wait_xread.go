@@ -1,5 +1,10 @@
 package group
 
+import (
+	"phonond/cluster/group/answer"
+	"phonond/fsm"
+)
+
 // Blocked XREAD calls wait in the waiter table like others, but need no log entry because they change nothing.
 // The leader serves them as reads after an entry has changed one of their keys. It does the same for XREADGROUP
 // calls whose stream or consumer group was deleted, which get an error.
@@ -7,8 +12,8 @@ package group
 // waitToRead serves an XREAD call, immediately or once it is ready.
 func (g *Group) waitToRead(wait *Wait) {
 	if wait.Ended {
-		g.followUp(g.waiters.dropReader(waitID{wait.ProposerID, wait.Seq}))
-		g.readIndex(false, func(err error) { g.readOnce(wait, err) })
+		g.followUp(g.waiters.dropReader(requestID{wait.ProposerID, wait.Seq}))
+		g.confirm(false, func(c answer.Confirmation) { wait.reply(g.readBlocking(c, wait.Call, true)) })
 		return
 	}
 	added := newWaiter(wait)
@@ -26,19 +31,14 @@ func (g *Group) waitToRead(wait *Wait) {
 	}
 }
 
-// readOnce replies to a call whose client has stopped waiting. err is the result of [Group.readIndex].
-func (g *Group) readOnce(wait *Wait, err error) {
-	if err != nil {
-		wait.Reply(noReply, err)
-		return
-	}
+// readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call.
+func (g *Group) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
 	g.mu.RLock()
-	reply, ready := g.machine.ReadNow(wait.Call, true)
-	g.mu.RUnlock()
-	if !ready {
-		err = ErrCancelled
+	defer g.mu.RUnlock()
+	if reply, ready := g.machine.ReadNow(call, arrive); ready {
+		return c.Replies(reply)
 	}
-	wait.Reply(reply, err)
+	return c.Blocked()
 }
 
 // replyToReaders runs a ReadIndex round and then replies to the blocked XREAD calls that have data. The others
@@ -47,22 +47,12 @@ func (g *Group) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
 	}
-	g.readIndex(false, func(failed error) {
+	g.confirm(false, func(c answer.Confirmation) {
 		for _, w := range list {
-			reply, err, ready := noReply, failed, failed != nil
-			if err == nil {
-				g.mu.RLock()
-				reply, ready = g.machine.ReadNow(w.call, arrive)
-				g.mu.RUnlock()
+			a := g.readBlocking(c, w.call, arrive)
+			if receiver := g.waiters.removeReader(w, !unserved(a)); receiver != nil {
+				receiver.reply(a)
 			}
-			receiver := g.waiters.removeReader(w, ready)
-			if receiver == nil {
-				continue
-			}
-			if !ready {
-				reply, err = noReply, ErrCancelled
-			}
-			receiver.Reply(reply, err)
 		}
 	})
 }
@@ -116,7 +106,7 @@ func (t *waiterTable) endReader(wait *Wait) *waiter {
 }
 
 // dropReader removes an XREAD waiter whose call has been resent.
-func (t *waiterTable) dropReader(id waitID) (next followUp) {
+func (t *waiterTable) dropReader(id requestID) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.byID[id]; w != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"phonond/cluster/rpc"
 	"phonond/cluster/sessionlease"
@@ -22,14 +23,53 @@ const (
 // Do sends calls to the groups that own their keys and returns one reply per call. Calls for one group execute
 // in order; different groups run concurrently. A call whose keys span groups is a barrier: it starts after all
 // earlier calls and finishes before all later ones.
-func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+//
+// Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
+// while the scripts run: see [fsm.ReadSet].
+func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
+	deadline := time.Now().Add(r.cfg.Timeout)
+	for {
+		n := unmixedPrefix(calls)
+		part, failed := r.doUntil(ctx, deadline, calls[:n])
+		if replies == nil {
+			replies = part
+		} else {
+			replies = append(replies, part...)
+		}
+		if calls = calls[n:]; len(calls) == 0 {
+			return replies
+		}
+		if !failed { // each part takes a round trip, so only a lack of progress counts against the timeout
+			deadline = time.Now().Add(r.cfg.Timeout)
+		}
+	}
+}
+
+// doUntil is [Router.Do] for one part of a pipeline. failed is true if a call got no reply from its group.
+func (r *Router) doUntil(ctx context.Context, deadline time.Time, calls []command.Call) (replies []resp.Value, failed bool) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	p := pipeline{Router: r, ctx: ctx, calls: calls}
 	if known := r.withBuiltins(calls); known != nil {
 		p.calls, p.original = known, calls
 	}
-	return p.run()
+	replies = p.run()
+	return replies, len(p.failed) > 0
+}
+
+// unmixedPrefix returns the length of the longest prefix of calls that lacks either scripts or exclusive commands.
+func unmixedPrefix(calls []command.Call) int {
+	if !slices.ContainsFunc(calls, func(c command.Call) bool { return fsm.IsExclusive(c.Spec) }) {
+		return len(calls)
+	}
+	scripts, exclusive := false, false
+	for i, c := range calls {
+		scripts, exclusive = scripts || fsm.IsSpeculative(c), exclusive || fsm.IsExclusive(c.Spec)
+		if scripts && exclusive {
+			return i
+		}
+	}
+	return len(calls)
 }
 
 // pipeline is the state of one batch of calls that is being routed.

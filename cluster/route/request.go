@@ -225,6 +225,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 	}
 	if a.node != r.peers.Self {
 		r.noteLeader(q, a, got)
+		r.noteTerm(q.group, got.Term)
 	}
 	switch got.Resolve(q.calls); {
 	case got.Err != nil:
@@ -282,6 +283,9 @@ func (r *Router) try(q *request) *attempt {
 		// that is silently dead would have an unknown outcome.
 		a.finish(group.Result{Err: rpc.ErrUnreachable})
 	default:
+		if a.wait != nil {
+			a.wait.Term = r.knownTerm(q.group, g)
+		}
 		a.peer = r.peers.Peer(a.node)
 		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.reply <- got })
 	}

@@ -222,3 +222,20 @@ func TestForwardedLargeRepliesMatchLocalOnes(t *testing.T) {
 		}
 	})
 }
+
+func TestPipelineIsSplitBetweenScriptsAndExclusiveCommands(t *testing.T) {
+	script, lock, set := []string{"EVAL", "return 1", "0"}, []string{"LOCK.ACQUIRE", "k", "o", "1000"}, []string{"SET", "k", "v"}
+	for _, tc := range []struct {
+		calls [][]string
+		want  int
+	}{
+		{[][]string{script, set, script}, 3},
+		{[][]string{lock, set, lock}, 3},
+		{[][]string{set, script, set, lock, script}, 3},
+		{[][]string{lock, script}, 1},
+	} {
+		if got := unmixedPrefix(calls(tc.calls...)); got != tc.want {
+			t.Errorf("the first request of %q has %d calls, want %d", tc.calls, got, tc.want)
+		}
+	}
+}

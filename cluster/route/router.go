@@ -66,6 +66,7 @@ type Router struct {
 
 	mu         sync.Mutex
 	idsByGroup map[idSpace]*requestIDs
+	terms      map[string]uint64 // by group address: the term of the latest leader hint
 	leaders    map[string]string // leader hints, for groups whose leader no local replica knows
 
 	scripts atomic.Pointer[map[string]bool] // SHA1s of the scripts loaded into all groups
@@ -79,7 +80,7 @@ type Router struct {
 func New(cfg Config) *Router {
 	r := &Router{
 		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64(), byGroup: map[string]*groupWaitIDs{}},
-		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{},
+		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{}, terms: map[string]uint64{},
 	}
 	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
 	eval.Scripting, r.builtinEval = command.NoScripting, &eval

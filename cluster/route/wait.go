@@ -147,3 +147,26 @@ func (r *Router) endWait(q *request, a *attempt) {
 		a.peer.Cancel(a.frame)
 	}
 }
+
+// knownTerm returns the value for [group.Wait.Term] in a forwarded call. g is the local replica, or nil. No leader has
+// term 1, so a node that knows of none learns the term from the first reply.
+func (r *Router) knownTerm(name string, g *group.Group) uint64 {
+	term, address := uint64(1), r.address(name)
+	if g != nil {
+		term = max(term, g.TermWithLeader())
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return max(term, r.terms[address])
+}
+
+// noteTerm records the term of a leader hint, which is 0 for other replies.
+func (r *Router) noteTerm(name string, term uint64) {
+	if term == 0 {
+		return
+	}
+	address := r.address(name)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.terms[address] = max(r.terms[address], term)
+}

@@ -50,6 +50,11 @@ func (l *Peer) Forward(address string, r *group.Request, done func(Reply)) (id u
 		if b = AppendString(b, address); kind == frameRead {
 			return fsm.AppendCalls(b, r.Calls)
 		}
+		if w := r.Wait; w != nil && w.Term != 0 { // a wait has no use for Acked, and releases that lack the term ignore it
+			withTerm := r.Request
+			withTerm.Acked = w.Term
+			return withTerm.Append(b)
+		}
 		return append(b, r.Encoded...)
 	}, done)
 }
@@ -94,7 +99,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 // withLeader returns the reply for res, with a leader hint if the local replica g is not the leader.
 func withLeader(g *group.Group, res group.Result) Reply {
 	if errors.Is(res.Err, group.ErrNotLeader) {
-		return Reply{Result: res, Leader: g.Leader()}
+		return Reply{Result: res, Leader: g.Leader(), Term: g.TermWithLeader()}
 	}
 	return Reply{Result: res}
 }

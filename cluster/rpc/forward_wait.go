@@ -84,7 +84,7 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		done(failed(group.ErrUncertain))
 		return
 	}
-	w := &group.Wait{ProposerID: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended}
+	w := &group.Wait{ProposerID: req.ProposerID, Seq: req.Seq, Done: req.Done, Call: fsm.ParseBlocking(req.Calls[0]), Since: since, Ended: ended, Term: req.Acked}
 	ws.add(f.id, remoteWait{g, w})
 	g.Submit(group.Request{Wait: w}, func(res group.Result) {
 		ws.remove(f.id)

@@ -24,27 +24,30 @@ var (
 
 // wireErrors maps the error codes of the wire format to errors.
 var wireErrors = map[byte]error{
-	1:           group.ErrNotLeader,
-	2:           group.ErrUncertain,
-	3:           group.ErrBusy,
-	4:           group.ErrUnknownProposer,
-	5:           group.ErrConflict,
-	6:           group.ErrStopped,
-	7:           ErrNoReplica,
-	8:           ErrRejected,
-	9:           ErrTooLarge,
-	codeNoSpace: group.ErrNoSpace,
-	11:          group.ErrCancelled,
-	12:          group.ErrNoMemory,
+	codeNotLeader: group.ErrNotLeader,
+	2:             group.ErrUncertain,
+	3:             group.ErrBusy,
+	4:             group.ErrUnknownProposer,
+	5:             group.ErrConflict,
+	6:             group.ErrStopped,
+	7:             ErrNoReplica,
+	8:             ErrRejected,
+	9:             ErrTooLarge,
+	codeNoSpace:   group.ErrNoSpace,
+	11:            group.ErrCancelled,
+	12:            group.ErrNoMemory,
 }
 
-// codeNoSpace is followed by the level and the node list of a [group.NoSpaceError].
-const codeNoSpace = 10
+const (
+	codeNotLeader = 1  // may be followed by the term of the leader hint
+	codeNoSpace   = 10 // followed by the level and the node list of a [group.NoSpaceError]
+)
 
 // Reply is the reply to a frame.
 type Reply struct {
 	group.Result
 	Leader string // leader hint from a replying node that is not the leader
+	Term   uint64 // with [group.ErrNotLeader]: the term of that leader, or 0
 	data   []byte // the result of an RPC other than a forwarded request
 }
 
@@ -83,6 +86,11 @@ func appendReply(b []byte, a Reply, sink resp.Sink) []byte {
 	b = AppendString(b, a.Leader)
 	switch code {
 	case 0:
+	case codeNotLeader:
+		if a.Term != 0 {
+			b = binary.AppendUvarint(b, a.Term)
+		}
+		return b
 	case codeNoSpace:
 		why, ok := errors.AsType[*group.NoSpaceError](a.Err)
 		if !ok {
@@ -119,6 +127,8 @@ func decodeReply(b []byte) Reply {
 		switch a.Err = wireErrors[code]; {
 		case a.Err == nil, code == codeNoSpace && (len(b) == 0 || b[0] > byte(storage.SpaceFull)):
 			a.Err = group.ErrUncertain
+		case code == codeNotLeader:
+			a.Term, _ = binary.Uvarint(b)
 		case code == codeNoSpace:
 			a.Err = &group.NoSpaceError{Level: storage.Level(b[0]), Where: string(b[1:])}
 		}

@@ -261,7 +261,7 @@ var All = []Defect{
 		File: "fsm/coord_lock_acquire.go",
 		Edits: []Edit{{
 			"		h.repeats++\n",
-			"		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.m.token(t.tokens)\n		}\n",
+			"		h.repeats++\n		if l.mode == exclusive {\n			t.tokens++\n			h.token = t.machine().token(t.tokens)\n		}\n",
 		}},
 		MaxSeeds: 50,
 	},

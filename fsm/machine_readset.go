@@ -1,0 +1,135 @@
+package fsm
+
+import (
+	"bytes"
+
+	"phonond/redisproto/command"
+)
+
+// ReadSet records what one request reads on a fork. The log can validate only keys, by their versions. Everything
+// else is unversioned: the token counter, sessions, receipts, the journal, and any state that is added later. A
+// command can reach it only through [View.machine], which makes the request exclusive.
+//
+// The replies of an exclusive request hold only for the exact state of its fork. Its effects must therefore go into
+// the entry for which the fork was made.
+type ReadSet struct {
+	keys      []command.KeyVersion
+	seen      map[dbKey]struct{} // the keys, as a set
+	everyKey  bool               // any change of any key is a conflict
+	exclusive bool
+	unlogged  bool // a key had a version that only the fork has assigned
+
+	stateVersion  uint64 // of the fork before the request
+	loggedVersion uint64 // the last version that a log entry has assigned
+}
+
+// Track makes a fork record the reads of the following calls in r, which must be empty.
+func (m *Machine) Track(r *ReadSet) {
+	m.reads, r.stateVersion, r.loggedVersion = r, m.version, m.loggedVersion
+}
+
+// Exclusive reports whether the request has read unversioned state.
+func (r *ReadSet) Exclusive() bool { return r.exclusive }
+
+// ValidLater reports whether any later entry can validate the request. That excludes versions that only the fork has
+// assigned, to an earlier request or an expiry: if those do not happen in the log, other writes get the same versions.
+func (r *ReadSet) ValidLater() bool {
+	if r.everyKey && (r.stateVersion != r.loggedVersion || r.stateVersion == 0) { // a request cannot depend on version 0
+		return false
+	}
+	return !r.exclusive && !r.unlogged
+}
+
+// Guard makes req conditional on the read set.
+func (r *ReadSet) Guard(req *Request) {
+	req.Reads = append(r.keys[:len(r.keys):len(r.keys)], req.Reads...)
+	if r.everyKey {
+		req.StateVersion = r.stateVersion
+	}
+}
+
+// IsExclusive reports whether a command makes its request exclusive on a fork, whatever it reads. That holds for the
+// commands that scripts may not call, except those that run or load scripts. Only such commands reveal the fencing
+// token or version of a key, which differ between a fork and a later entry.
+func IsExclusive(spec *command.Spec) bool {
+	return spec.Flags&(command.NoScript|command.Internal) != 0 && spec.Group != "scripting"
+}
+
+// noteCommand records what a command reads by its spec. r may be nil.
+func (r *ReadSet) noteCommand(spec *command.Spec, args [][]byte) {
+	if r == nil {
+		return
+	}
+	r.exclusive = r.exclusive || IsExclusive(spec)
+	r.everyKey = r.everyKey || r.exclusive || spec.Has(command.EveryKey) || spec.Patterns != nil && len(spec.Patterns(args)) > 0
+}
+
+// readsKey records that a command has looked up a key, and found n. A write looks its key up too.
+func (v *View) readsKey(db int, key []byte, n *item[record]) {
+	r := v.untracked.reads
+	if r == nil || r.everyKey {
+		return
+	}
+	if _, ok := r.seen[dbKey{db, string(key)}]; ok {
+		return
+	}
+	if r.seen == nil {
+		r.seen = map[dbKey]struct{}{}
+	}
+	read := command.KeyVersion{DB: db, Key: bytes.Clone(key)}
+	if n != nil && !v.expired(&n.val) {
+		read.Version = n.val.revision.version()
+	}
+	r.seen[dbKey{db, string(key)}] = struct{}{}
+	r.keys, r.unlogged = append(r.keys, read), r.unlogged || read.Version > r.loggedVersion
+}
+
+// readsUnversioned records that a command depends on unversioned state.
+func (v *View) readsUnversioned() {
+	if r := v.untracked.reads; r != nil {
+		r.exclusive, r.everyKey = true, true
+	}
+}
+
+// machine returns the whole state. On a fork, it makes the request exclusive.
+func (v *View) machine() *Machine {
+	v.readsUnversioned()
+	return v.untracked
+}
+
+// database returns all keys of a database. On a fork, any write then conflicts with the request.
+func (v *View) database(db int) *database {
+	if r := v.untracked.reads; r != nil {
+		r.everyKey = true
+	}
+	return &v.untracked.ks[db]
+}
+
+// The following methods reach the machine without a record. Each states why that is safe.
+
+// hasher is constant.
+func (v *View) hasher() hasher { return v.untracked.hasher() }
+
+// expired depends on the clock. A key that expires before the request's entry changes its version.
+func (v *View) expired(e *record) bool { return v.untracked.expired(e) }
+
+// inScript describes the call, not the state.
+func (v *View) inScript() bool { return v.untracked.scripted }
+
+// extend uses only spare buffers.
+func (t *Tx) extend(s string, more []byte) string { return t.untracked.extend(s, more) }
+
+// owns reports whether the group serves a key. A key that it ceases to serve stays listed until it is deleted, and a
+// caller that gets false must consult [View.machine].
+func (v *View) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
+
+// cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
+// cannot change its result.
+func (v *View) cachedScripts() *scripts { return v.untracked.scripts }
+
+// keyToken returns a new fencing token to store with a key. The entry issues its own when it applies the effect, and
+// only exclusive commands reveal it: see [IsExclusive].
+func (t *Tx) keyToken() uint64 {
+	t.tokens++
+	return t.untracked.token(t.tokens)
+}

@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
+	for line, want := range map[string]struct {
+		keys                 string
+		everyKey, validLater bool
+	}{
+		"SET new 1 NX PX 100": {"new", false, true},
+		"APPEND s x":          {"s", false, true},
+		"SMOVE set other a":   {"set other", false, true},
+		"XADD stream * f v":   {"stream", false, true},
+		"KEYS *":              {"", true, true},
+		"LOCK.CHECK lock 1":   {"", true, false},
+		"DEL lock":            {"lock", true, false}, // looks up the holder's session
+	} {
+		m := New(Config{Table: DataCommands()})
+		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"))
+		if _, err := m.Apply(1, 1, &Entry{Epoch: 1, Term: 1, Requests: []Request{{Kind: FromLeader, Calls: setup}}}); err != nil {
+			t.Fatal(err)
+		}
+		var reads ReadSet
+		var req Request
+		fork := m.Fork(0, 0)
+		fork.Track(&reads)
+		fork.Try(Call(strings.Fields(line)...)[0])
+		reads.Guard(&req)
+		var keys []string
+		for _, r := range req.Reads {
+			keys = append(keys, string(r.Key))
+		}
+		if strings.Join(keys, " ") != want.keys || (req.StateVersion != 0) != want.everyKey || reads.ValidLater() != want.validLater {
+			t.Errorf("%s: keys %q, state version %d, valid later: %v; want %+v", line, keys, req.StateVersion, reads.ValidLater(), want)
+		}
+	}
+}
+
+// A command that used View.untracked could read state that no entry validates.
+func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
+	reviewed := []string{
+		"apply_tx.go", "machine_readset.go", // record the keys, and commit
+		"store_edit.go", "notify.go", "everywhere_intent.go", // affect no reply on a fork
+		"cmd_random.go", "cmd_object.go", // a fork has its own seed and encoding limits
+	}
+	files, _ := filepath.Glob("*.go")
+	var found []string
+	for _, name := range files {
+		source, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.HasSuffix(name, "_test.go") && strings.Contains(string(source), ".untracked") {
+			found = append(found, name)
+		}
+	}
+	if slices.Sort(reviewed); !slices.Equal(found, reviewed) {
+		t.Errorf("View.untracked is used in %q, want %q; use View.machine", found, reviewed)
+	}
+}
