@@ -103,7 +103,7 @@ type serialTest struct {
 // reset prepares the state for a new case.
 func (s *serialTest) reset() {
 	s.cases++
-	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION")
+	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION", "EMPTY", "")
 	for _, c := range s.calls(serialSetup) {
 		if out := <-s.send(s.request(c), false); out.err != nil || out.replies[0].IsError() {
 			s.harness.t.Fatalf("%q = %+v", c.Args, out)
@@ -149,7 +149,7 @@ var placeholders = map[string]string{
 var handWritten = map[string]string{
 	"zlexcount": "KEY - +", "zrangebylex": "KEY - +", "zrevrangebylex": "KEY + -", "zremrangebylex": "KEY - +",
 	"geosearch": "KEY FROMMEMBER 1 BYRADIUS 1 km", "geosearchstore": "free KEY FROMMEMBER 1 BYRADIUS 1 km",
-	"xgroup|create": "KEY 2 0", "ref.merge": "KEY 1 NONE payload COMPLETE", "ref.waitlast": "KEY 1 OPTION SESSION",
+	"xgroup|create": "KEY 2 0", "ref.merge": "KEY 1 EMPTY payload COMPLETE", "ref.waitlast": "KEY 1 OPTION SESSION",
 }
 
 var optionalArgs = regexp.MustCompile(`\[[^\[\]]*\]`)
