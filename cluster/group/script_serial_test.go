@@ -16,7 +16,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The commands of this test, one per line. SESSION stands for a session of the current case.
+// The commands of this test, one per line. SESSION and PROCESS stand for names of the current case.
 const (
 	serialSetup = `FLUSHALL
 		SCRIPT LOAD INNER
@@ -31,7 +31,7 @@ const (
 		XGROUP CREATE stream 1 0
 		LOCK.ACQUIRE lock 1 60000
 		SEM.ACQUIRE semaphore 1 60000 LIMIT 2
-		REF.ACQUIRE resource 1`
+		REF.ACQUIRE resource PROCESS`
 	// The other client changes the coordination state, but leaves the tested keys as they were. So their versions
 	// reveal nothing.
 	serialOther = `LOCK.ACQUIRE free other 60000
@@ -103,7 +103,7 @@ type serialTest struct {
 // reset prepares the state for a new case.
 func (s *serialTest) reset() {
 	s.cases++
-	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION", "EMPTY", "")
+	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION", "EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases))
 	for _, c := range s.calls(serialSetup) {
 		if out := <-s.send(s.request(c), false); out.err != nil || out.replies[0].IsError() {
 			s.harness.t.Fatalf("%q = %+v", c.Args, out)
@@ -141,7 +141,7 @@ func (s *serialTest) tokenOf(key string) uint64 {
 // placeholders holds the arguments for the words of a syntax. Other lower-case words are 1.
 var placeholders = map[string]string{
 	"key": "KEY", "source": "KEY", "src": "KEY", "resource": "KEY", "destination": "free", "dst": "free", "destkey": "free", "newkey": "free",
-	"token": "TOKEN", "milliseconds": "60000", "cursor": "0", "index": "0", "pattern": "*",
+	"token": "TOKEN", "process": "PROCESS", "milliseconds": "60000", "cursor": "0", "index": "0", "pattern": "*",
 	"script": "INNER", "sha1": fmt.Sprintf("%x", sha1.Sum([]byte(innerScript))),
 }
 
@@ -149,7 +149,7 @@ var placeholders = map[string]string{
 var handWritten = map[string]string{
 	"zlexcount": "KEY - +", "zrangebylex": "KEY - +", "zrevrangebylex": "KEY + -", "zremrangebylex": "KEY - +",
 	"geosearch": "KEY FROMMEMBER 1 BYRADIUS 1 km", "geosearchstore": "free KEY FROMMEMBER 1 BYRADIUS 1 km",
-	"xgroup|create": "KEY 2 0", "ref.merge": "KEY 1 EMPTY payload COMPLETE", "ref.waitlast": "KEY 1 OPTION SESSION",
+	"xgroup|create": "KEY 2 0", "ref.merge": "KEY PROCESS EMPTY payload COMPLETE", "ref.waitlast": "KEY PROCESS OPTION SESSION",
 }
 
 var optionalArgs = regexp.MustCompile(`\[[^\[\]]*\]`)
