@@ -111,7 +111,22 @@ func PendingRecoveredGroup(s *system.State, node string, mirrors HasMirror) stri
 // includes replicas from a competing recovery on the far side of a partition, if the system group was recovered
 // on this side.
 func ReplicaOutdated(s *system.State, group, replica string) bool {
-	g, number := s.Group(group), placement.ReplicaNumber(replica)
+	return NumberOutdated(s, group, placement.ReplicaNumber(replica))
+}
+
+// NumberOutdated is [ReplicaOutdated] for the number of a replica, or for a recovery generation.
+func NumberOutdated(s *system.State, group string, number uint64) bool {
+	g := s.Group(group)
 	void := func(n system.Numbers) bool { return n.First <= number && number <= n.Last }
 	return g != nil && (number < g.RecoveryGen || slices.ContainsFunc(s.VoidNumbers, void))
+}
+
+// HasNewRecovery reports whether s records a recovery that old, which may be nil, does not.
+func HasNewRecovery(old, s *system.State) bool {
+	return slices.ContainsFunc(s.Groups, func(g system.Group) bool {
+		if old == nil || old.Group(g.Name) == nil {
+			return g.RecoveryGen > 0
+		}
+		return g.RecoveryGen != old.Group(g.Name).RecoveryGen
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/fsm/system"
 )
@@ -65,6 +66,9 @@ type leader struct {
 	confirmed time.Time // when it last reported that it leads
 	// everSelf is set if this node has led the group. Most clients stay with a former master until it fails.
 	everSelf bool
+	// replaced is set if a recovery has replaced its generation. The valid one can have a lower number, if the group
+	// was recovered on the losing side of a partition.
+	replaced bool
 }
 
 type peer struct {
@@ -85,8 +89,8 @@ func (t *tracker) observe(r report, now time.Time) {
 	}
 	t.peers[r.node] = p
 	for group, e := range r.Leads {
-		if old := t.leaders[group]; !e.before(old.epoch) {
-			t.leaders[group] = leader{r.node, e, now, old.everSelf || r.node == t.self}
+		if old := t.leaders[group]; old.replaced || !e.before(old.epoch) {
+			t.leaders[group] = leader{r.node, e, now, old.everSelf || r.node == t.self, false}
 		}
 	}
 }
@@ -130,6 +134,10 @@ func quorum(g *system.Group) int { return len(g.Voters)/2 + 1 }
 // view returns the current view. It forgets deleted groups, whose terms start over if they are created again.
 func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) *view {
 	maps.DeleteFunc(t.leaders, func(group string, _ leader) bool { return state.Group(group) == nil })
+	for group, l := range t.leaders {
+		l.replaced = metadata.NumberOutdated(state, group, l.epoch.Generation)
+		t.leaders[group] = l
+	}
 	at := func(node, addr string, deadline time.Time) instance {
 		return instance{node, addr, !now.Before(deadline), deadline}
 	}

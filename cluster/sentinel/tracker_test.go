@@ -63,6 +63,17 @@ func TestTrackerNeverReturnsToEarlierLeader(t *testing.T) {
 	}
 }
 
+// Group west was recovered on the losing side of a partition, so its valid leader has the lower generation.
+func TestTrackerLeavesLeaderOfVoidRecovery(t *testing.T) {
+	f := newFixture()
+	f.run(time.Second, leads("a", "west", epoch{7, 2}))
+	f.state.VoidNumbers = []system.Numbers{{First: 5, Last: 100}}
+	f.run(pollHold)
+	if m := f.run(time.Second, leads("b", "west", epoch{0, 3})).master("west"); m == nil || m.addr != "b:1" || m.down {
+		t.Errorf("master = %+v, want b:1", m)
+	}
+}
+
 func TestTrackerWaitsLongerWhileQuorumResponds(t *testing.T) {
 	f := newFixture()
 	f.run(time.Second, leads("b", "east", epoch{0, 1}))
