@@ -14,12 +14,14 @@ import (
 
 // openGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
 func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
-	events := n.broker.Notifier(n.settings.EventClasses)
+	source := n.broker.Source(conf.Name, conf.Replica)
+	events := source.Notifier(n.settings.EventClasses)
 	n.setMachine(&conf.Machine, conf.Name, g.Seed)
-	conf.Events, conf.Limits, conf.Timers = events.Add, n.limits(len(g.State.Groups)), n.timers(conf.Name)
+	conf.Events, conf.Publish = events.Add, source.Publish
+	conf.Limits, conf.Timers = n.limits(len(g.State.Groups)), n.timers(conf.Name)
 	conf.Space, conf.MemoryFull = n.disk.Space, n.memory.Full
 	if conf.Name != placement.System {
-		conf.Feed = n.broker.Feed
+		conf.Feed = source
 	}
 	n.setElections(conf)
 	n.setScripts(conf)
@@ -68,7 +70,7 @@ func (n *Node) setElections(conf *group.Config) {
 
 // setScripts configures how a leader runs scripts and checks their commands.
 func (n *Node) setScripts(conf *group.Config) {
-	conf.Scripts, conf.Publish, conf.Subscribers = n.scripts, n.broker.PublishFromScript, n.broker.Subscribers
+	conf.Scripts, conf.Subscribers = n.scripts, n.broker.Subscribers
 	conf.WrongGroup = func(c *command.Call) string { return n.table.Load().WrongGroup(conf.Name, c) }
 	conf.CheckACL = func(user string, args [][]byte) resp.Value { return n.resp.CheckScriptCall(user, args) }
 	conf.Audit = func(call command.Call, reply resp.Value, denied bool) { n.resp.AuditScript(call, reply, denied) }

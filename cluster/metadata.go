@@ -45,9 +45,10 @@ func (n *Node) follow(text resp.Value) {
 	defer n.following.Unlock()
 	s, err := system.Decode(text.Str)
 	if old := n.state.Load(); err == nil && s.Newer(old) {
-		if err = n.setState(s); err == nil && n.isRunning() {
+		if n.isRunning() { // first, so that no request that is routed by s reaches a replica that s replaces
 			n.replicas.RetireOutdated(s)
 		}
+		err = n.setState(s)
 		if s.Epoch != old.Epoch || s.RecoveryGen() != old.RecoveryGen() {
 			n.membership.SaveState(s)
 		}
@@ -97,8 +98,16 @@ func (n *Node) setState(s *system.State) error {
 	n.membership.Positions.Forget(s.Revoked)
 	n.clock.Clocks.SetNodes(s.NodeIDs())
 	n.broker.SetNodes(s.NodeIDs())
+	recovered := metadata.HasNewRecovery(n.state.Load(), s)
+	if recovered { // before any frame that depends on s is sent
+		n.peers.AnnounceRecovery([]byte(s.Encode()))
+	}
 	n.state.Store(s)
 	n.table.Store(table)
+	if recovered {
+		n.localReads.Invalidate()
+		n.broker.Recovered()
+	}
 	for name, g := range n.localGroups() {
 		if spec := s.Group(name); spec != nil {
 			g.SetElectionTimeout(n.replicas.Timing(spec.Home).Election)

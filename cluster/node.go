@@ -145,7 +145,7 @@ type Node struct {
 	restoreGate *backup.Gate
 	probes      health.Probes
 
-	following sync.Mutex // serializes the application of new metadata
+	following tasks.Mutex // serializes the application of new metadata
 
 	ctx    context.Context // cancelled when the node stops
 	cancel context.CancelFunc

@@ -255,8 +255,10 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 
 // run starts serving clients and peers, and starts the background tasks.
 func (n *Node) run(r *route.Router) {
+	n.following.Lock()
+	n.replicas.RetireOutdated(n.state.Load()) // never serve from replicas left over from before their group was recovered
 	n.router.Store(r)
-	n.replicas.RetireOutdated(n.state.Load()) // stop using replicas left over from before their group was recovered from quorum loss
+	n.following.Unlock()
 	links := n.mux.Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	n.broker.Start()

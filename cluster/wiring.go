@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/gossip"
 	"phonond/cluster/group"
 	"phonond/cluster/health"
+	"phonond/cluster/metadata"
 	"phonond/cluster/metrics"
 	"phonond/cluster/mirrortoredis"
 	"phonond/cluster/placement"
@@ -126,6 +127,12 @@ func (n *Node) openPeers() {
 		Dial: func(ctx context.Context, node string) (net.Conn, error) {
 			return n.mux.DialNode(ctx, node, transport.Link, "", 0)
 		},
+		OnRecovery: func(text []byte) {
+			if n.state.Load() != nil { // otherwise the node has not joined yet, and gets the metadata in a hello
+				n.follow(resp.Str(string(text)))
+			}
+		},
+		Outdated: func(group string, number uint64) bool { return metadata.NumberOutdated(n.state.Load(), group, number) },
 	})
 	n.broker = pubsub.New(pubsub.Config{
 		Peers: n.peers, State: &n.state, Tasks: &n.tasks, Uptime: n.cfg.Uptime, Server: func() *redisproto.Server { return n.resp },

@@ -104,7 +104,8 @@ func (r *Reads) requiredMigration() uint64 {
 }
 
 // Invalidate rejects all log positions fetched so far. The node calls it before it acts on the start or end of
-// a restore or migration, because a lagging replica may still be in the middle of one that has ended.
+// a restore or migration, because a lagging replica may still be in the middle of one that has ended. It also
+// calls it when it learns of a recovery, because a read in progress may be served by a replaced replica.
 func (r *Reads) Invalidate() { r.invalidatedAt.Store(int64(r.Uptime())) }
 
 // Answered returns the number of bounded-staleness calls served, and their total staleness.

@@ -158,7 +158,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 	if err != nil {
 		return err
 	}
-	out, err := m.Peers.Call(ctx, from.Node, "rescue", in)
+	out, err := m.Peers.CallOnce(ctx, from.Node, "rescue", in)
 	if err == nil && len(out) > 0 {
 		err = errors.New(string(out))
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"phonond/cluster/group"
+	"phonond/cluster/rpc"
 	"phonond/redisproto"
 )
 
@@ -28,7 +29,7 @@ type pendingAck struct {
 // send sends each other node the messages that it may have subscribers for, without blocking. It returns the
 // subscribers per message on the nodes with a current table, and the acknowledgements to wait for: those of the
 // remaining nodes, and of nodes whose window is full.
-func (b *Broker) send(messages []redisproto.Message) (total []int, pending []pendingAck) {
+func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total []int, pending []pendingAck) {
 	total = make([]int, len(messages))
 	var all []byte // the encoding of all messages, shared between nodes
 	for _, p := range b.others() {
@@ -51,7 +52,7 @@ func (b *Broker) send(messages []redisproto.Message) (total []int, pending []pen
 			ack = make(chan []int, 1)
 			pending = append(pending, pendingAck{p, ack, counted})
 		}
-		b.cfg.Peers.Notify(p.id, body, func(out []byte, err error) {
+		b.cfg.Peers.Notify(p.id, origin, body, func(out []byte, err error) {
 			p.inFlight.Add(-size)
 			var counts []int
 			if err == nil {
@@ -74,7 +75,7 @@ func (b *Broker) send(messages []redisproto.Message) (total []int, pending []pen
 // the number of subscribers per message. It waits only for nodes that have no current table here, or that cannot
 // keep up.
 func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	total, pending := b.send(messages)
+	total, pending := b.send(rpc.Origin{}, messages)
 	add(total, b.cfg.Server().Deliver(messages))
 	if len(pending) == 0 {
 		return total
@@ -115,12 +116,6 @@ func (b *Broker) awaitAck(ctx context.Context, a pendingAck, deadline time.Time)
 	}
 }
 
-// broadcast is like Publish, but never waits.
-func (b *Broker) broadcast(messages []redisproto.Message) {
-	b.send(messages)
-	b.cfg.Server().Deliver(messages)
-}
-
 // Subscribers returns how many clients would receive a script's message, according to the tables. It does not
 // block.
 func (b *Broker) Subscribers(m group.Message) int {
@@ -131,15 +126,6 @@ func (b *Broker) Subscribers(m group.Message) int {
 		n += p.imported.count(m.Shard, m.Channel)
 	}
 	return n
-}
-
-// PublishFromScript broadcasts the messages that a script has published. It does not block.
-func (b *Broker) PublishFromScript(messages []group.Message) {
-	sent := make([]redisproto.Message, len(messages))
-	for i, m := range messages {
-		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
-	}
-	b.broadcast(sent)
 }
 
 // receive delivers another node's broadcast to the local subscribers.

@@ -31,11 +31,6 @@ type Notifier struct {
 	wake   signal
 }
 
-// Notifier returns the notifier for one group. channels returns the current notify-keyspace-events setting.
-func (b *Broker) Notifier(channels func() fsm.EventClass) *Notifier {
-	return newNotifier(channels, b.broadcast, &b.Dropped)
-}
-
 func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *Notifier {
 	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: newSignal()}
 }

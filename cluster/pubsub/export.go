@@ -151,7 +151,7 @@ func (b *Broker) runStream(p *peer) (established bool) {
 	e := &p.export
 	u := update{node: b.cfg.Peers.Self, stream: rand.Uint64() | 1, more: true}
 	send := func() bool {
-		_, err := b.cfg.Peers.Call(p.ctx, p.id, methodUpdate, appendUpdate(nil, u))
+		_, err := b.cfg.Peers.CallOnce(p.ctx, p.id, methodUpdate, appendUpdate(nil, u))
 		u.seq, u.counts = u.seq+1, nil
 		return err == nil
 	}

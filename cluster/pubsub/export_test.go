@@ -132,7 +132,7 @@ func (p *pair) withholds(channel string) bool {
 	peer, lost := p.pub.peer("sub"), p.pub.Lost.Load()
 	synctest.Wait()
 	inFlight := peer.inFlight.Load()
-	p.pub.broadcast([]redisproto.Message{{Channel: channel}})
+	Source{broker: p.pub.Broker}.broadcast([]redisproto.Message{{Channel: channel}})
 	return peer.inFlight.Load() == inFlight && p.pub.Lost.Load() == lost
 }
 

@@ -43,10 +43,10 @@ const (
 
 func newFeed() *Feed { return &Feed{id: rand.Uint64(), changed: make(chan struct{})} }
 
-// HasSubscribers reports whether any node polls the feed. It implements [group.Feed].
+// HasSubscribers reports whether any node polls the feed.
 func (f *Feed) HasSubscribers() bool { return f.wanted.Load() }
 
-// Changed records changed keys, or resets the feed if all is set. It implements [group.Feed].
+// Changed records changed keys, or resets the feed if all is set.
 func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,8 +75,8 @@ func sizeOf(keys []command.KeyChange) (size int) {
 	return size
 }
 
-// BecameLeader implements [group.Feed]. It resets the feed, which lacks the group's earlier changes.
-func (f *Feed) BecameLeader() {
+// Reset discards the recorded changes, and tells the subscribers that any key may have changed.
+func (f *Feed) Reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reset()

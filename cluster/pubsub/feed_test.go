@@ -47,7 +47,7 @@ func TestChangeFeedDeliversEachChangedKeyOnceUntilReset(t *testing.T) {
 		}
 		for what, reset := range map[string]func(){
 			"any key may have changed": func() { f.Changed(nil, true) },
-			"new leadership":           f.BecameLeader,
+			"new leadership":           f.Reset,
 			"idle feed": func() {
 				time.Sleep(feedIdle + time.Second)
 				f.Changed(change("d"), false)

@@ -30,12 +30,13 @@ type Config struct {
 
 // Broker delivers messages and invalidations between this node's clients and the other nodes.
 type Broker struct {
-	Feed *Feed // the change feed of the groups that this node leads
 	// Lost counts unacknowledged messages, once per destination node. Dropped counts keyspace events that arrived
 	// too fast to be published.
 	Lost, Dropped atomic.Int64
 
 	cfg         Config
+	feed        *Feed        // the change feed of the groups that this node leads
+	recovering  sync.RWMutex // held by Recovered, so that no change of a replaced leader follows its reset of feed
 	invalidator invalidator
 	started     chan struct{} // closed by Start
 	// priorLeaseEnd is when any lease that an earlier run of this node granted has expired.
@@ -49,8 +50,8 @@ type Broker struct {
 
 // New returns a broker and registers its RPC handlers.
 func New(cfg Config) *Broker {
-	b := &Broker{Feed: newFeed(), cfg: cfg, started: make(chan struct{}), priorLeaseEnd: cfg.Uptime() + leaseDuration, local: newTable()}
-	b.invalidator.Config, b.invalidator.feed = cfg, b.Feed
+	b := &Broker{feed: newFeed(), cfg: cfg, started: make(chan struct{}), priorLeaseEnd: cfg.Uptime() + leaseDuration, local: newTable()}
+	b.invalidator.Config, b.invalidator.feed = cfg, b.feed
 	cfg.Peers.OnNotify = b.receive
 	cfg.Peers.Register(map[string]rpc.Handler{
 		"pubsub": b.serveQuery, "changes": b.invalidator.serveChanges, methodUpdate: b.serveUpdate, methodLease: b.serveLease,

@@ -73,7 +73,7 @@ func (l *Leader) requestTransfer(leader string, t transferRequest) error {
 	if err != nil {
 		return err
 	}
-	if out, err := l.Peers.Call(ctx, leader, "transfer", in); err == nil && len(out) > 0 {
+	if out, err := l.Peers.CallOnce(ctx, leader, "transfer", in); err == nil && len(out) > 0 {
 		return errors.New(string(out))
 	}
 	return nil

@@ -47,10 +47,8 @@ func (m *Manager) Run() {
 func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// The metadata is loaded second, so that it includes the recovery that retired a replica in the set. Older
-	// metadata would not name that replica as the recovery's source, and it would be discarded.
-	set := m.set.Load()
-	assigned := m.State.Load().Group(groupName)
+	set, state := m.set.Load(), m.State.Load()
+	assigned := state.Group(groupName)
 	if assigned == nil {
 		return
 	}
@@ -59,6 +57,9 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 	name := placement.ReplicaName(m.node, spec.Numbers[m.node])
 	old := set.retired[spec.Name]
 	switch local := set.active[spec.Name]; {
+	case old != nil && !metadata.ReplicaOutdated(state, spec.Name, old.Replica()):
+		// A replica is retired just before the metadata with its recovery is stored. Only that metadata tells whether
+		// it is the recovery's source, or can be discarded.
 	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
 		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"phonond/cluster/rpc"
 )
 
 // lossy is a seeded source of connection failures.
@@ -92,7 +94,7 @@ func TestNotificationsStayOrderedAndUniqueOnLossyNetwork(t *testing.T) {
 		r.nodes["e"].peers.OnNotify = func(in []byte) ([]byte, error) { received <- string(in); return nil, nil }
 		for i := range 300 {
 			done := make(chan error, 1)
-			r.nodes["x"].peers.Notify("e", fmt.Append(nil, i), func(_ []byte, err error) { done <- err })
+			r.nodes["x"].peers.Notify("e", rpc.Origin{}, fmt.Append(nil, i), func(_ []byte, err error) { done <- err })
 			confirmed[i] = <-done == nil
 			time.Sleep(50 * time.Millisecond)
 		}

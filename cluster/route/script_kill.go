@@ -29,7 +29,7 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 	var wg sync.WaitGroup
 	for _, node := range slices.Compact(nodes) {
 		wg.Go(func() {
-			if out, err := r.peers.Call(ctx, node, methodKill, nil); err == nil && len(out) > 0 {
+			if out, err := r.peers.CallOnce(ctx, node, methodKill, nil); err == nil && len(out) > 0 {
 				killed.Store(true)
 			}
 		})

@@ -63,7 +63,21 @@ func (p *Peers) dispatch(method string, in []byte) ([]byte, error) {
 
 // Call invokes a method on a node, which may be this one, and waits for the reply. Calls are not ordered. The
 // error of a remote handler arrives as [group.ErrUncertain].
+//
+// If this node learns of a recovery meanwhile, the reply may reflect a replaced replica, so Call repeats the call.
+// The method must therefore be idempotent.
 func (p *Peers) Call(ctx context.Context, node, method string, in []byte) ([]byte, error) {
+	for {
+		known := p.recovery.Load()
+		out, err := p.CallOnce(ctx, node, method, in)
+		if err != nil || p.recovery.Load() == known {
+			return out, err
+		}
+	}
+}
+
+// CallOnce is like [Peers.Call], but never repeats the call. It is for actions whose reply reveals no group's state.
+func (p *Peers) CallOnce(ctx context.Context, node, method string, in []byte) ([]byte, error) {
 	if node == p.Self {
 		return p.dispatch(method, in)
 	}

@@ -19,7 +19,7 @@ import (
 const generationMark = "#"
 
 // GroupAddress returns the name of a group as used in frames. The address of a recovered group includes its
-// recovery generation, so that a node with a replica from before the recovery rejects the request.
+// recovery generation, so that a request is executed only in the generation that its sender knows.
 func GroupAddress(name string, generation uint64) string {
 	if generation > 0 {
 		return name + generationMark + strconv.FormatUint(generation, 10)
@@ -29,6 +29,8 @@ func GroupAddress(name string, generation uint64) string {
 
 // Forward sends a request to [group.Group.Submit] on the peer; address is a [GroupAddress]. done is called once,
 // unless the request is withdrawn, and must not block. The result is the frame id, or 0 if nothing was sent.
+//
+// If the address has changed when the reply arrives, the caller must treat the outcome as unknown.
 func (l *Peer) Forward(address string, r *group.Request, done func(Reply)) (id uint64) {
 	kind := frameWrite
 	switch {
@@ -136,7 +138,7 @@ func (p *Peers) cutAddress(payload []byte) (name string, g *group.Group, body []
 			return "", nil, nil, ErrRejected
 		}
 	}
-	if g = p.Groups()[name]; g == nil || placement.ReplicaNumber(g.Replica()) < generation {
+	if g = p.Groups()[name]; g == nil || placement.ReplicaNumber(g.Replica()) < generation || p.Replaced(Origin{name, generation}) {
 		return "", nil, nil, ErrNoReplica
 	}
 	return name, g, body, nil

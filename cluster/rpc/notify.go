@@ -15,10 +15,11 @@ const (
 )
 
 // Notify sends body to [Peers.OnNotify] on another node, without blocking. Delivery is in order and at most once.
+// A node that knows that a recovery has replaced origin rejects the notification with [ErrNoReplica].
 //
 // done is called once, with the acknowledgement or an error, and must not block. If too many bytes are
 // unacknowledged, nothing is sent and the error is [group.ErrBusy].
-func (p *Peers) Notify(node string, body []byte, done func(ack []byte, err error)) {
+func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []byte, err error)) {
 	if len(body) > maxFrame/2 {
 		done(nil, ErrTooLarge)
 		return
@@ -34,7 +35,7 @@ func (p *Peers) Notify(node string, body []byte, done func(ack []byte, err error
 		done(nil, group.ErrBusy)
 		return
 	}
-	l.send(frameNotify, func(b []byte) []byte {
+	l.sendFrom(origin, frameNotify, func(b []byte) []byte {
 		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
 	}, func(r Reply) {
 		l.mu.Lock()
@@ -53,7 +54,10 @@ type notifySender struct {
 
 // serveNotify handles a notification. Frames of a broken connection may still be read while its replacement is
 // in use, so a notification older than the last one handled is rejected.
-func (p *Peers) serveNotify(f frame) Reply {
+func (p *Peers) serveNotify(origin Origin, f frame) Reply {
+	if p.Replaced(origin) {
+		return failed(ErrNoReplica)
+	}
 	node, body, err := cutString(f.payload)
 	if err != nil || len(body) < 8 {
 		return failed(ErrRejected)

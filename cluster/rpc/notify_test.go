@@ -15,7 +15,7 @@ import (
 
 func notify(p *Peers, to, text string) <-chan Reply {
 	got := make(chan Reply, 2) // a second reply would be a bug, but must not block
-	p.Notify(to, []byte(text), func(out []byte, err error) { got <- Reply{Result: group.Result{Err: err}, data: out} })
+	p.Notify(to, Origin{}, []byte(text), func(out []byte, err error) { got <- Reply{Result: group.Result{Err: err}, data: out} })
 	return got
 }
 

@@ -43,6 +43,9 @@ type Peer struct {
 	written  int // queued bytes passed to the connection so far; a partly written frame is never executed
 	consumed int // queued bytes that the peer has certainly read
 
+	announced *announcement // the last announcement queued for the current connection
+	origin    Origin        // the last origin queued for the current connection
+
 	unacked int // bytes of unacknowledged notifications
 }
 
@@ -67,6 +70,11 @@ type clientConn struct {
 // send queues a frame and calls done once with the reply or an error. done must not block. fill appends the
 // payload before send returns. The result is the frame id, or 0 if the frame was not queued.
 func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
+	return l.sendFrom(Origin{}, kind, fill, done)
+}
+
+// sendFrom is like send, and gives a notification its origin.
+func (l *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
 	l.mu.Lock()
 	if l.conn == nil && !l.dialing {
 		if time.Since(l.failed) < redialInterval || !l.startDial() {
@@ -86,6 +94,10 @@ func (l *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) 
 		l.conn.seen = time.Now() // no reply was expected until now, so the liveness timeout starts here
 	}
 	l.expectReply()
+	l.announce()
+	if kind == frameNotify {
+		l.setOrigin(origin)
+	}
 	start := l.queued
 	l.add(kind, id, fill)
 	l.pending[id] = pendingFrame{done, start, l.queued}
@@ -162,7 +174,7 @@ func (l *Peer) startDial() bool {
 		return false
 	}
 	l.dialing = true
-	l.add(framePing, 0, func(b []byte) []byte { return append(b, acceptsChunks...) }) // the first frame must announce support for chunked replies
+	l.add(framePing, controlID, func(b []byte) []byte { return append(b, acceptsChunks...) }) // the first frame must announce support for chunked replies
 	l.peers.running.Go(l.connect)
 	return true
 }
@@ -221,6 +233,7 @@ func (l *Peer) fail(c *clientConn, err error) (finish func()) {
 	}
 	pending, written := l.pending, l.written
 	l.pending, l.out, l.queued, l.written, l.consumed = map[uint64]pendingFrame{}, nil, 0, 0, 0
+	l.announced, l.origin = nil, Origin{}
 	return func() {
 		for _, q := range pending {
 			if q.end > written {
@@ -260,7 +273,7 @@ func (l *Peer) write(c *clientConn) {
 			return
 		}
 		if due && len(l.pending) > 0 { // ping even while replies arrive: the peer checks our liveness too
-			l.add(framePing, 0, noPayload)
+			l.add(framePing, controlID, noPayload)
 		}
 		if len(l.out) > 0 && !c.sending {
 			l.flushLocked(c)
@@ -289,6 +302,12 @@ func (l *Peer) read(c *clientConn) {
 			return
 		}
 		payload := begun.complete(f)
+		if f.id == controlID {
+			if metadata := decodeReply(payload).data; len(metadata) > 0 {
+				l.peers.OnRecovery(metadata)
+			}
+			continue
+		}
 		l.mu.Lock()
 		q, ok := l.pending[f.id]
 		delete(l.pending, f.id)

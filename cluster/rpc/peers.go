@@ -19,6 +19,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"phonond/cluster/group"
 	"phonond/fsm"
@@ -35,7 +36,13 @@ type Config struct {
 	System   *fsm.Table // the commands of the system group
 	// Dial connects to the RPC service of another node.
 	Dial func(ctx context.Context, node string) (net.Conn, error)
-	Log  *slog.Logger
+	// OnRecovery applies the metadata of another node's [Peers.AnnounceRecovery]. No later frame of that connection is
+	// handled until it returns, so it must not wait for an RPC.
+	OnRecovery func(metadata []byte)
+	// Outdated reports whether a recovery has replaced the replica or generation of a group with the given number. It
+	// is called only after [Peers.AnnounceRecovery].
+	Outdated func(group string, number uint64) bool
+	Log      *slog.Logger
 }
 
 // Peers is one node's RPC client and server.
@@ -48,7 +55,8 @@ type Peers struct {
 	runID       uint64 // distinguishes this process from earlier runs of the node
 	handlers    map[string]Handler
 	waitSources waitSources
-	dialCtx     context.Context // canceled by Close
+	recovery    atomic.Pointer[announcement] // nil if this node knows of no recovery
+	dialCtx     context.Context              // canceled by Close
 	stopDialing context.CancelFunc
 	running     sync.WaitGroup // tracks the goroutines of outgoing connections
 

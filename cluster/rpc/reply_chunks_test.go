@@ -74,7 +74,7 @@ func TestReplyWithManySmallValuesIsSentInChunks(t *testing.T) {
 // TestSmallRepliesDoNotStarveChunkedReply keeps eight small replies queued at all times.
 func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 	here, there := net.Pipe()
-	s := &serverConn{Conn: there, chunks: true}
+	s := &serverConn{Conn: there, peers: New(Config{}), chunks: true}
 	s.cond = sync.NewCond(&s.mu)
 	var writing sync.WaitGroup
 	writing.Go(s.write)

@@ -57,16 +57,18 @@ func (p *Peers) track(s *serverConn) bool {
 // serverConn is an incoming connection from a peer.
 type serverConn struct {
 	net.Conn
-	peers *Peers
-	calls chan struct{}
-	waits remoteWaits
+	peers  *Peers
+	calls  chan struct{}
+	waits  remoteWaits
+	origin Origin // of the next notification; only the reader uses it
 
 	mu         sync.Mutex
 	cond       *sync.Cond // wakes the reader and the writer
 	outbox                // the replies to write
 	large      largeReplies
-	chunks     bool // the peer supports chunked replies
-	sending    bool // a goroutine is writing replies
+	announced  *announcement // the last announcement queued
+	chunks     bool          // the peer supports chunked replies
+	sending    bool          // a goroutine is writing replies
 	err        error
 	progressed time.Time // when the peer last accepted a full chunk
 }
@@ -135,6 +137,8 @@ func (s *serverConn) handle(f frame) bool {
 	case framePing:
 		if bytes.Equal(f.payload, acceptsChunks) {
 			s.acceptChunks()
+		} else if f.id == controlID { // a withdrawn request is also a ping, with any payload
+			s.control(f.payload)
 		}
 		s.replyNow(f.id, Reply{})
 	case frameHeartbeat:
@@ -142,7 +146,7 @@ func (s *serverConn) handle(f frame) bool {
 	case frameMessage:
 		s.peers.serveMessage(f.payload, done)
 	case frameNotify:
-		s.replyNow(f.id, s.peers.serveNotify(f))
+		s.replyNow(f.id, s.peers.serveNotify(s.origin, f))
 	case frameWrite, frameRead, frameRetry:
 		s.peers.serveRequest(f, done)
 	case frameWait:
@@ -177,6 +181,7 @@ func (s *serverConn) reply(f frame, a Reply) {
 	size := a.size()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.announce()
 	limit := int64(MaxReply)
 	if s.chunks && (f.kind != frameRead || len(a.Replies) == 1) {
 		limit = maxChunkedReply
@@ -200,6 +205,7 @@ func (s *serverConn) replyNow(id uint64, a Reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	alone := len(s.out) == 0 && !s.sending
+	s.announce()
 	if s.add(id, a) && alone {
 		s.send()
 	}
