@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
 
@@ -21,37 +22,74 @@ type Recovery struct {
 	// Rejoined holds, for each lost node, the time by which it had the recovered state. Between Healed and
 	// then, it may still have served the old state.
 	Rejoined map[string]time.Duration
+	// Spared holds the keys of the groups that were not recovered. They keep all guarantees.
+	Spared map[string]bool
+}
+
+// ServesOldState reports whether node is on the lost side, and may not have learned of the recovery by the
+// given time.
+func (r *Recovery) ServesOldState(node string, at time.Duration) bool {
+	rejoined, lost := r.Rejoined[node]
+	return lost && at <= rejoined
+}
+
+// InLossWindow reports whether a request to a recovered group, sent through node at call and finished at ret,
+// may have written or read state that the recovery discarded.
+func (r *Recovery) InLossWindow(node string, call, ret time.Duration) bool {
+	return ret >= r.LossFrom && (call <= r.Partitioned || r.ServesOldState(node, call))
+}
+
+// Spares reports whether there are keys, and none of them is in a recovered group.
+func (r *Recovery) Spares(keys []string) bool {
+	return len(keys) > 0 && !slices.ContainsFunc(keys, func(key string) bool { return !r.Spared[key] })
+}
+
+// Keys returns the keys that ops name, with repetitions.
+func Keys(ops []Op) (keys []string) {
+	table := commandTable{fsm.DataCommands()}
+	for i := range ops {
+		keys = append(keys, table.keysOf(&ops[i])...)
+	}
+	return keys
 }
 
 // oneAttempt rules out late delivery: an operation sent through a partitioned node cannot arrive after the
 // partition heals if it was answered within this time, and all lost nodes had known their leader for as long.
 const oneAttempt = time.Second
 
+// OnlyInLostState reports whether a request to a recovered group, sent through node at call and answered at
+// ret, was certainly executed on the lost side alone.
+func (r *Recovery) OnlyInLostState(node string, call, ret time.Duration) bool {
+	_, lost := r.Rejoined[node]
+	return lost && call > max(r.Partitioned, r.LastElection)+oneAttempt && ret < r.Healed && ret-call < oneAttempt
+}
+
 // Adjust returns the history that the recovered groups must satisfy: it removes operations that executed only
 // in the lost state, and makes the outcome of those in the loss window unknown.
 func (r *Recovery) Adjust(ops []Op) []Op {
+	table := commandTable{fsm.DataCommands()}
 	var kept []Op
 	for _, op := range ops {
-		rejoined, lost := r.Rejoined[op.Node]
-		if lost && op.Outcome == Answered && op.Call > max(r.Partitioned, r.LastElection)+oneAttempt && op.Return < r.Healed && op.Return-op.Call < oneAttempt {
+		if _, lost := r.Rejoined[op.Node]; lost && op.Err != "" && op.Call < r.Healed {
+			op.Return = op.Call // the node may have been down, so a long wait for the reply is not a violation
+		}
+		// A session may belong to a recovered group, even if the command's keys do not.
+		if sessionOf(op.Args) == "" && r.Spares(table.keysOf(&op)) {
+			kept = append(kept, op)
+			continue
+		}
+		if op.Outcome == Answered && r.OnlyInLostState(op.Node, op.Call, op.Return) {
 			if isMerge(op.Args) || isReference(op.Args) { // the client may have acted on this reply later, in the recovered state
 				op.Outcome, op.OriginalReply, op.Reply = Rejected, op.Reply, resp.Value{}
 				kept = append(kept, op)
 			}
 			continue
 		}
-		if lost && op.Err != "" && op.Call < r.Healed {
-			op.Return = op.Call // the node may have been down, so a long wait for the reply is not a violation
-		}
-		until := r.Partitioned
-		if lost {
-			until = rejoined
-		}
 		finished := op.Return // when the command had taken full effect
 		if op.Outcome != Answered {
 			finished += subSessionTimeout
 		}
-		inLossWindow := op.Call <= until && finished >= r.LossFrom
+		inLossWindow := r.InLossWindow(op.Node, op.Call, finished)
 		if inLossWindow && op.Outcome == Answered {
 			op.Outcome, op.MaybeLost, op.OriginalReply, op.Reply = Unknown, true, op.Reply, resp.Value{}
 		}

@@ -1,7 +1,6 @@
 package appendworkload
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -53,8 +52,7 @@ func (w *Workload) Check(o CheckOptions) Report {
 
 func (r *Report) count(t *txn) {
 	for _, n := range t.Notices {
-		channel, _, _ := strings.Cut(n.How, " at ")
-		r.Notices[channel]++
+		r.Notices[n.How]++
 	}
 	if t.Outcome != history.Answered || len(t.Ops) == 0 {
 		return
@@ -71,49 +69,64 @@ func (t *txn) dropReads(of func(key string) bool) {
 	t.Ops = slices.DeleteFunc(t.Ops, func(op serial.Op) bool { return op.Value == 0 && of(op.Key) })
 }
 
-// allowRecovery relaxes the history for the writes that forced recovery r may have lost. Such a transaction
-// counts only if a later read shows it, and then in full. One that certainly executed in the lost region must
-// not be visible at all.
-func (w *Workload) allowRecovery(r history.Recovery) {
-	// A node may forward reads to a neighbour, so the lost region serves the old state until its last node has
-	// rejoined.
-	rejoined := r.Partitioned
-	for _, at := range r.Rejoined {
-		rejoined = max(rejoined, at)
-	}
-	r.Rejoined = maps.Clone(r.Rejoined)
-	for node := range r.Rejoined {
-		r.Rejoined[node] = rejoined
-	}
-	// mayBeLost reports whether the recovery may have discarded t, if t took effect at the given time.
-	mayBeLost := func(t *txn, at time.Duration) bool {
-		if t.cause != nil {
-			t = t.cause
-		}
-		_, lost := r.Rejoined[t.Node]
-		// A request sent over the partitioned link may reach the old leader after the partition heals.
-		late := t.Outcome == history.Unknown && t.Call <= r.Healed && at >= r.Healed && at <= rejoined
-		return late || at >= r.LossFrom && (t.Call <= r.Partitioned || lost && t.Call <= rejoined)
-	}
-	lostKeys := map[string]bool{}
+// Keys returns the keys that transactions have read or written so far, with repetitions.
+func (w *Workload) Keys() (keys []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, t := range w.txns {
-		t.Notices = slices.DeleteFunc(t.Notices, func(n serial.Notice) bool { return mayBeLost(t, n.At) })
-		if t.cause != nil && mayBeLost(t, t.cause.Return) { // a missing key may have been lost rather than expired
+		keys = append(keys, t.keys()...)
+	}
+	return keys
+}
+
+func (t *txn) keys() (keys []string) {
+	for _, op := range t.Ops {
+		keys = append(keys, op.Key)
+	}
+	return keys
+}
+
+// allowRecovery relaxes the history for the writes that forced recovery r may have lost. Such a transaction
+// counts only if a later read or notice shows it, and then in full. One that certainly executed in the lost
+// region must not be visible at all.
+func (w *Workload) allowRecovery(r history.Recovery) {
+	affected := slices.DeleteFunc(slices.Clone(w.txns), func(t *txn) bool { return r.Spares(t.keys()) })
+	lostKeys := map[string]bool{}
+	for _, t := range affected {
+		t.Notices = slices.DeleteFunc(t.Notices, func(n serial.Notice) bool { return t.noticeMayBeLost(r, n) })
+		if c := t.cause; c != nil && r.InLossWindow(c.Node, c.Call, c.Return) { // a missing key may have been lost rather than expired
 			lostKeys[t.Ops[0].Key] = true
 		}
 	}
-	for _, t := range w.txns {
+	for _, t := range affected {
 		t.dropReads(func(key string) bool { return lostKeys[key] })
-		if t.Outcome != history.Answered {
-			continue
-		}
-		switch kept := r.Adjust([]history.Op{{Node: t.Node, Args: []string{"EXEC"}, Call: t.Call - t.Staleness, Return: t.Return}}); {
-		case len(kept) == 0:
+		switch call := t.Call - t.Staleness; {
+		case t.Outcome != history.Answered:
+		case r.OnlyInLostState(t.Node, call, t.Return):
 			t.Outcome, t.What = history.Rejected, t.What+" in the lost region"
-		case kept[0].MaybeLost:
+		case r.InLossWindow(t.Node, call, t.Return):
 			if t.Outcome = history.Unknown; t.Return >= r.Partitioned { // a retry of the write may have reached the recovered group at any later time
 				t.Return = history.Never
 			}
 		}
+	}
+}
+
+// noticeMayBeLost reports whether n may report an execution of t that recovery r has discarded.
+func (t *txn) noticeMayBeLost(r history.Recovery, n serial.Notice) bool {
+	if t.cause != nil {
+		t = t.cause
+	}
+	switch {
+	case n.How == handOff:
+		// Both sides can grant the lock, so the next grant does not prove that its side has seen the release.
+		return r.InLossWindow(t.Node, t.Call, t.Return)
+	case r.ServesOldState(n.Node, n.At):
+		// A request of the recovered side that the partition has delayed can still reach the old leader.
+		delayed := t.Outcome == history.Unknown && t.Call <= r.Healed && n.At >= r.Healed
+		return delayed || r.InLossWindow(t.Node, t.Call, n.At)
+	default:
+		// Any other node can only report what reached it before the failure.
+		return t.Call <= r.Partitioned && n.At >= r.LossFrom && n.At < r.Healed
 	}
 }

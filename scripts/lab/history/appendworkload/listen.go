@@ -137,7 +137,7 @@ func (c *client) onKeyChanged(name, prefix, how string) {
 // nodes.
 func (c *client) onNotice(t *txn, at time.Duration, how string) {
 	w := c.w
-	w.notice(t, at, how+" at "+c.node)
+	w.notice(t, at, how, c.node)
 	w.mu.Lock()
 	known := t.revealed
 	t.revealed = true

@@ -225,9 +225,9 @@ func (w *Workload) revealedBy(t *txn) (revealed []*txn) {
 	return revealed
 }
 
-// notice records when and how a client was notified of transaction t.
-func (w *Workload) notice(t *txn, at time.Duration, how string) {
+// notice records when, how and at which node a client was notified of transaction t.
+func (w *Workload) notice(t *txn, at time.Duration, how, node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	t.Notices = append(t.Notices, serial.Notice{At: at, How: how})
+	t.Notices = append(t.Notices, serial.Notice{At: at, How: how, Node: node})
 }

@@ -74,6 +74,9 @@ func (c *client) spawnWaiter(run func(*client)) <-chan struct{} {
 	return done
 }
 
+// handOff is the [serial.Notice.How] of a release that is inferred from the next grant of the lock.
+const handOff = "the hand-off of its lock to a waiter"
+
 // handOffLock updates keys under a lock, and releases the lock in the same transaction. A waiter gets the lock and does the same.
 func (c *client) handOffLock() {
 	w := c.w
@@ -90,7 +93,7 @@ func (c *client) handOffLock() {
 	update, released := c.updateAndRelease(lock, grant.Elems[0].Int, guarded)
 	<-done
 	if released && next != nil && next.answered() && next.reply.Elems[0].Int > grant.Elems[0].Int {
-		w.notice(update, next.txn.Return, "the hand-off of its lock to a waiter at "+next.txn.Node)
+		w.notice(update, next.txn.Return, handOff, next.txn.Node)
 	}
 }
 

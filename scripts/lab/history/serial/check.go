@@ -47,7 +47,7 @@ func newChecker(txns []*Txn) *checker {
 	}
 	for i, t := range txns {
 		if t.Outcome == history.Rejected && len(t.Notices) > 0 {
-			c.report(AbortedRead, "%s reveals %v", t.Notices[0].How, t)
+			c.report(AbortedRead, "%s reveals %v", t.Notices[0], t)
 		}
 		c.effective[i] = t.Outcome == history.Answered || t.Outcome == history.Unknown && len(t.Notices) > 0
 		last := map[*key]int{}

@@ -61,7 +61,7 @@ func (c *checker) explain(e edge, from, to string) string {
 		began = fmt.Sprintf("more than %v %s", bound, began)
 	}
 	if at, notice := c.txns[e.from].end(); notice != nil {
-		return fmt.Sprintf("%s revealed %s at %v, %s", notice.How, from, round(at), began)
+		return fmt.Sprintf("%s revealed %s at %v, %s", notice, from, round(at), began)
 	}
 	return fmt.Sprintf("%s returned %s", from, began)
 }

@@ -40,9 +40,12 @@ type Txn struct {
 // Notice records that a client learned of a transaction's effect other than by a read, for example from an
 // event or a message. The transaction has taken effect by then, even if its own client is still waiting.
 type Notice struct {
-	At  time.Duration
-	How string // how the client learned of the effect, such as "a keyspace event at n1"
+	At   time.Duration
+	How  string // how the client learned of the effect, such as "a keyspace event"
+	Node string // the node that the client was connected to
 }
+
+func (n Notice) String() string { return n.How + " at " + n.Node }
 
 // end returns when t was first known to have taken effect, and the notification if one preceded the reply.
 func (t *Txn) end() (at time.Duration, by *Notice) {

@@ -32,7 +32,7 @@ func rejected(call time.Duration, ops ...Op) *Txn {
 }
 
 func notified(t *Txn, at time.Duration) *Txn {
-	t.Notices = append(t.Notices, Notice{at * time.Second, "a message at n2"})
+	t.Notices = append(t.Notices, Notice{at * time.Second, "a message", "n2"})
 	return t
 }
 
