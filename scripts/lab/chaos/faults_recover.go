@@ -89,7 +89,7 @@ func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out
 		return errors.Join(err, back())
 	}
 	began := time.Now()
-	lost, recovered, err := s.recoverGroups(ctx, out)
+	lost, started, recovered, err := s.recoverGroups(ctx, out)
 	if err == nil {
 		if !lost.IsZero() {
 			s.stats.regionRecovered(time.Since(began))
@@ -112,7 +112,9 @@ func (s *injection) recoverInOtherRegions(ctx context.Context, lose func(in, out
 	s.safety.Reset()
 	s.splits.Add(1)
 	if !lost.IsZero() { // the time is zero if no data group had to be recovered
-		w.recoveries = []history.Recovery{split}
+		var lookupErr error
+		split.Spared, lookupErr = w.SparedKeys(out[0].node.Call, started)
+		w.recoveries, err = []history.Recovery{split}, errors.Join(err, lookupErr)
 	}
 	return err
 }
@@ -157,8 +159,9 @@ func (s *injection) caughtUp() error {
 
 // recoverGroups recovers every group without a quorum, the system group first, until all groups accept writes
 // through the surviving nodes. It returns the earliest time from which writes are reported as possibly lost
-// (zero if no data group was recovered), and the names of the recovered groups.
-func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, recovered []string, err error) {
+// (zero if no data group was recovered), the groups whose recovery was started, and those whose recovery was
+// also confirmed.
+func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost time.Time, started, recovered []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	began := time.Now()
@@ -169,6 +172,7 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 			if errs = append(errs, err); since.IsZero() {
 				continue
 			}
+			started = append(started, group)
 			if group != "system" && (lost.IsZero() || since.Before(lost)) {
 				lost = since
 			}
@@ -180,10 +184,10 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 		err := s.awaitWritable(serving, out, began)
 		stop()
 		if err == nil {
-			return lost, recovered, nil
+			return lost, started, recovered, nil
 		}
 		if ctx.Err() != nil {
-			return lost, recovered, errors.Join(append(errs, err)...)
+			return lost, started, recovered, errors.Join(append(errs, err)...)
 		}
 	}
 }

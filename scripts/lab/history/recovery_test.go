@@ -72,3 +72,22 @@ func TestCheckerAllowsRecoveryToEndRecentlyUsedSessions(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryKeepsOperationsOnOtherGroups(t *testing.T) {
+	r := splitAt10
+	r.Spared = map[string]bool{"spared": true}
+	for _, c := range []struct {
+		args []string
+		want Outcome
+	}{
+		{cmd("INCR", "spared"), Answered},
+		{cmd("INCR", "n"), Unknown},
+		{cmd("MSET", "spared", "1", "n", "1"), Unknown},
+		{cmd("LOCK.ACQUIRE", "spared", "o", "0", "SESSION", "s@west"), Unknown},
+	} {
+		ops := r.Adjust([]Op{{Node: "kept", Args: c.args, Call: 11 * time.Second, Return: 12 * time.Second}})
+		if ops[0].Outcome != c.want {
+			t.Errorf("%v: got outcome %v, want %v", c.args, ops[0].Outcome, c.want)
+		}
+	}
+}

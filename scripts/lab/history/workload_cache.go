@@ -3,7 +3,6 @@ package history
 import (
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -18,11 +17,10 @@ type CacheWorkload struct {
 	name string
 	now  func() time.Duration
 
-	mu               sync.Mutex
-	number           int                        // the index of the key currently being written
-	lastWriteUnknown bool                       // true if the last write to the current key has an unknown outcome
-	written          map[string][]time.Duration // for each key, when the write of each value was acknowledged
-	violations       []string                   // stale values that clients have cached for too long
+	stalenessLog
+	number           int                      // the index of the key currently being written
+	lastWriteUnknown bool                     // true if the last write to the current key has an unknown outcome
+	written          map[string][]observation // for each key, the acknowledged write of each value
 }
 
 const (
@@ -39,7 +37,7 @@ const (
 // NewCacheWorkload returns a workload whose keys start with name. now returns the time since the start of the
 // run.
 func NewCacheWorkload(name string, now func() time.Duration) *CacheWorkload {
-	return &CacheWorkload{name: name, now: now, written: map[string][]time.Duration{}}
+	return &CacheWorkload{name: name, now: now, written: map[string][]observation{}}
 }
 
 // key returns the current key and its next value.
@@ -54,12 +52,16 @@ func (c *CacheWorkload) key() (key string, value int) {
 //
 // After a write with an unknown outcome, it reads the key instead. If the write took effect, the time limit for
 // its invalidation starts then. If not, it may still take effect, so the key is never written again.
-func (c *CacheWorkload) Write(do func(args ...string) (resp.Value, error)) error {
+func (c *CacheWorkload) Write(node string, do func(args ...string) (resp.Value, error)) error {
 	key, value := c.key()
 	args, doubted := cmd("SET", key, strconv.Itoa(value)), c.lastWriteUnknown
 	if doubted {
 		args = cmd("GET", key)
 	}
+	c.mu.Lock()
+	c.writing(key)
+	c.mu.Unlock()
+	call := c.now()
 	v, err := do(args...)
 	outcome := Classify(v, err)
 	c.mu.Lock()
@@ -69,20 +71,13 @@ func (c *CacheWorkload) Write(do func(args ...string) (resp.Value, error)) error
 		c.lastWriteUnknown = true
 	case outcome == Answered:
 		if !doubted || v.Str == strconv.Itoa(value) {
-			c.written[key] = append(c.written[key], c.now())
+			c.written[key] = append(c.written[key], observation{node, call, c.now(), value})
 		}
 		if c.lastWriteUnknown = false; doubted || value == cacheValues {
 			c.number++
 		}
 	}
 	return err
-}
-
-// Violations returns the stale values that clients have cached for too long.
-func (c *CacheWorkload) Violations() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.violations
 }
 
 // A Cache is one caching client. Only one goroutine may use it.
@@ -93,8 +88,11 @@ type Cache struct {
 }
 
 type kept struct {
-	value   int
-	overdue time.Duration // when the client first got a reply after invalidateWithin had passed, or 0
+	value int
+	// overdue holds, for each later write in turn, when the client first got a reply after invalidateWithin had
+	// passed.
+	overdue []time.Duration
+	stale   *staleRead // set once the value is reported
 }
 
 // Cache returns a client with an empty cache, for a new connection.
@@ -153,14 +151,23 @@ func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Dur
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, k := range list {
-		written := c.written[key]
-		switch {
-		case k.value >= len(written) || asked < written[k.value]+invalidateWithin:
-		case k.overdue == 0:
-			k.overdue = c.now()
-		case asked > k.overdue+invalidatePause:
-			c.violations = append(c.violations, fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, written[k.value]))
-			delete(list, key)
+		later := c.written[key][min(k.value, len(c.written[key])):]
+		for len(k.overdue) < len(later) && asked >= later[len(k.overdue)].ret+invalidateWithin {
+			k.overdue = append(k.overdue, c.now())
 		}
+		due := 0
+		for due < len(k.overdue) && asked > k.overdue[due]+invalidatePause {
+			due++
+		}
+		if due == 0 {
+			continue
+		}
+		if k.stale == nil {
+			k.stale = &staleRead{observation: observation{node: node, ret: c.now(), value: k.value}, key: key}
+			c.stale = append(c.stale, k.stale)
+		}
+		// A recovery must explain the value from the first check that finds it to the last.
+		k.stale.call, k.stale.due = asked, later[:due]
+		k.stale.text = fmt.Sprintf("%v: stale cache: a client of node %s still caches value %d of %s, overwritten at %v", asked, node, k.value, key, later[0].ret)
 	}
 }

@@ -41,7 +41,7 @@ func TestCacheWorkloadDetectsLostInvalidation(t *testing.T) {
 	for silent, want := range map[string]string{
 		"":  "",
 		"2": "", // no violation: the next write, of 3, invalidates the key in time
-		"4": "9s: stale cache: a client of node a still caches value 3 of k:0, overwritten at 1s",
+		"4": "11s: stale cache: a client of node a still caches value 3 of k:0, overwritten at 1s",
 	} {
 		var now time.Duration
 		c := NewCacheWorkload("k", func() time.Duration { return now })
@@ -55,7 +55,7 @@ func TestCacheWorkloadDetectsLostInvalidation(t *testing.T) {
 		turn()
 		for range cacheValues {
 			now += 250 * time.Millisecond
-			if err := c.Write(node.do); err != nil {
+			if err := c.Write("a", node.do); err != nil {
 				t.Fatal(err)
 			}
 			turn() // the client receives the invalidation

@@ -3,7 +3,6 @@ package history
 import (
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -18,12 +17,12 @@ type FreshReadWorkload struct {
 	name string
 	now  func() time.Duration
 
-	mu         sync.Mutex
-	number     int // the index of the current pair of keys
-	turn       int // which key of the pair was written last
-	value      [2]int
-	known      [2]int // for each key of the pair, the highest value acknowledged or read by any client
-	violations []string
+	stalenessLog
+	number int // the index of the current pair of keys
+	turn   int // which key of the pair was written last
+	value  [2]int
+	known  [2]int           // for each key of the pair, the highest value acknowledged or read by any client
+	seen   [2][]observation // for each key of the pair, all acknowledged writes and reads
 }
 
 // NewFreshReadWorkload returns a workload whose hash tags start with name. now returns the time since the start
@@ -41,31 +40,38 @@ func (l *FreshReadWorkload) keys() (keys [2]string) {
 }
 
 // Write writes the next value. Only one goroutine may call it.
-func (l *FreshReadWorkload) Write(do func(args ...string) (resp.Value, error)) error {
+func (l *FreshReadWorkload) Write(node string, do func(args ...string) (resp.Value, error)) error {
 	l.mu.Lock()
 	l.turn = 1 - l.turn
 	i := l.turn
 	l.value[i]++
 	key, value := l.keys()[i], l.value[i]
+	l.writing(key)
 	l.mu.Unlock()
+	call := l.now()
 	v, err := do("SET", key, strconv.Itoa(value))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch Classify(v, err) {
 	case Answered:
-		l.known[i] = max(l.known[i], value)
+		l.observe(i, observation{node, call, l.now(), value})
 	case Rejected:
 		l.value[i]--
 	case Unknown: // the write may still take effect, so switch to new keys
-		l.number, l.value, l.known = l.number+1, [2]int{}, [2]int{}
+		l.number, l.value, l.known, l.seen = l.number+1, [2]int{}, [2]int{}, [2][]observation{}
 	}
 	return err
+}
+
+// observe records a write or read of key i of the pair. l.mu must be held.
+func (l *FreshReadWorkload) observe(i int, o observation) {
+	l.known[i], l.seen[i] = max(l.known[i], o.value), append(l.seen[i], o)
 }
 
 // Read reads one of the keys, or both in a transaction.
 func (l *FreshReadWorkload) Read(node string, both bool, do func(args ...string) (resp.Value, error)) error {
 	l.mu.Lock()
-	keys, least, one := l.keys(), l.known, l.turn
+	keys, least, due, one := l.keys(), l.known, l.seen, l.turn
 	l.mu.Unlock()
 	asked := l.now()
 	var replies []resp.Value
@@ -98,17 +104,11 @@ func (l *FreshReadWorkload) Read(node string, both bool, do func(args ...string)
 			continue
 		}
 		value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
+		read := observation{node, asked, l.now(), value}
 		if value < least[i] {
-			l.violations = append(l.violations, fmt.Sprintf("stale read: node %s returned value %d of %s at %v, after a client had seen value %d", node, value, keys[i], asked, least[i]))
+			l.report(keys[i], read, due[i], "stale read: node %s returned value %d of %s at %v, after a client had seen value %d", node, value, keys[i], asked, least[i])
 		}
-		l.known[i] = max(l.known[i], value)
+		l.observe(i, read)
 	}
 	return nil
-}
-
-// Violations returns the stale reads.
-func (l *FreshReadWorkload) Violations() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.violations
 }

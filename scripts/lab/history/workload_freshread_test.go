@@ -37,7 +37,7 @@ func TestFreshReadWorkloadDetectsStaleReads(t *testing.T) {
 	}
 	l := NewFreshReadWorkload("latest", func() time.Duration { return 0 })
 	for i := range 10 {
-		if err := errors.Join(l.Write(do), l.Read("n", i%2 == 0, do)); err != nil {
+		if err := errors.Join(l.Write("n", do), l.Read("n", i%2 == 0, do)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,7 +48,7 @@ func TestFreshReadWorkloadDetectsStaleReads(t *testing.T) {
 	if err := errors.Join(l.Read("n", false, do), l.Read("n", true, do)); err != nil || len(l.Violations()) != 3 {
 		t.Errorf("stale server: got error %v and violations %q, want 3 violations", err, l.Violations())
 	}
-	if err := l.Write(func(...string) (resp.Value, error) { return resp.Value{}, errors.New("no reply") }); err == nil {
+	if err := l.Write("n", func(...string) (resp.Value, error) { return resp.Value{}, errors.New("no reply") }); err == nil {
 		t.Error("Write did not return the connection error")
 	}
 	if err := l.Read("n", true, do); err != nil || len(l.Violations()) != 3 {

@@ -3,7 +3,6 @@ package history
 import (
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -19,10 +18,9 @@ type StaleReadWorkload struct {
 	now   func() time.Duration
 	bound time.Duration // the staleness bound
 
-	mu         sync.Mutex
-	number     int             // the index of the current key
-	written    []time.Duration // when each value's write was acknowledged
-	violations []string
+	stalenessLog
+	number  int           // the index of the current key
+	written []observation // the acknowledged write of each value
 }
 
 // staleReadValues is the number of values written to each key.
@@ -35,16 +33,18 @@ func NewStaleReadWorkload(name string, now func() time.Duration, bound time.Dura
 }
 
 // Write writes the next value. Only one goroutine may call it.
-func (n *StaleReadWorkload) Write(do func(args ...string) (resp.Value, error)) error {
+func (n *StaleReadWorkload) Write(node string, do func(args ...string) (resp.Value, error)) error {
 	n.mu.Lock()
 	key, value := n.key(), len(n.written)+1
+	n.writing(key)
 	n.mu.Unlock()
+	call := n.now()
 	v, err := do("SET", key, strconv.Itoa(value))
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch Classify(v, err) {
 	case Answered:
-		n.written = append(n.written, n.now())
+		n.written = append(n.written, observation{node, call, n.now(), value})
 	case Unknown: // the write may still take effect, so switch to a new key
 		n.next()
 	}
@@ -58,27 +58,14 @@ func (n *StaleReadWorkload) key() string { return fmt.Sprint(n.name, ":", n.numb
 
 func (n *StaleReadWorkload) next() { n.number, n.written = n.number+1, nil }
 
-// Violations returns the reads that broke a guarantee.
-func (n *StaleReadWorkload) Violations() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.violations
-}
-
-func (n *StaleReadWorkload) report(format string, args ...any) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.violations = append(n.violations, fmt.Sprintf(format, args...))
-}
-
 // A StaleReader is one READONLY connection. Only one goroutine may use it.
 type StaleReader struct {
 	n     *StaleReadWorkload
 	name  string
 	begun bool
-	key   string // the key that this connection read last
-	last  int    // the value that this connection read last
-	own   int    // the last value written to the connection's private key
+	key   string        // the key that this connection read last
+	reads []observation // this connection's reads of key
+	own   []observation // the acknowledged writes to the connection's private key
 }
 
 // Reader returns a reader for a new connection. name must be unique.
@@ -105,32 +92,42 @@ func (r *StaleReader) Step(node string, write bool, do func(args ...string) (res
 		return err
 	}
 	value, _ := strconv.Atoi(v.Str) // 0 if the key does not exist yet
-	if key == r.key && value < r.last {
-		r.n.report("non-monotonic read: node %s returned value %d of %s after value %d, at %v", node, value, key, r.last, asked)
+	read := observation{node, asked, r.n.now(), value}
+	r.n.mu.Lock()
+	defer r.n.mu.Unlock()
+	if key != r.key {
+		r.key, r.reads = key, nil
 	}
-	r.key, r.last = key, value
-	if least := r.n.writtenBy(key, asked-r.n.bound); value < least {
-		r.n.report("staleness bound exceeded: node %s returned value %d of %s at %v, %v after the write of value %d", node, value, key, asked, r.n.bound, least)
+	if n := len(r.reads); n > 0 && value < r.reads[n-1].value {
+		r.n.report(key, read, r.reads, "non-monotonic read: node %s returned value %d of %s after value %d, at %v", node, value, key, r.reads[n-1].value, asked)
+	}
+	r.reads = append(r.reads, read)
+	if due := r.n.writtenBy(key, asked-r.n.bound); value < len(due) {
+		r.n.report(key, read, due, "staleness bound exceeded: node %s returned value %d of %s at %v, %v after the write of value %d", node, value, key, asked, r.n.bound, len(due))
 	}
 	return nil
 }
 
-// writtenBy returns the last value of key acknowledged by the given time, or 0 if key is not the current key.
-func (n *StaleReadWorkload) writtenBy(key string, at time.Duration) (value int) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// writtenBy returns the writes of key acknowledged by the given time, or nil if key is not the current key. n.mu
+// must be held.
+func (n *StaleReadWorkload) writtenBy(key string, at time.Duration) []observation {
 	if key != n.key() {
-		return 0
+		return nil
 	}
-	for value < len(n.written) && n.written[value] <= at {
-		value++
+	count := 0
+	for count < len(n.written) && n.written[count].ret <= at {
+		count++
 	}
-	return value
+	return n.written[:count]
 }
 
 func (r *StaleReader) readOwn(node string, do func(args ...string) (resp.Value, error)) error {
 	key := r.n.name + ":own:" + r.name // never collides with the keys of Write
-	v, err := do("SET", key, strconv.Itoa(r.own+1))
+	r.n.mu.Lock()
+	r.n.writing(key)
+	r.n.mu.Unlock()
+	call, value := r.n.now(), len(r.own)+1
+	v, err := do("SET", key, strconv.Itoa(value))
 	if err != nil {
 		return err
 	}
@@ -140,12 +137,15 @@ func (r *StaleReader) readOwn(node string, do func(args ...string) (resp.Value, 
 	case Rejected:
 		return nil
 	}
-	r.own++
+	asked := r.n.now()
+	r.own = append(r.own, observation{node, call, asked, value})
 	if v, err = do("GET", key); err != nil || v.IsError() {
 		return err
 	}
-	if v.Str != strconv.Itoa(r.own) {
-		r.n.report("read-your-writes violated: node %s returned %q to a connection that has written %d to %s", node, v.Str, r.own, key)
+	if got, _ := strconv.Atoi(v.Str); got != value {
+		r.n.mu.Lock()
+		defer r.n.mu.Unlock()
+		r.n.report(key, observation{node, asked, r.n.now(), got}, r.own, "read-your-writes violated: node %s returned %q to a connection that has written %d to %s", node, v.Str, value, key)
 	}
 	return nil
 }

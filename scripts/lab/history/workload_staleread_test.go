@@ -37,7 +37,7 @@ func TestStaleReadWorkloadDetectsBrokenGuarantees(t *testing.T) {
 		n := NewStaleReadWorkload("near", func() time.Duration { return now }, bound)
 		r := n.Reader("client")
 		for range 20 {
-			if err := n.Write(do); err != nil {
+			if err := n.Write("a", do); err != nil {
 				t.Fatal(err)
 			}
 			if err := r.Step("a", tt.own, do); err != nil {
@@ -63,7 +63,7 @@ func TestStaleReaderKeyDoesNotCollideWithSharedKeys(t *testing.T) {
 	n := NewStaleReadWorkload("near", func() time.Duration { return 0 }, time.Second)
 	r := n.Reader("0")
 	for range 3 {
-		if err := n.Write(do); err != nil {
+		if err := n.Write("a", do); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -96,9 +96,6 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinkTime, true, step) })
 	}
 	for i, a := range r.suite.Actors {
-		if a.Role >= suite.CacheWriter && r.has("recover") {
-			continue // skip the staleness workloads: their checks do not hold across a recovery
-		}
 		pause, ok := maxPause[a.Role]
 		if !ok {
 			pause = r.plan.thinkTime

@@ -58,7 +58,11 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 		})
 	}
 	returning.Wait()
-	r.monitor.regionRejoined()
+	recovered := r.monitor.regionRejoined()
+	r.until(func() (err error) {
+		split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), recovered)
+		return err
+	})
 	for r.nemesis.active() && !r.redundant() {
 		r.nemesis.pause(time.Second)
 	}

@@ -68,10 +68,17 @@ func (w *monitor) regionReturning() (led time.Duration) {
 	return w.generations.lastElection
 }
 
-func (w *monitor) regionRejoined() {
+// regionRejoined returns the groups that were recovered without the region.
+func (w *monitor) regionRejoined() (recovered []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.generations.lost, w.generations.returning = nil, false
+	for group, number := range w.generations.current {
+		if number > w.generations.before[group] {
+			recovered = append(recovered, group)
+		}
+	}
+	return recovered
 }
 
 // outdated reports whether a replica dates from before the last forced recovery of its group.

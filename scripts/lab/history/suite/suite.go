@@ -40,8 +40,7 @@ type Conn interface {
 // Role identifies the workload of an [Actor], so that the caller can pace it.
 type Role int
 
-// The roles. From CacheWriter on, they write or read keys whose staleness is checked. Those checks
-// do not hold across a recovery, in which a partitioned region keeps serving its own state.
+// The roles. From CacheReader on, they check the staleness of their own reads.
 const (
 	Producer Role = iota
 	Consumer
@@ -159,9 +158,9 @@ func (s *Suite) addRecordedActors(prefix string) {
 
 // addStalenessActors adds the actors that check their own reads.
 func (s *Suite) addStalenessActors() {
-	s.add(CacheWriter, func(_ string, conn Conn) error { return s.caches.Write(do(conn)) })
-	s.add(StaleWriter, func(_ string, conn Conn) error { return s.stale.Write(do(conn)) })
-	s.add(FreshWriter, func(_ string, conn Conn) error { return s.fresh.Write(do(conn)) })
+	s.add(CacheWriter, func(node string, conn Conn) error { return s.caches.Write(node, do(conn)) })
+	s.add(StaleWriter, func(node string, conn Conn) error { return s.stale.Write(node, do(conn)) })
+	s.add(FreshWriter, func(node string, conn Conn) error { return s.fresh.Write(node, do(conn)) })
 	for range s.o.CacheReaders {
 		var last Conn
 		var cache *history.Cache
@@ -229,6 +228,32 @@ func (s *Suite) readThrough(client int, node string, reads [][]string, batch int
 	return nil
 }
 
+// locateBatch is the number of keys whose groups one command asks for.
+const locateBatch = 1000
+
+// SparedKeys returns the value of [history.Recovery.Spared] for a recovery of the given groups. Call it after
+// the lost nodes have rejoined, and before keys can migrate.
+func (s *Suite) SparedKeys(do Operator, recovered []string) (map[string]bool, error) {
+	keys := slices.Concat(history.Keys(s.Recorder.Ops()), s.Appends.Keys(), s.caches.Keys(), s.stale.Keys(), s.fresh.Keys())
+	slices.Sort(keys)
+	spared := map[string]bool{}
+	for keys := range slices.Chunk(slices.Compact(keys), locateBatch) {
+		groups, err := do(append([]string{"PHONON.RESTORE", "REGIONS"}, keys...)...)
+		if err != nil {
+			return nil, fmt.Errorf("look up the groups of keys: %w", err)
+		}
+		if len(groups.Elems) != len(keys) {
+			return nil, fmt.Errorf("look up the groups of %d keys: unexpected reply %v", len(keys), groups)
+		}
+		for i, group := range groups.Elems {
+			if !slices.Contains(recovered, group.Str) {
+				spared[keys[i]] = true
+			}
+		}
+	}
+	return spared, nil
+}
+
 // Report is the result of [Suite.Check].
 type Report struct {
 	Totals     Totals
@@ -239,10 +264,8 @@ type Report struct {
 // Check runs all checkers, allowing for the writes that recoveries may have lost. Call it once, and
 // outside a synctest bubble, because porcupine limits its work by real time.
 func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r Report) {
-	if len(recoveries) == 0 {
-		stale := slices.Concat(s.caches.Violations(), s.stale.Violations(), s.fresh.Violations())
-		r.Violations = stale[:min(len(stale), MaxViolations)]
-	}
+	stale := slices.Concat(s.caches.Violations(recoveries...), s.stale.Violations(recoveries...), s.fresh.Violations(recoveries...))
+	r.Violations = stale[:min(len(stale), MaxViolations)]
 	ops := s.Recorder.Ops()
 	for _, recovery := range recoveries {
 		ops, o.Recovered = recovery.Adjust(ops), append(o.Recovered, recovery.Partitioned)
