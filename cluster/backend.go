@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/metadata"
 	"phonond/cluster/placement"
 	"phonond/cluster/route"
+	"phonond/cluster/rpc"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/fsm/system"
@@ -167,7 +168,18 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 }
 
 func (b backend) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	return b.n.broker.Publish(ctx, messages)
+	return b.n.broker.Publish(ctx, b.origin(messages[0].Cause), messages)
+}
+
+// origin returns the group and recovery generation that have just executed cause, which may be nil. Nodes that know
+// of a later generation drop the messages of its transaction, whose writes are lost.
+func (b backend) origin(cause *command.Call) rpc.Origin {
+	if cause == nil {
+		return rpc.Origin{}
+	}
+	keys, _ := cause.Spec.Keys(nil, cause.Args)
+	name := b.n.table.Load().Region(keys[0])
+	return rpc.Origin{Group: name, Replica: b.n.generationOf(name)}
 }
 
 func (b backend) SetSubscribers(t redisproto.Topic, count int) { b.n.broker.SetSubscribers(t, count) }

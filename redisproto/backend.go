@@ -87,5 +87,8 @@ type Message struct {
 	Shard   bool
 	Channel string
 	Payload string
-	from    *Client // the publisher; set only on its own node
+	// Cause is the first command with keys of the transaction that publishes the message, or nil. It is set only
+	// on the publisher's node, and is the same for all messages of one [Backend.Publish].
+	Cause *command.Call
+	from  *Client // the publisher; set only on its own node
 }

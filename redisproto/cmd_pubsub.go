@@ -187,7 +187,7 @@ func publish(shard bool) runFunc {
 		if len(c.batch.calls) > 0 {
 			c.executePending()
 		}
-		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c})
+		c.batch.messages = append(c.batch.messages, Message{shard, string(args[1]), string(args[2]), c.cause, c})
 		c.batch.bytes += len(args[1]) + len(args[2])
 		if c.listening() || len(c.batch.messages) >= maxCalls || c.batch.bytes >= maxCallBytes {
 			c.executePending()

@@ -205,6 +205,9 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		replies = outcome.Elems
 	}
 	c.executing = true
+	if slices.ContainsFunc(queue, func(cmd queuedCommand) bool { return cmd.spec.Has(command.PubSub) }) {
+		c.cause = firstWithKeys(calls)
+	}
 	if c.receivesMessages() {
 		c.holdMessages() // a message must not arrive in the middle of the reply
 	}
@@ -226,8 +229,18 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		replies = replies[1:]
 	}
 	c.executePending()
-	c.executing = false
+	c.executing, c.cause = false, nil
 	return resp.Value{}
+}
+
+// firstWithKeys returns the first call that names a key, or nil.
+func firstWithKeys(calls []command.Call) *command.Call {
+	for i, call := range calls {
+		if keys, _ := call.Spec.Keys(nil, call.Args); len(keys) > 0 {
+			return &calls[i]
+		}
+	}
+	return nil
 }
 
 // plan returns the transaction's data commands as calls, each with the database that is selected at its

@@ -44,6 +44,7 @@ type Client struct {
 	multi      *transaction // non-nil between MULTI and EXEC
 	watched    watches
 	executing  bool          // EXEC is writing its reply, which no message may interrupt
+	cause      *command.Call // while executing, the [Message.Cause] of the transaction's messages
 	queued     atomic.Int64  // commands queued since MULTI; -1 outside a transaction
 	waited     time.Duration // time the current command spent blocked, excluded from its latency
 	halfClosed bool          // the client had already half-closed when its last command blocked

@@ -73,9 +73,9 @@ func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total [
 
 // Publish delivers messages to the subscribers on all nodes, at most once and in order per publisher, and returns
 // the number of subscribers per message. It waits only for nodes that have no current table here, or that cannot
-// keep up.
-func (b *Broker) Publish(ctx context.Context, messages []redisproto.Message) []int {
-	total, pending := b.send(rpc.Origin{}, messages)
+// keep up. Other nodes drop the messages if they know that a recovery has replaced origin.
+func (b *Broker) Publish(ctx context.Context, origin rpc.Origin, messages []redisproto.Message) []int {
+	total, pending := b.send(origin, messages)
 	add(total, b.cfg.Server().Deliver(messages))
 	if len(pending) == 0 {
 		return total

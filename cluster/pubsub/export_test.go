@@ -124,7 +124,7 @@ func (n *testNode) subscribe(channel string, count int) (took time.Duration) {
 }
 
 func (n *testNode) publish(channel, payload string) int {
-	return n.Publish(context.Background(), []redisproto.Message{{Channel: channel, Payload: payload}})[0]
+	return n.Publish(context.Background(), rpc.Origin{}, []redisproto.Message{{Channel: channel, Payload: payload}})[0]
 }
 
 // withholds publishes a message and reports whether the node sent nothing.

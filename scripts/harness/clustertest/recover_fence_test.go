@@ -118,3 +118,32 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 		}
 	})
 }
+
+// Unlike a script's messages, those of a transaction are sent by its client's node, and can wait there for a
+// connection until the partition heals.
+func TestRecoveredNodesIgnoreMessagesOfLostTransactions(t *testing.T) {
+	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
+		messages, east := c.Subscribe("west-1", "SUBSCRIBE", "written"), c.Client("east-1")
+		defer messages.Close()
+		defer east.Close()
+		write := func(key string) {
+			east.TryPipeline([][]string{{"MULTI"}, {"PUBLISH", "written", key}, {"SET", key, "1"}, {"EXEC"}})
+		}
+		split()
+		stop := repeat(5*time.Millisecond, func() { write(fmt.Sprint("key:", time.Now().UnixMilli())) })
+		time.Sleep(2 * time.Second) // messages queue up for the west
+		c.Net.HealAll()
+		c.Wait("the east to adopt the recovered state", func() bool { return west.Do("DBSIZE").Int > 1 })
+		stop()
+		c.Wait("the message of a transaction in the recovered state", func() bool {
+			write("key:last")
+			return slices.ContainsFunc(messages.Got(), func(m string) bool { return strings.HasSuffix(m, "key:last") })
+		})
+		for _, m := range messages.Got() {
+			if i := strings.Index(m, "key:"); i >= 0 && west.Do("EXISTS", m[i:]).Int == 0 {
+				t.Errorf("the recovered side got a message for %s, which it does not have", m[i:])
+				break
+			}
+		}
+	})
+}
