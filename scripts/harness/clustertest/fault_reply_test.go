@@ -3,6 +3,7 @@ package clustertest
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -38,6 +39,65 @@ func TestBlockedEventsFailsWithoutQuorum(t *testing.T) {
 		}
 		if v := client.Do("EVENTS", "k", "FROM", "$", "BLOCK", "100"); len(v.Elems) != 2 || len(v.Elems[1].Elems) != 0 {
 			t.Errorf("EVENTS that times out = %+v, want a cursor and no events", v)
+		}
+	}, Region{"east", 3})
+}
+
+func TestBlockedEventsReportsCompaction(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		reader, writer := c.Client("east-1"), c.Client("east-1")
+		defer reader.Close()
+		defer writer.Close()
+		writer.mustDo("LOCK.ACQUIRE", "first", "owner", "60000")
+		reply := reader.start("EVENTS", "k", "FROM", "$", "BLOCK", "5000")
+		time.Sleep(100 * time.Millisecond)
+		transaction := [][]string{{"MULTI"}}
+		for i := range 17_000 { // more events than the journal holds
+			transaction = append(transaction, []string{"LOCK.ACQUIRE", fmt.Sprint(i), "owner", "60000"})
+		}
+		writer.Pipeline(append(transaction, []string{"EXEC"})...)
+		if v := <-reply; !strings.HasPrefix(v.Str, "COMPACTED") {
+			t.Errorf("EVENTS = %+v, want COMPACTED", v)
+		}
+	}, Region{"east", 1})
+}
+
+// The connection breaks while the first attempt waits for its write intent, so the leader has both attempts at once.
+func TestRetriedTransactionIsNotReportedAsAborted(t *testing.T) {
+	prepare := func(c *Cluster) { c.Net.Latency("east", "east", time.Millisecond) }
+	withEverywhereKeys(t, prepare, func(t *testing.T, c *everywhereCluster) {
+		leader, node := c.Leader("east"), c.follower()
+		client, subscriber := c.connect(node), c.Subscribe(leader, "SUBSCRIBE", "news")
+		defer subscriber.Close()
+		script := []string{"EVAL", "redis.call('PUBLISH', 'news', 'x') return redis.call('INCR', KEYS[1])", "1", "config:n"}
+		client.mustDo(script...)
+		c.waitLocal("config:n")
+		client.run("WATCH config:n", "MULTI")
+		client.mustDo(script...)
+		time.AfterFunc(10*time.Millisecond, func() { c.Net.Reset(leader, node) })
+		reply := client.Do("EXEC")
+		time.Sleep(time.Second)
+		if n, messages := client.Do("GET", "config:n").Str, len(subscriber.Got()); len(reply.Elems) != 1 || n != "2" || messages != 2 {
+			t.Errorf("EXEC = %+v, and then the counter is %s, with %d messages; want a reply, 2 and 2", reply, n, messages)
+		}
+	})
+}
+
+// Each switch between scripts and lock commands takes a round trip, and together they exceed the request timeout.
+func TestLongPipelineOfScriptsAndLocksKeepsItsOrder(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		c.Net.Latency("east", "east", 50*time.Millisecond)
+		client := c.Client(c.Leader("east"))
+		defer client.Close()
+		var commands [][]string
+		for i := range 150 {
+			key := fmt.Sprint("lock", i)
+			commands = append(commands, []string{"LOCK.ACQUIRE", key, "owner", "60000"}, []string{"EVAL", "return redis.call('GET', KEYS[1])", "1", key})
+		}
+		for i, v := range client.Pipeline(commands...) {
+			if i%2 == 0 && len(v.Elems) != 3 || i%2 == 1 && v.Str != "owner" {
+				t.Fatalf("%q = %+v", commands[i], v)
+			}
 		}
 	}, Region{"east", 3})
 }
