@@ -10,10 +10,10 @@ import (
 // each request, so the bound holds wherever it then waits: for an entry, a script, a ReadIndex round, a write intent
 // or a lock.
 //
-// A request is accepted while there is room, whatever its size, so that small requests cannot starve a large one.
+// A request is accepted while there is room, whatever its size, so that small requests cannot starve a large one. What
+// it adds beyond the share of its class does not count against the others.
 type budget struct {
 	limit int64
-	total atomic.Int64
 	used  [len(shares)]atomic.Int64
 }
 
@@ -36,18 +36,23 @@ const freeReadBytes = 1 << 10
 
 // take charges n bytes, or returns [ErrBusy].
 func (b *budget) take(c class, n int64) error {
-	total, used := b.total.Add(n)-n, b.used[c].Add(n)-n
-	if total >= b.limit || used >= b.limit/4*shares[c] {
+	own := b.used[c].Add(n) - n
+	total := own
+	for other := range class(len(shares)) {
+		if other != c {
+			total += min(b.used[other].Load(), b.share(other))
+		}
+	}
+	if total >= b.limit || own >= b.share(c) {
 		b.release(c, n)
 		return ErrBusy
 	}
 	return nil
 }
 
-func (b *budget) release(c class, n int64) {
-	b.total.Add(-n)
-	b.used[c].Add(-n)
-}
+func (b *budget) release(c class, n int64) { b.used[c].Add(-n) }
+
+func (b *budget) share(c class) int64 { return b.limit / 4 * shares[c] }
 
 // callBytes returns the approximate size of calls in memory.
 func callBytes(calls ...command.Call) (n int64) {

@@ -118,9 +118,6 @@ func (g *Group) run(b *scriptBatch) {
 	for t := b.next(); t != nil; t = b.next() {
 		t.pristine = alone
 		g.try(t)
-		if !alone && t.err == nil && t.size > chunkBytes {
-			t.err = errMustHoldLog // its chunks would come between the fork and the earlier scripts' entry
-		}
 		if !b.add(t) {
 			g.finishSlow(t)
 			return
@@ -169,8 +166,14 @@ func (p *proposer) scripts(lead *leadership, state *fsm.Machine, batch []*evalua
 	if len(batch) == 0 {
 		return nil, nil
 	}
-	for _, t := range p.evaluate(lead, state, batch, timestamp, wall) {
+	done := p.evaluate(lead, state, batch, timestamp, wall)
+	for _, t := range done {
 		switch c, read := p.effects(t); {
+		case c != nil && len(c.Request) > chunkBytes && len(done) > 1:
+			// The entries of its chunks would precede the batch's, and could expire keys, which shifts the versions
+			// that the other requests have read from the fork.
+			t.holdsLog = true
+			p.evaluateAgain(t.evaluation)
 		case c != nil:
 			calls = append(calls, c)
 		case read:

@@ -92,12 +92,21 @@ func (n *builtinScript) run() {
 		return
 	}
 	n.confirm(false, func(c answer.Confirmation) {
-		if reply, changes, ok, _ := n.try(); ok && !changes || !c.OK() {
+		// A delayed first attempt may find that a retry has been applied, and a further retry may have joined it.
+		if reply, changes, ok, _ := n.try(); ok && !changes && !n.applied() || !c.OK() {
 			n.Done(c.Replies(reply))
 			return
 		}
 		n.propose()
 	})
+}
+
+// applied reports whether the state machine has the replies of this request.
+func (n *builtinScript) applied() bool {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	_, ok := n.machine.CachedOutcome(n.Request.ProposerID, n.Request.Seq)
+	return ok
 }
 
 // propose proposes the built-in lock script. If one of its keys changes before the entry is applied, it might

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"errors"
 	"slices"
 	"sync"
 
@@ -17,10 +16,6 @@ const (
 	maxConflicts = 3
 	maxAttempts  = 10
 )
-
-// errMustHoldLog means that a run is valid only in the entry of its fork, but cannot go into it. The request runs
-// again, so callers never see this error.
-var errMustHoldLog = errors.New("the request must run while the log waits")
 
 // evaluation is a request with scripts that is waiting to be evaluated.
 //
@@ -42,11 +37,12 @@ type evaluation struct {
 	// Done is called exactly once, like [proposal.Done].
 	Done func(answer.Answer)
 
-	tries       int
-	holdsLog    bool   // the request runs alone, and proposals pause until it finishes, however long that takes
-	skipBuiltin bool   // evaluate the script even if it is a known lock script
-	refreshed   bool   // the node has already refreshed its function libraries for this request
-	intent      intent // stops replicas from locally reading the keys that earlier attempts tried to write
+	tries          int
+	abortedEarlier map[int]resp.Value // see [speculation.aborted]
+	holdsLog       bool               // the request runs alone, and proposals pause until it finishes, however long that takes
+	skipBuiltin    bool               // evaluate the script even if it is a known lock script
+	refreshed      bool               // the node has already refreshed its function libraries for this request
+	intent         intent             // stops replicas from locally reading the keys that earlier attempts tried to write
 }
 
 // evaluations holds the requests with scripts that one leadership has accepted and not yet answered, with the
@@ -172,8 +168,9 @@ func (g *Group) try(t *evaluated) {
 	}
 	ctx, running, end := g.runningScripts.begin(g.stopped)
 	defer end()
-	t.ctx, t.running = ctx, running
+	t.ctx, t.running, t.aborted = ctx, running, t.abortedEarlier
 	t.replies = t.run(t.Request.Calls, t.Request.Kind == fsm.Exec)
+	t.abortedEarlier = t.aborted
 	if g.stopped.Err() != nil {
 		t.err = ErrNotLeader // the script was aborted, and its effects are not proposed
 	} else if buckets := g.predict(t.speculation.effects); t.intent.missesAny(buckets) {
@@ -227,9 +224,6 @@ func (g *Group) effects(t *evaluated) (c *proposal, read bool) {
 	switch {
 	case missingIntents(t.err) != nil:
 		g.evaluateAfter(t, missingIntents(t.err))
-	case t.err == errMustHoldLog:
-		t.holdsLog = true
-		g.evaluateAgain(t.evaluation)
 	case t.err != nil:
 		t.Done(answer.Failed(t.err))
 	case t.needsEntry():

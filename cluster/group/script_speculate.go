@@ -65,6 +65,10 @@ type speculation struct {
 	replyBudget int64 // bytes left until the replies reach their size limit
 	undone      bool  // a script was rolled back
 	running     *runningScript
+	// aborted holds, by call index, the errors of the scripts that were killed or hit a limit, in this run or an
+	// earlier one. They do not run again. index is that of the current call.
+	aborted map[int]resp.Value
+	index   int
 }
 
 // Size limits for the writes and replies of a request with scripts, both of which go into the log.
@@ -95,7 +99,7 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 			t.timeMicros = 0
 		}
 		cmd := t.g.cfg.Machine.Table.Lookup(c.Args)
-		c.Spec = &cmd.Spec
+		c.Spec, t.index = &cmd.Spec, i
 		switch {
 		case c.Spec.Scripting == command.RunFunction:
 			replies[i] = t.function(c)
@@ -246,6 +250,10 @@ func (t *speculation) execute(c command.Call, flags ScriptFlags, run func(contex
 
 // attempt runs a script, and rolls its changes back if it does not run to completion.
 func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptCalls) (reply resp.Value, complete bool)) resp.Value {
+	if reply, ok := t.aborted[t.index]; ok {
+		t.undone = true
+		return reply
+	}
 	ctx, stop := context.WithCancelCause(t.ctx)
 	defer stop(nil)
 	s.stop = stop
@@ -260,6 +268,10 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
 		reply = resp.Err(context.Cause(ctx).Error())
 	case !complete || ctx.Err() != nil:
+		if t.aborted == nil {
+			t.aborted = map[int]resp.Value{}
+		}
+		t.aborted[t.index] = reply
 	case reply.Size() > t.replyBudget:
 		if reply = errLongReply; !t.inTx && t.replyBudget < maxScriptReply {
 			reply = resp.Value{} // the router resends the call in a new request, whose replies may again use the full size limit

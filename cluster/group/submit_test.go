@@ -185,3 +185,41 @@ func TestEverythingThatLeaderQueuesSharesOneBudget(t *testing.T) {
 		}
 	})
 }
+
+func TestOversizedWaiterLeavesRoomForWrites(t *testing.T) {
+	b := budget{limit: 1000}
+	must(t, b.take(classWaiter, 5000))
+	must(t, b.take(classScript, 5000))
+	must(t, b.take(classBrief, 250))
+	if err := b.take(classBrief, 1); !errors.Is(err, ErrBusy) {
+		t.Errorf("take beyond the limit = %v, want ErrBusy", err)
+	}
+}
+
+// The script deletes a held lock, so its run is exclusive, and its first EVAL needs an entry to cache it.
+func TestKilledScriptDoesNotRunAgain(t *testing.T) {
+	runScripted(t, func(r *harness) {
+		n := r.leader()
+		n.take("holder", "60000")
+		done := n.evaluateAsOtherProposer(call("EVAL", "DEL k\nsleep 4s", "0"))
+		time.Sleep(100 * time.Millisecond)
+		n.KillScripts()
+		if out := <-done; out.err != nil || !strings.Contains(out.replies[0].Str, "killed") || n.granted() != "holder" {
+			t.Errorf("EVAL = %+v, and the lock's holder is %q; want the script killed", out, n.granted())
+		}
+	})
+}
+
+func TestDelayedAttemptOfLockScriptGetsLoggedReply(t *testing.T) {
+	runScripted(t, func(r *harness) {
+		n := r.leader()
+		n.must("SCRIPT", "LOAD", release)
+		n.must("SET", "k", "token")
+		req := n.request(call("EVAL", release, "1", "k", "token"))
+		for _, retry := range []bool{true, false} {
+			if out := <-n.send(req, retry); out.err != nil || out.replies[0].Int != 1 {
+				t.Errorf("retry %v: EVAL = %+v, want 1", retry, out)
+			}
+		}
+	})
+}
