@@ -94,7 +94,7 @@ func TestPipelineAppliesTheRulesOfAppendEntries(t *testing.T) {
 		trans.store.firstUnwritten = 3
 		args := entriesAfter(9, 5, MaxMessageBytes/2)
 		args.LeaderCommitIndex = 8
-		args.Entries[3] = &raft.Log{Index: 13, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{})}
+		args.Entries[3] = &raft.Log{Index: 13, Term: 7, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{})}
 		done := make(chan error)
 		go func() {
 			_, err := p.AppendEntries(args, nil)
