@@ -24,7 +24,8 @@ type rolling struct {
 	events        *events
 	serial        *serializable
 	openResources openResources
-	ended         bool // the upgrade has finished, so the cluster may use the new feature level
+	oldLevel      int64 // the feature level of the old release; 0 if it has none
+	ended         bool  // the upgrade has finished, so the cluster may use the new feature level
 }
 
 // Snapshots are frequent, so that nodes of both versions write and read some.
@@ -44,6 +45,10 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	token := strconv.FormatInt(v.Elems[0].Int, 10) // fencing token of a lock that is held during the whole upgrade
+	if v, err = r.cluster.Nodes()[0].Call("PHONON.UPGRADE", "STATUS"); err != nil && !strings.Contains(v.Str, "unknown command") {
+		return err
+	}
+	r.oldLevel = v.Field("features").Int
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
@@ -106,6 +111,9 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	}
 	if err := r.finish(ctx); err != nil {
 		return err
+	}
+	if r.oldLevel == system.Features { // no format has changed, so a node can still be downgraded
+		return r.step(ctx, nodes[0], r.from)
 	}
 	return r.checkDowngradeFails(ctx, nodes[0])
 }
@@ -293,7 +301,7 @@ func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) 
 // checkVersionGate checks that every node rejects the new REF commands before the upgrade has finished. An old
 // node does not recognize REF.RELEASE DEFER, and forwards it to a leader of either version.
 func (r *rolling) checkVersionGate() error {
-	if r.ended {
+	if r.ended || r.oldLevel >= system.FeatureMerge {
 		return nil
 	}
 	for _, n := range r.cluster.Nodes() {
