@@ -49,6 +49,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	r.oldLevel = v.Field("features").Int
+	r.hold = r.hold && r.oldLevel < system.Features
 	if err := runScript(r.cluster.Nodes()[0], r.openResources.begin); err != nil {
 		return err
 	}
