@@ -114,7 +114,10 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	if r.oldLevel == system.Features { // no format has changed, so a node can still be downgraded
-		return r.step(ctx, nodes[0], r.from)
+		if err := r.restart(ctx, nodes[0], r.from, func() {}); err != nil {
+			return err
+		}
+		return r.rotateLeaders(ctx)
 	}
 	return r.checkDowngradeFails(ctx, nodes[0])
 }
