@@ -44,8 +44,8 @@ RACE_SHORT = ./client/... ./redisproto/... ./cluster/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
 RACE = $(RACE_SHORT) ./cluster/mirrortoredis ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
-# These tests take two fifths of the time of cluster/group, so only "make check" runs them under the race detector.
-RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries)$$
+# These tests take half of the time of cluster/group, so only "make check" runs them under the race detector.
+RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries|EveryCommandBehindSlowScriptIsSerializable)$$
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 LIST_TARGETS = awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-14s %s\n", $$1, $$2 } sub(/^\#\# /, "") { print }'
