@@ -161,7 +161,7 @@ func (b backend) Undo(call command.Call, reply resp.Value) {
 	if args == nil || r == nil {
 		return
 	}
-	undo := command.Call{Spec: &dataCommands.Lookup(args).Spec, DB: call.DB, Args: args}
+	undo := command.Call{Spec: dataCommands.Lookup(args), DB: call.DB, Args: args}
 	if reply := r.Undo(r.Detached(), undo); reply.IsError() {
 		b.n.log.Warn("failed to undo a blocking command for a disconnected client; the popped element is lost", "command", call.Spec.Name, "error", reply.Str)
 	}

@@ -103,7 +103,7 @@ func (n *Node) wireServices() {
 		Config: n.cfg.Config, Region: n.self.Region, Version: n.cfg.Version, Started: n.started, Log: n.log,
 		State: &n.state, Table: &n.table, Peers: n.peers, Survey: &n.survey, Clock: n.clock, Migrator: &n.migrator, History: &n.sampler.Recorder, Archive: &n.archive, Leader: n.leader,
 		Membership: n.membership, Router: n.router.Load, LocalReads: n.localReads.Answered, EverywhereReads: n.localReads.AnsweredLatest,
-		Mirror:    func() *mirrortoredis.Mirror { return n.replicas.Mirror },
+		Mirror:    func() mirrortoredis.Mirror { return n.replicas.Mirror },
 		HasMirror: n.cfg.Config.Mirror.Has, Gossip: gossipMembers,
 		CertWarnings: n.certWarnings, CheckConfig: n.cfg.CheckConfig,
 	}

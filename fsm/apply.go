@@ -29,7 +29,7 @@ var errExecReplyTooLong = resp.Err("ERR the replies of this transaction are long
 
 // applying is the machine plus the temporary state of the entry being applied.
 type applying struct {
-	*Machine
+	*machine
 	outcomes []Outcome
 	waiters  []waiter // blocked calls of this entry, in serving order
 	served   uint64   // state version at the last attempt to serve all blocked calls
@@ -125,9 +125,9 @@ func (a *applying) request(i int, r *Request) (err error) {
 }
 
 // checkCommands returns an error if any call uses a command that this release does not support.
-func (m *Machine) checkCommands(calls []command.Call) error {
+func (m *machine) checkCommands(calls []command.Call) error {
 	for _, c := range calls {
-		if m.cfg.Table.Lookup(c.Args) == nil {
+		if m.table.lookup(c.Args) == nil {
 			return fmt.Errorf("%w: unknown command %q", ErrEntry, printable(c.Args))
 		}
 	}
@@ -173,8 +173,8 @@ func (a *applying) execute(r *Request) Outcome {
 }
 
 // call executes a call and adds it to the digest.
-func (m *Machine) call(c *command.Call) (reply resp.Value, writes bool) {
-	cmd := m.cfg.Table.Lookup(c.Args)
+func (m *machine) call(c *command.Call) (reply resp.Value, writes bool) {
+	cmd := m.table.lookup(c.Args)
 	m.sum.call(c)
 	reply = m.run(cmd, c)
 	if cmd.Write != nil {
@@ -183,12 +183,9 @@ func (m *Machine) call(c *command.Call) (reply resp.Value, writes bool) {
 	return reply, cmd.Write != nil
 }
 
-// HasProposer reports whether a proposer is registered. It must not run concurrently with Apply.
-func (m *Machine) HasProposer(proposer uint64) bool { return m.proposers[proposer] != nil }
+func (m *machine) HasProposer(proposer uint64) bool { return m.proposers[proposer] != nil }
 
-// CachedOutcome returns the outcome of an executed request, if its replies are still cached. It must not run
-// concurrently with Apply.
-func (m *Machine) CachedOutcome(proposer, seq uint64) (out Outcome, ok bool) {
+func (m *machine) CachedOutcome(proposer, seq uint64) (out Outcome, ok bool) {
 	if o := m.proposers[proposer]; o != nil {
 		if out.Replies, ok = o.replies(seq); ok {
 			out.Status = Duplicate

@@ -56,7 +56,7 @@ func (d *decoder) chunk(p *requestChunk) {
 
 // addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
 // chunk never reached the log.
-func (m *Machine) addChunk(r *Request) (whole *Request, missing bool, err error) {
+func (m *machine) addChunk(r *Request) (whole *Request, missing bool, err error) {
 	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool { return u.proposer == r.ProposerID && u.seq == r.Seq })
 	if r.chunk.from == 0 {
 		if i >= 0 {

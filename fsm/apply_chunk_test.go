@@ -31,7 +31,7 @@ func chunkEntry() *Entry {
 }
 
 // machineWithChunks returns a machine that has applied the first two chunks of a request.
-func machineWithChunks(t *testing.T) *Machine {
+func machineWithChunks(t *testing.T) *machine {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
 	r.do("everywhere.set", "0", "flags:")
@@ -67,7 +67,7 @@ func TestChunkedRequestRunsOnceAfterLastChunk(t *testing.T) {
 	if got := r.do("GET", "large").Str; got != value {
 		t.Errorf("GET large = %q, want the reassembled value", got)
 	}
-	if u := held.m.partialRequests; len(u) != 1 || len(u[0].data) != 40 {
+	if u := held.(*snapshot).m.partialRequests; len(u) != 1 || len(u[0].data) != 40 {
 		t.Errorf("later chunks modified an earlier snapshot: %+v", u)
 	}
 	r.do("DEL", "large")

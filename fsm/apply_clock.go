@@ -26,7 +26,7 @@ const mayJump = -1
 // wall time in the entries, on which most nodes agree. A new leader may step it forward with the first entry
 // that advances the cluster clock in its term, because only wall clocks can tell how long a whole group was
 // down. [SetTime] also sets it.
-func (m *Machine) advance(e *Entry, term uint64) {
+func (m *machine) advance(e *Entry, term uint64) {
 	m.entryWall = e.Wall
 	passed := max(e.Stamp-m.clock, 0)
 	m.clock += passed
@@ -57,15 +57,13 @@ func (m *Machine) advance(e *Entry, term uint64) {
 
 // expired reports whether a key has expired. Timestamps are truncated to milliseconds, so a key expires only
 // once the clock is strictly past its deadline.
-func (m *Machine) expired(e *record) bool { return e.deadline() != 0 && e.deadline() < m.clock }
+func (m *machine) expired(e *record) bool { return e.deadline() != 0 && e.deadline() < m.clock }
 
-// ExpiredKeys returns the number of keys that have expired since the machine was created. The counter is not
-// replicated. It must not run concurrently with Apply.
-func (m *Machine) ExpiredKeys() int64 { return m.expiredKeys }
+func (m *machine) ExpiredKeys() int64 { return m.expiredKeys }
 
 // expireDue removes up to limit expired grants and keys, grants first, each in order of deadline, database and
 // key. The order depends only on the keys, so a replica restored from a snapshot follows it too.
-func (m *Machine) expireDue(limit int) {
+func (m *machine) expireDue(limit int) {
 	for ; limit > 0; limit-- {
 		if first, db := m.ks.nextHolderExpiry(); first.at != 0 && first.at < m.clock {
 			m.expireHolders(db, first.key)
@@ -80,7 +78,7 @@ func (m *Machine) expireDue(limit int) {
 }
 
 // expireKey deletes an expired key.
-func (m *Machine) expireKey(db int, key string) {
+func (m *machine) expireKey(db int, key string) {
 	d := &m.ks[db]
 	n := d.keys.get([]byte(key))
 	m.reportAllExpired(db, n)
@@ -95,9 +93,7 @@ func (m *Machine) expireKey(db int, key string) {
 	}
 }
 
-// Due calls f for each key that would expire, or have a grant expire, in an entry with the given timestamp. It
-// must not run concurrently with Apply.
-func (m *Machine) Due(clock int64, f func(db int, key string)) {
+func (m *machine) Due(clock int64, f func(db int, key string)) {
 	for db := range m.ks {
 		for _, tree := range []*btree.BTreeG[deadline]{m.ks[db].holderDeadlines, m.ks[db].keyDeadlines} {
 			n := 0
@@ -113,7 +109,7 @@ func (m *Machine) Due(clock int64, f func(db int, key string)) {
 
 // expireHolders removes the holders of a key whose grants have expired. If the key has expired,
 // too, it is deleted.
-func (m *Machine) expireHolders(db int, key string) {
+func (m *machine) expireHolders(db int, key string) {
 	t := &m.tx
 	t.reset(m, db)
 	e := t.find([]byte(key))
@@ -142,7 +138,7 @@ func (t *Tx) reportExpired(db int, key []byte, e *record) {
 }
 
 // reportAllExpired is like reportExpired, for all holders of an expired key that is about to be deleted.
-func (m *Machine) reportAllExpired(db int, n *item[record]) {
+func (m *machine) reportAllExpired(db int, n *item[record]) {
 	if n.val.lock() == nil {
 		return
 	}
@@ -156,13 +152,10 @@ func (m *Machine) reportAllExpired(db int, n *item[record]) {
 // halt on it, so nodes propose it only when all nodes support it.
 const SetTime = "time.set"
 
-// SetTimeCommand returns the definition of [SetTime], which the system group also uses.
-func SetTimeCommand() Command {
-	return write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
-		flags(command.Internal)
-}
-
-var timeCommands = group("server", SetTimeCommand())
+var timeCommands = group("server",
+	write(SetTime, 1, 0, setTimeCmd, "", "Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
+		flags(command.Internal),
+)
 
 // setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. Deadlines use the
 // cluster clock, so they are unaffected.

@@ -98,7 +98,7 @@ func (o *proposer) finish(seq uint64, replies []resp.Value) {
 }
 
 // registerProposer registers a proposer. It is idempotent.
-func (m *Machine) registerProposer(r *Request) {
+func (m *machine) registerProposer(r *Request) {
 	if m.proposers[r.ProposerID] == nil {
 		m.proposers[r.ProposerID] = &proposer{id: r.ProposerID, node: r.Node}
 	}
@@ -107,7 +107,7 @@ func (m *Machine) registerProposer(r *Request) {
 
 // expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most once per
 // minute of the cluster clock.
-func (m *Machine) expireIdleProposers() {
+func (m *machine) expireIdleProposers() {
 	if m.clock < m.sweepAt {
 		return
 	}
@@ -120,7 +120,7 @@ func (m *Machine) expireIdleProposers() {
 }
 
 // sortedProposers returns the proposers, sorted by id.
-func (m *Machine) sortedProposers() []*proposer {
+func (m *machine) sortedProposers() []*proposer {
 	list := make([]*proposer, 0, len(m.proposers))
 	for _, o := range m.proposers {
 		list = append(list, o)

@@ -208,7 +208,7 @@ func TestForkMatchesStateSeenByNextEntry(t *testing.T) {
 		}
 		r.clock += 600
 		wall := testWall + r.clock + ahead
-		f := r.m.Fork(r.clock, wall)
+		f := r.m.Fork(r.clock, wall).(*machine)
 		e := r.entry(r.next(Effects, "SET new v"))
 		e.Wall = wall
 		f.Try(callOf(0, "SET", "new", "v"))

@@ -10,10 +10,10 @@ import (
 type View struct {
 	// untracked is the machine. Commands reach it through the methods in machine_readset.go, which record what a
 	// fork has read.
-	untracked *Machine
+	untracked *machine
 	db        int
 	tx        *Tx        // set while a log entry is applied, nil for a read that is not in the log
-	local     *localRead // records the keys looked up; set only by [Machine.ReadLocal]
+	local     *localRead // records the keys looked up; set only by [Keys.ReadLocal]
 	elapsed   int64      // ms since the last entry: see [View.current]
 }
 
@@ -27,7 +27,7 @@ func (v *View) current() *View {
 	return &View{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
 }
 
-func (m *Machine) estimatedClock() int64 {
+func (m *machine) estimatedClock() int64 {
 	if m.cfg.Now == nil {
 		return m.clock
 	}
@@ -196,7 +196,7 @@ type dbKey struct {
 // fewKeys is the number of keys up to which a linear search beats a map.
 const fewKeys = 8
 
-func (t *Tx) reset(m *Machine, db int) {
+func (t *Tx) reset(m *machine, db int) {
 	t.View = View{untracked: m, db: db, tx: t}
 	t.client, t.trackingID = "", ""
 	clear(t.keys)
@@ -502,19 +502,19 @@ func (t *Tx) commit() {
 
 // keyChanged reports a stored or deleted key to the hooks in [Config]. old is its previous item, or nil. by is
 // the [command.Call.Mark] of the writing client.
-func (m *Machine) keyChanged(db int, key string, old *item[record], gone bool, by string) {
+func (m *machine) keyChanged(db int, key string, old *item[record], gone bool, by string) {
 	if m.cfg.Changed != nil {
 		m.cfg.Changed(db, key, by)
 	}
 	if m.cfg.Changes != nil && (old != nil || !gone) {
-		m.cfg.Changes.add(m, db, key, old)
+		m.feedChange(m.cfg.Changes, db, key, old)
 	}
 }
 
 // run executes a command. A panic drops the command's changes and yields an error reply on every replica;
 // otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
 // the changes, and are listed in m.missing.
-func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
+func (m *machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	m.missing = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
@@ -547,18 +547,3 @@ func (m *Machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 	t.commit()
 	return reply
 }
-
-// String and PutString let package fsm/system implement its own commands, which keep their state in string
-// keys.
-
-// String returns the string under a key. ok is false if the key does not exist or holds another
-// type.
-func (v *View) String(key string) (s string, ok bool) {
-	if e := v.find([]byte(key)); e != nil && e.isString() {
-		return e.str(), true
-	}
-	return "", false
-}
-
-// PutString stores a string under a key, without a deadline.
-func (t *Tx) PutString(key, s string) { t.setString([]byte(key), s, 0) }

@@ -12,19 +12,50 @@ import (
 // Backup is a point-in-time copy of a machine's keys, with their locks, permits and references, that any other
 // cluster can load. It omits cluster-local state: cached replies, the script cache, lock events and audit
 // records. Taking one costs O(1), and it can be read concurrently with Apply.
-type Backup struct{ m *Machine }
+type Backup interface {
+	// Time returns the cluster wall time of the backup, in Unix ms.
+	Time() int64
+	// LastToken returns the highest fencing token that the group had issued.
+	LastToken() uint64
+	// Keys returns the number of keys, including expired keys, which [Backup.Blocks] omits.
+	Keys() (n int)
+	// Blocks yields the keys in blocks of about size bytes. A large value spans several blocks, which must be loaded
+	// in order. A block is valid only until the next iteration.
+	Blocks(size int) iter.Seq[Block]
 
-// Backup returns a backup of the current state. It must not run concurrently with Apply.
-func (m *Machine) Backup() *Backup { return &Backup{m.clone()} }
+	// EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
+	// size estimates the key's memory. A missing key phonon_R.nodelist is included if R has REF.MERGE receipts,
+	// which migrate with it: see [Backup.ReceiptChunks].
+	EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool)
+	// OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
+	// group. It inspects at most the given number of keys per database: the first ones, which are a random sample
+	// because keys are in keyed-hash order.
+	OutgoingBytes(places MigrationPlan, sample int) map[string]int64
+	// OrphanedKeys returns up to limit keys that are stored in this group but owned by another.
+	OrphanedKeys(limit int) (list []KeyName)
+	// MigrationBlocks yields the given keys in blocks of about size bytes, for [MoveLoad] in another group of the
+	// same cluster. Holders keep their sessions.
+	MigrationBlocks(size int, keys []KeyName) iter.Seq[Block]
+	// ReceiptChunks yields the receipts that migrate with the given keys, in chunks of about size bytes. A receipt
+	// migrates with its resource's node list, whether or not that key exists.
+	//
+	// Each chunk starts with the source's [receipts.window], so that the destination does not vouch for receipts
+	// that the source has evicted. If there is nothing to transfer, no chunk is yielded, so a cluster below feature
+	// level 5 never proposes [MoveReceipts].
+	ReceiptChunks(size int, keys []KeyName) iter.Seq[string]
+	// Sessions returns the ids of the sessions that hold any of the keys.
+	Sessions(keys []KeyName) (ids []string)
+}
 
-// Time returns the cluster wall time of the backup, in Unix ms.
-func (b *Backup) Time() int64 { return b.m.wall }
+type backup struct{ m *machine }
 
-// LastToken returns the highest fencing token that the group had issued.
-func (b *Backup) LastToken() uint64 { return b.m.LastToken() }
+func (m *machine) Backup() Backup { return &backup{m.clone()} }
 
-// Keys returns the number of keys, including expired keys, which [Backup.Blocks] omits.
-func (b *Backup) Keys() (n int) {
+func (b *backup) Time() int64 { return b.m.wall }
+
+func (b *backup) LastToken() uint64 { return b.m.LastToken() }
+
+func (b *backup) Keys() (n int) {
 	for db := range b.m.ks {
 		n += b.m.ks[db].keys.len()
 	}
@@ -43,11 +74,9 @@ const blockTrailer = 8
 // BackupBlock is the approximate size in bytes of the blocks that nodes send.
 const BackupBlock = 1 << 20
 
-// Blocks yields the keys in blocks of about size bytes. A large value spans several blocks, which must be
-// loaded in order. A block is valid only until the next iteration.
-func (b *Backup) Blocks(size int) iter.Seq[Block] {
+func (b *backup) Blocks(size int) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
-		w := blockWriter{Backup: b, size: size, yield: yield}
+		w := blockWriter{backup: b, size: size, yield: yield}
 		w.items = newEncoder(&w.item)
 		for db := range b.m.ks {
 			b.m.ks[db].keys.each(func(key string, v record) bool {
@@ -61,11 +90,9 @@ func (b *Backup) Blocks(size int) iter.Seq[Block] {
 	}
 }
 
-// MigrationBlocks yields the given keys in blocks of about size bytes, for [MoveLoad] in another group of the
-// same cluster. Holders keep their sessions.
-func (b *Backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
+func (b *backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
-		w := blockWriter{Backup: b, size: size, yield: yield, migrating: true}
+		w := blockWriter{backup: b, size: size, yield: yield, migrating: true}
 		w.items = newEncoder(&w.item)
 		for _, k := range keys {
 			if n := b.m.ks[k.DB].keys.get([]byte(k.Key)); n != nil && !b.m.expired(&n.val) {
@@ -79,8 +106,7 @@ func (b *Backup) MigrationBlocks(size int, keys []KeyName) iter.Seq[Block] {
 	}
 }
 
-// Sessions returns the ids of the sessions that hold any of the keys.
-func (b *Backup) Sessions(keys []KeyName) (ids []string) {
+func (b *backup) Sessions(keys []KeyName) (ids []string) {
 	seen := map[string]bool{"": true}
 	for _, k := range keys {
 		n := b.m.ks[k.DB].keys.get([]byte(k.Key))
@@ -99,7 +125,7 @@ func (b *Backup) Sessions(keys []KeyName) (ids []string) {
 
 // blockWriter packs items into blocks. An item is a key, or a continuation of the previous key's value.
 type blockWriter struct {
-	*Backup
+	*backup
 	size      int
 	yield     func(Block) bool
 	migrating bool // blocks are for a migration, not a backup: see [Backup.MigrationBlocks]
@@ -186,7 +212,7 @@ func (w *blockWriter) parts(v *record) iter.Seq[record] {
 
 // ago converts the cluster clock time at to a negative offset from now, and leaves 0 (unknown) as it is. Groups
 // have independent clocks, so only relative times can be migrated.
-func (m *Machine) ago(at int64) int64 {
+func (m *machine) ago(at int64) int64 {
 	if at == 0 {
 		return 0
 	}

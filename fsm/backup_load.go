@@ -338,7 +338,7 @@ func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
 }
 
 // heldSince returns the acquisition time of a loaded lock. A restored lock counts as acquired now. A migrated
-// lock keeps its age; ago is its acquisition time relative to now (see [Machine.ago]).
+// lock keeps its age; ago is its acquisition time relative to now (see [machine.ago]).
 func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 	switch {
 	case !migrating:

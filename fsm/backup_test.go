@@ -63,10 +63,10 @@ func addStreams(r *harness) {
 
 // loaded loads a backup of m, ms after it was taken, into an empty machine with another group name and hash
 // seed.
-func loaded(t *testing.T, m *Machine, size int, ms int64) *harness {
+func loaded(t *testing.T, m *machine, size int, ms int64) *harness {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
-	r := &harness{t: t, m: New(c), clock: 70}
+	r := &harness{t: t, m: newMachine(c), clock: 70}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
@@ -108,7 +108,7 @@ func TestBackupRoundTripPreservesAllKeys(t *testing.T) {
 					t.Errorf("key %s is missing", key)
 					return true
 				}
-				if !sameValue(a, b) || a.token != b.token {
+				if !sameValue(a, b) || a.(*image).token != b.(*image).token {
 					t.Errorf("blocks of %d bytes: key %s differs", size, key)
 				}
 				return true
@@ -122,7 +122,7 @@ func sameValue(a, b Image) bool {
 		return false
 	}
 	if a.Type() == "stream" {
-		return string(appendDump(a.record)) == string(appendDump(b.record)) // dumps include the consumer groups
+		return string(appendDump(&a.(*image).record)) == string(appendDump(&b.(*image).record)) // dumps include the consumer groups
 	}
 	want := map[string]string{}
 	n := 0

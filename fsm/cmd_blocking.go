@@ -176,11 +176,7 @@ func ceilMillis(seconds *big.Float) (ms int64, ok bool) {
 	return ms, ms >= 0 && !(ms == math.MaxInt64 && rounding == big.Below)
 }
 
-// Undo returns a call that compensates for a blocking call whose client disconnected before getting the reply:
-// it pushes back the popped elements, or releases the grant. It returns nil if the call took nothing, or moved
-// its element to another list. If the pop emptied the key, the elements are restored but the key's deadline and
-// token are not.
-func (t *Table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
+func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 	cmd := t.Lookup(args)
 	if cmd == nil || reply.Kind != resp.Array || len(reply.Elems) < 2 {
 		return nil

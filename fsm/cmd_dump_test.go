@@ -40,7 +40,7 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 	from, to := newHarness(t), newHarness(t)
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
-	to.m = New(cfg)
+	to.m = newMachine(cfg)
 	to.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	for _, s := range dumpSamples {
 		from.line(s.make)
@@ -149,7 +149,7 @@ func FuzzRestoreDump(f *testing.F) {
 }
 
 func tryDump(t *testing.T, b []byte) {
-	h := New(testConfig()).hasher()
+	h := newMachine(testConfig()).hasher()
 	var e record
 	var errReply resp.Value
 	boundedAlloc(t, len(b), func() { e, errReply = parseDump(b, h) })

@@ -91,10 +91,7 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 	return r, errReply
 }
 
-// LatestIDs returns an internal call that fetches the last id of each stream for which an XREAD call specifies
-// $. ok is false if there is none. A blocked XREAD may be retried on a new leader, where $ would mean a later
-// id, so it must first be resolved with [WithLatestIDs].
-func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
+func (t *table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	r, errReply := parseStreamRead(c.Args)
 	if errReply.IsError() || r.group != nil {
 		return ask, false
@@ -110,7 +107,7 @@ func (t *Table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	if len(ask.Args) == 1 {
 		return ask, false
 	}
-	ask.Spec = &t.Lookup(ask.Args).Spec
+	ask.Spec = t.Lookup(ask.Args)
 	return ask, true
 }
 

@@ -148,10 +148,10 @@ func TestCopiesOfAStreamAreIndependent(t *testing.T) {
 	r := newHarness(t)
 	for i := range 250 {
 		r.do("XADD", "s", fmt.Sprint(i+1), "number", fmt.Sprint(i))
-		var forks [2]*Machine
+		var forks [2]*machine
 		var done sync.WaitGroup
 		for n := range forks {
-			forks[n] = r.m.Fork(0, 0)
+			forks[n] = r.m.Fork(0, 0).(*machine)
 			done.Go(func() { forks[n].Try(callOf(0, "XADD", "s", "1000", "fork", fmt.Sprint(n))) })
 		}
 		done.Wait()

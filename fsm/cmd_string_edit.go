@@ -159,7 +159,7 @@ type appendBuffers map[*byte][]byte
 const minAppendBuffer = 1024
 
 // extend returns s followed by more.
-func (m *Machine) extend(s string, more []byte) string {
+func (m *machine) extend(s string, more []byte) string {
 	if len(s) < minAppendBuffer {
 		return s + string(more)
 	}

@@ -32,15 +32,38 @@ type Command struct {
 }
 
 // Table is the set of commands of a machine. It is immutable.
-type Table struct {
+//
+// [DataCommands] and [NewTable] return the only implementation that a machine accepts.
+type Table interface {
+	// Specs returns the specs of all commands, including containers, in declaration order.
+	Specs() []*command.Spec
+	// Lookup returns the command that args invoke, or nil. It ignores case, and does not allocate.
+	Lookup(args [][]byte) *command.Spec
+	// Call returns a call of a command in the table.
+	Call(args ...string) command.Call
+	// Undo returns a call that compensates for a blocking call whose client disconnected before getting the reply:
+	// it pushes back the popped elements, or releases the grant. It returns nil if the call took nothing, or moved
+	// its element to another list. If the pop emptied the key, the elements are restored but the key's deadline and
+	// token are not.
+	Undo(args [][]byte, reply resp.Value) (undo [][]byte)
+	// LatestIDs returns an internal call that fetches the last id of each stream for which an XREAD call specifies
+	// $. ok is false if there is none. A blocked XREAD may be retried on a new leader, where $ would mean a later
+	// id, so it must first be resolved with [WithLatestIDs].
+	LatestIDs(c command.Call) (ask command.Call, ok bool)
+	// Effect returns the deterministic call to log for a script's call c, given its reply. On any replica and at any
+	// later time, it changes the state as c did when the script ran. ok is false if c changed nothing.
+	Effect(c command.Call, reply resp.Value) (effect command.Call, ok bool)
+}
+
+type table struct {
 	byName map[string]*Command
 	specs  []*command.Spec
 }
 
-// NewTable builds a table from lists of commands. It panics on a duplicate or overlong name, or if a command
+// newTable builds a table from lists of commands. It panics on a duplicate or overlong name, or if a command
 // does not have exactly one handler.
-func NewTable(lists ...[]Command) *Table {
-	t := &Table{byName: map[string]*Command{}}
+func newTable(lists ...[]Command) *table {
+	t := &table{byName: map[string]*Command{}}
 	cmds := slices.Concat(lists...)
 	for i := range cmds {
 		t.add(&cmds[i])
@@ -49,7 +72,7 @@ func NewTable(lists ...[]Command) *Table {
 	return t
 }
 
-func (t *Table) add(c *Command) {
+func (t *table) add(c *Command) {
 	if t.byName[c.Name] != nil {
 		panic("fsm: command " + c.Name + " is declared twice")
 	}
@@ -67,14 +90,19 @@ func (t *Table) add(c *Command) {
 	}
 }
 
-// Specs returns the specs of all commands, including containers, in declaration order.
-func (t *Table) Specs() []*command.Spec { return t.specs }
+func (t *table) Specs() []*command.Spec { return t.specs }
 
 // maxName is the maximum length of a command name, including names like "script|load".
 const maxName = 48
 
-// Lookup returns the command that args invoke, or nil. It ignores case, and does not allocate.
-func (t *Table) Lookup(args [][]byte) *Command {
+func (t *table) Lookup(args [][]byte) *command.Spec {
+	if c := t.lookup(args); c != nil {
+		return &c.Spec
+	}
+	return nil
+}
+
+func (t *table) lookup(args [][]byte) *Command {
 	if len(args) == 0 || len(args[0]) > maxName {
 		return nil
 	}
@@ -90,14 +118,25 @@ func (t *Table) Lookup(args [][]byte) *Command {
 	return t.byName[string(appendLower(append(name, '|'), args[1]))]
 }
 
-// Call returns a call of a command in the table.
-func (t *Table) Call(args ...string) command.Call {
+func (t *table) Call(args ...string) command.Call {
 	c := command.Call{Args: make([][]byte, len(args))}
 	for i, a := range args {
 		c.Args[i] = []byte(a)
 	}
-	c.Spec = &t.Lookup(c.Args).Spec
+	c.Spec = t.Lookup(c.Args)
 	return c
+}
+
+func (t *table) Effect(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
+	cmd := t.lookup(c.Args)
+	if cmd.Effect == nil {
+		return c, true
+	}
+	args := cmd.Effect(c.Args, reply)
+	if args == nil {
+		return c, false
+	}
+	return command.Call{Spec: t.Lookup(args), DB: c.DB, Args: args}, true
 }
 
 func appendLower(dst, b []byte) []byte {
@@ -111,8 +150,8 @@ func appendLower(dst, b []byte) []byte {
 }
 
 // DataCommands returns the command table of the data groups, that is, all but the system group.
-var DataCommands = sync.OnceValue(func() *Table {
-	return NewTable(
+var DataCommands = sync.OnceValue(func() Table {
+	return newTable(
 		stringCommands, keyCommands, expireCommands, scanCommands, objectCommands, memoryCommands, serverCommands,
 		hashCommands, listCommands, setCommands, zsetCommands, geoCommands, scriptCommands, versionCommands, positionCommands,
 		bitmapCommands, hyperloglogCommands, lcsCommands, sortCommands, swapdbCommands, dumpCommands, blockingCommands, compareCommands,

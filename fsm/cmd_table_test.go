@@ -43,7 +43,7 @@ func TestTableLookupIgnoresCaseAndFindsSubcommands(t *testing.T) {
 }
 
 func TestCommandTableListsSubcommandsOnce(t *testing.T) {
-	a, b := DataCommands(), DataCommands()
+	a, b := DataCommands().(*table), DataCommands().(*table)
 	if x, y := len(a.byName["script"].Subcommands), len(b.byName["script"].Subcommands); x != y || x != len(b.byName["script"].Subs) {
 		t.Fatalf("SCRIPT has %d and %d subcommand specs, want one per subcommand", x, y)
 	}
@@ -64,7 +64,7 @@ func TestNewTablePanicsOnInvalidCommand(t *testing.T) {
 					t.Errorf("%s: NewTable did not panic", what)
 				}
 			}()
-			NewTable(list)
+			newTable(list)
 		}()
 	}
 }
@@ -89,7 +89,7 @@ func inRedis7(since string) bool {
 
 func TestCommandSpecsMatchRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 3)
-	for _, cmd := range DataCommands().byName {
+	for _, cmd := range DataCommands().(*table).byName {
 		if cmd.Has(command.Internal) {
 			continue
 		}

@@ -21,21 +21,17 @@ func keyversionCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(versions...)
 }
 
-// Version returns a key's version, which increases with every write to it, or 0 if the key does not exist. It
-// must not run concurrently with Apply.
-func (m *Machine) Version(db int, key []byte) uint64 {
+func (m *machine) Version(db int, key []byte) uint64 {
 	if e := (&View{untracked: m}).findIn(db, key); e != nil {
 		return e.revision.version()
 	}
 	return 0
 }
 
-// StateVersion returns a counter that increases with every write to any key. It must not run concurrently with
-// Apply.
-func (m *Machine) StateVersion() uint64 { return m.version }
+func (m *machine) StateVersion() uint64 { return m.version }
 
 // readsUnchanged reports whether everything that a request has read is unchanged.
-func (m *Machine) readsUnchanged(r *Request) bool {
+func (m *machine) readsUnchanged(r *Request) bool {
 	if r.StateVersion != 0 && r.StateVersion != m.version {
 		return false
 	}
@@ -43,7 +39,7 @@ func (m *Machine) readsUnchanged(r *Request) bool {
 }
 
 // absentBit marks the watched version of a missing key. The other bits hold the state version at the time of
-// WATCH, which lets [Machine.Unchanged] detect a key that was created and deleted since.
+// WATCH, which lets [Keys.Unchanged] detect a key that was created and deleted since.
 const absentBit = 1 << 62
 
 // Outdated is a version that matches no key, so watching it always causes a conflict.
@@ -62,27 +58,25 @@ type deletions struct {
 
 // lastDeletion returns a key's slot in the deletion table: the version at which it, or a colliding key, was
 // last deleted.
-func (m *Machine) lastDeletion(db int, key []byte) *uint64 {
+func (m *machine) lastDeletion(db int, key []byte) *uint64 {
 	return &m.deletions.byHash[(m.hasher().sum(key)+uint64(db))%deletionSlots]
 }
 
 // noteDeletion records that a key is deleted at the current version.
-func (m *Machine) noteDeletion(db int, key string) { *m.lastDeletion(db, []byte(key)) = m.version }
+func (m *machine) noteDeletion(db int, key string) { *m.lastDeletion(db, []byte(key)) = m.version }
 
 // noteDeletions records that any key of a database may be deleted at the current version.
-func (m *Machine) noteDeletions(db int) { m.deletions.byDatabase[db] = m.version }
+func (m *machine) noteDeletions(db int) { m.deletions.byDatabase[db] = m.version }
 
-// watchedVersion returns the version of a key in the form that [Machine.Unchanged] expects.
-func (m *Machine) watchedVersion(db int, key []byte) uint64 {
+// watchedVersion returns the version of a key in the form that [Keys.Unchanged] expects.
+func (m *machine) watchedVersion(db int, key []byte) uint64 {
 	if version := m.Version(db, key); version != 0 {
 		return version
 	}
 	return absentBit | m.version
 }
 
-// Unchanged reports whether a watched key still has the version in read. It must not run concurrently with
-// Apply.
-func (m *Machine) Unchanged(read command.KeyVersion) bool {
+func (m *machine) Unchanged(read command.KeyVersion) bool {
 	if !m.migration.has(m.cfg.Group, read.Key) {
 		return false
 	}

@@ -96,16 +96,13 @@ func (t *Tx) addLockEvent(event string, key []byte, h *holder, reason string) {
 	})
 }
 
-// LockEvents calls f, in order, for each retained event with an index above since. It must not run concurrently
-// with Apply.
-func (m *Machine) LockEvents(since uint64, f func(*LockEvent)) {
+func (m *machine) LockEvents(since uint64, f func(*LockEvent)) {
 	for i := max(since+1, m.journal.first); i <= m.journal.last; i++ {
 		f(m.journal.at(i))
 	}
 }
 
-// LastLockEvent returns the index of the last event. It must not run concurrently with Apply.
-func (m *Machine) LastLockEvent() uint64 { return m.journal.last }
+func (m *machine) LastLockEvent() uint64 { return m.journal.last }
 
 // Internal commands with which nodes implement EVENTS, LOCK.TOP, LOCK.STATS, LOCK.DEADLOCKS and REF.HELD.
 var journalCommands = group("lock",
@@ -188,9 +185,7 @@ func (e *LockEvent) reply() resp.Value {
 	)
 }
 
-// HasLockEvents reports whether a call of the internal command TOLD can return without waiting for a new event.
-// It must not run concurrently with Apply.
-func (m *Machine) HasLockEvents(c command.Call) bool {
+func (m *machine) HasLockEvents(c command.Call) bool {
 	since, ok := parseInt(c.Args[2])
 	if !ok || uint64(since) > m.journal.last || uint64(since) < m.journal.first-1 {
 		// These calls return immediately: index 0 or "$" asks where to continue from, and any other

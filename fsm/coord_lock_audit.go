@@ -19,7 +19,7 @@ type audit struct {
 const maxAudits = 1000
 
 // audit appends audit records. It allocates a new slice, because clones of the machine share the old one.
-func (m *Machine) audit(list []audit) {
+func (m *machine) audit(list []audit) {
 	for i := range list {
 		m.sum.audit(&list[i])
 	}
@@ -45,7 +45,7 @@ func lockAuditCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func (e *encoder) audits(m *Machine) {
+func (e *encoder) audits(m *machine) {
 	e.uvarint(m.journal.last)
 	e.uvarint(uint64(len(m.audits)))
 	for i := range m.audits {
@@ -59,7 +59,7 @@ func (e *encoder) audits(m *Machine) {
 	}
 }
 
-func (d *snapshotReader) audits(m *Machine) {
+func (d *snapshotReader) audits(m *machine) {
 	m.journal = newJournal(d.uvarint())
 	for range d.count() {
 		a := audit{wall: d.varint(), db: int(d.uvarint()), token: d.uvarint()}

@@ -14,7 +14,7 @@ import (
 func (r *harness) from(client string, args ...string) resp.Value {
 	r.t.Helper()
 	c := callOf(0, args...)
-	if cmd := r.m.cfg.Table.Lookup(c.Args); cmd != nil && cmd.Signed != nil && cmd.Signed(c.Args) {
+	if cmd := r.m.table.lookup(c.Args); cmd != nil && cmd.Signed != nil && cmd.Signed(c.Args) {
 		c.Client = &client
 	}
 	return r.call(c)
@@ -95,7 +95,7 @@ func BenchmarkIdempotencyKeys(b *testing.B) {
 			c.Client = new("10.1.2.3:40000 worker")
 			for i := range b.N {
 				c.Args[1] = strconv.AppendInt(nil, int64(i), 10)
-				r.m.run(r.m.cfg.Table.Lookup(c.Args), &c)
+				r.m.run(r.m.table.lookup(c.Args), &c)
 			}
 		})
 	}

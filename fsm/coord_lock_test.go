@@ -190,7 +190,7 @@ func TestLockListPageSkipsNonLockKeys(t *testing.T) {
 	r.do("SET", "b.lock", "me")
 	r.do("LOCK.ACQUIRE", "native", "me", "5000")
 	r.do("DEL", "a.lock")
-	for _, m := range []*Machine{r.m, restored(t, r.m)} {
+	for _, m := range []*machine{r.m, restored(t, r.m)} {
 		if page := m.Read(callOf(0, "LOCK.LIST", "0")); page.Elems[0].Str != "0" || len(page.Elems[1].Elems) != 2 {
 			t.Errorf("LOCK.LIST = %+v, want one page with 2 locks", page)
 		}
@@ -244,7 +244,7 @@ func TestLockWaitQueueDoesNotAffectDigest(t *testing.T) {
 	e := r.entry(Request{Kind: Run, ProposerID: testProposer, Seq: 1, Calls: []command.Call{
 		callOf(0, "SET", "k", "me"), callOf(0, "LOCK.INFO", "k"), callOf(0, "SET", "l", "you"),
 	}})
-	for _, m := range []*Machine{r.m, follower} {
+	for _, m := range []*machine{r.m, follower} {
 		if _, err := m.Apply(2, 1, e); err != nil {
 			t.Fatal(err)
 		}

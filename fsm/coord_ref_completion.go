@@ -258,7 +258,7 @@ func (t *Tx) resume(r resource) {
 // withoutMergeFields returns a record as it is backed up, or nil to omit it. It strips what REF.MERGE TYPE and
 // REF.RELEASE DEFER add to phonon_R.completions, because a backup may be restored below feature level 5, where
 // old and new nodes would treat those fields differently.
-func (m *Machine) withoutMergeFields(key string, e *record) *record {
+func (m *machine) withoutMergeFields(key string, e *record) *record {
 	if !strings.HasPrefix(key, phononPrefix) || !strings.HasSuffix(key, completionsSuffix) {
 		return e
 	}

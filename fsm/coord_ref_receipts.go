@@ -189,7 +189,7 @@ func (d *snapshotReader) receipt(now int64) *receipt {
 	return r
 }
 
-func (e *encoder) receipts(m *Machine) {
+func (e *encoder) receipts(m *machine) {
 	e.varint(m.receipts.evicted)
 	e.uvarint(uint64(m.receipts.len()))
 	for r := range m.receipts.all() {
@@ -197,7 +197,7 @@ func (e *encoder) receipts(m *Machine) {
 	}
 }
 
-func (d *snapshotReader) receipts(m *Machine) {
+func (d *snapshotReader) receipts(m *machine) {
 	m.receipts.evicted = d.varint()
 	var last *receipt
 	for range d.count() {
@@ -213,13 +213,7 @@ func (d *snapshotReader) receipts(m *Machine) {
 // MoveReceipts is the command that loads the REF.MERGE receipts of migrating keys: see [Backup.ReceiptChunks].
 const MoveReceipts = "move.receipts"
 
-// ReceiptChunks yields the receipts that migrate with the given keys, in chunks of about size bytes. A receipt
-// migrates with its resource's node list, whether or not that key exists.
-//
-// Each chunk starts with the source's [receipts.window], so that the destination does not vouch for receipts
-// that the source has evicted. If there is nothing to transfer, no chunk is yielded, so a cluster below feature
-// level 5 never proposes [MoveReceipts].
-func (b *Backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
+func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		s, now := &b.m.receipts, b.m.clock
 		var chunk bytes.Buffer
@@ -273,7 +267,7 @@ func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
 
 // receiptsWithoutKey yields the key phonon_R.nodelist, and the size of one receipt, for each resource R that
 // has REF.MERGE receipts although that key does not exist.
-func (m *Machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
+func (m *machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 	return func(yield func(KeyName, int64) bool) {
 		var last *receipt
 		for r := range m.receipts.all() {

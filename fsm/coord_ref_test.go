@@ -43,7 +43,7 @@ func wantOutcome(t *testing.T, got resp.Value, want string) {
 
 func noref(window int64) resp.Value { return resp.List(resp.Str("noref"), resp.Int64(window)) }
 
-func machineWithReceipts(t *testing.T) *Machine {
+func machineWithReceipts(t *testing.T) *machine {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.join("doc", "b")

@@ -73,13 +73,11 @@ type Session struct {
 	TTL int64 // keep-alive timeout in ms
 }
 
-// Sessions calls f for every open session until f returns false. It must not run concurrently with Apply.
-func (m *Machine) Sessions(f func(Session) bool) {
+func (m *machine) Sessions(f func(Session) bool) {
 	m.sessions.each(func(id string, s sessionState) bool { return f(Session{id, s.ttl}) })
 }
 
-// SessionCount returns the number of open sessions and sub-sessions. It must not run concurrently with Apply.
-func (m *Machine) SessionCount() int { return m.sessions.len() }
+func (m *machine) SessionCount() int { return m.sessions.len() }
 
 // session returns the open session with the given id, or nil.
 func (v *View) session(id string) *sessionState {

@@ -25,7 +25,7 @@ type grant struct {
 
 // grantsOf yields the grants of a session in the order of databases, keys and tokens. It does not see
 // staged changes.
-func (m *Machine) grantsOf(id string) iter.Seq[grant] {
+func (m *machine) grantsOf(id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for db, more := 0, id != ""; db < Databases && more; db++ {
 			m.ks[db].sessionKeys.each(id, func(key string, token uint64) bool {
@@ -37,7 +37,7 @@ func (m *Machine) grantsOf(id string) iter.Seq[grant] {
 }
 
 // releasable is like grantsOf, but skips keys in migration, whose grants the destination group releases.
-func (m *Machine) releasable(s *migration, id string) iter.Seq[grant] {
+func (m *machine) releasable(s *migration, id string) iter.Seq[grant] {
 	return func(yield func(grant) bool) {
 		for g := range m.grantsOf(id) {
 			if s.has(m.cfg.Group, []byte(g.key)) && !yield(g) {
@@ -47,9 +47,7 @@ func (m *Machine) releasable(s *migration, id string) iter.Seq[grant] {
 	}
 }
 
-// SessionKeys calls f, which may be nil, for the keys of the first limit grants that ending a session would
-// release, and returns their number. It must not run concurrently with Apply.
-func (m *Machine) SessionKeys(id string, limit int, f func(db int, key string)) (n int) {
+func (m *machine) SessionKeys(id string, limit int, f func(db int, key string)) (n int) {
 	for g := range m.releasable(m.migration, id) {
 		if n >= limit {
 			break
@@ -178,9 +176,7 @@ func (v *View) draining(id string) bool {
 	return v.machine().draining.len() > 0 && v.machine().draining.has([]byte(id))
 }
 
-// Draining returns about limit ended sessions that still have grants, from cursor on, and a cursor just past
-// the first. It wraps around, so that sessions are served round-robin. It must not run concurrently with Apply.
-func (m *Machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
+func (m *machine) Draining(cursor uint64, limit int) (ids []string, next uint64) {
 	add := func(id, _ string) { ids = append(ids, id) }
 	m.draining.scan(cursor, limit, add)
 	if len(ids) == 0 {
@@ -211,7 +207,7 @@ func (t *Tx) commitDrained() {
 	m.sum.string(c.reason)
 }
 
-func (e *encoder) draining(m *Machine) {
+func (e *encoder) draining(m *machine) {
 	e.uvarint(uint64(m.draining.len()))
 	for id, reason := range m.draining.each {
 		e.string(id)
@@ -220,7 +216,7 @@ func (e *encoder) draining(m *Machine) {
 	}
 }
 
-func (d *snapshotReader) draining(m *Machine) {
+func (d *snapshotReader) draining(m *machine) {
 	for range d.count() {
 		id, reason := d.string(), d.string()
 		d.ordered(d.err != nil || m.draining.load(id, reason), "draining session")

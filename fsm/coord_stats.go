@@ -17,8 +17,7 @@ type Stats struct {
 	Completions int // final payloads of resources that are not stored yet
 }
 
-// Stats returns the sums over all databases. It must not run concurrently with Apply.
-func (m *Machine) Stats() (sum Stats) {
+func (m *machine) Stats() (sum Stats) {
 	for _, s := range m.databaseStats() {
 		sum = Stats{
 			sum.Keys + s.Keys, sum.Locks + s.Locks, max(sum.Longest, s.Longest), sum.Waiters + s.Waiters,
@@ -28,11 +27,9 @@ func (m *Machine) Stats() (sum Stats) {
 	return sum
 }
 
-// OwnSessions returns the number of open sessions, without the sub-sessions of other groups' sessions. It must not
-// run concurrently with Apply.
-func (m *Machine) OwnSessions() int { return m.sessionRankings.own.Len() }
+func (m *machine) OwnSessions() int { return m.sessionRankings.own.Len() }
 
-func (m *Machine) databaseStats() (all [Databases]Stats) {
+func (m *machine) databaseStats() (all [Databases]Stats) {
 	for db := range all {
 		r := &m.ks[db].rankings
 		all[db] = Stats{Keys: m.ks[db].keys.len(), Locks: r.heldLocks, Resources: r.resources.Len(), References: r.references, Completions: r.pendingCompletions}
@@ -54,7 +51,7 @@ type ContendedKey struct {
 }
 
 // contendedLocks returns the locks and semaphores that have waiters, in no particular order.
-func (m *Machine) contendedLocks() (list []ContendedKey) {
+func (m *machine) contendedLocks() (list []ContendedKey) {
 	if m.cfg.Contended == nil {
 		return nil
 	}

@@ -61,15 +61,14 @@ var tokenCommands = group("lock",
 	write("token.raise", 2, 0, raiseInEpochCmd, "token", "Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").flags(command.Internal),
 )
 
-// LastToken returns the highest fencing token so far.
-func (m *Machine) LastToken() uint64 { return m.token(0) }
+func (m *machine) LastToken() uint64 { return m.token(0) }
 
 // token returns the n-th fencing token after the last one issued. The counter overflows into the epoch.
-func (m *Machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter + n }
+func (m *machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter + n }
 
 // advanceTokens records token as the last fencing token issued; it must not be lower than the current one. If
 // that changes the epoch, log entries in flight are ignored, and their requests are retried.
-func (m *Machine) advanceTokens(token uint64) {
+func (m *machine) advanceTokens(token uint64) {
 	m.epoch, m.counter = token>>tokenBits, token&(1<<tokenBits-1)
 }
 
@@ -105,18 +104,7 @@ func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int64(int64(max(token, last)))
 }
 
-// BeginEpoch starts a new token epoch when a group is recovered without a quorum. Acknowledged writes may be
-// lost, so all later fencing tokens exceed every earlier one, and each session counts a loss, which makes its
-// client re-check its grants.
-//
-// The lost replicas may have granted any lock to another client, so every existing grant is invalidated: see
-// [Tx.reissueTokens].
-//
-// known is the highest token that any group is known to have issued. It matters because this replica may have
-// missed a migration that brought keys with tokens of a later epoch.
-//
-// The other replicas receive the result as a snapshot. It must not run concurrently with Apply.
-func (m *Machine) BeginEpoch(known uint64) {
+func (m *machine) BeginEpoch(known uint64) {
 	next := max(known, m.LastToken())>>tokenBits + 1
 	m.advanceTokens(next << tokenBits)
 	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore

@@ -74,8 +74,7 @@ type EverywhereKeys struct {
 	hash hasher
 }
 
-// EverywhereKeys returns the keys under a read-everywhere prefix. It must not run concurrently with Apply.
-func (m *Machine) EverywhereKeys() EverywhereKeys {
+func (m *machine) EverywhereKeys() EverywhereKeys {
 	return EverywhereKeys{m.everywhere, m.cfg.Tag, m.hasher()}
 }
 
@@ -134,9 +133,9 @@ func (d *snapshotReader) everywhere() (list []everywherePrefix) {
 	return list
 }
 
-func (e *encoder) guarded(m *Machine) { e.byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
+func (e *encoder) guarded(m *machine) { e.byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
 
-func (d *snapshotReader) guarded(m *Machine) {
+func (d *snapshotReader) guarded(m *machine) {
 	flag := d.byte()
 	if d.err == nil && (flag > 1 || flag == 1 && len(m.everywhere.prefixes) == 0) {
 		d.failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))

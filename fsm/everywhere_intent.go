@@ -30,7 +30,7 @@ func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
 
 // checksIntents reports whether writes of read-everywhere keys must have been declared. Speculative writes need
 // no declaration, because no reader sees them.
-func (m *Machine) checksIntents() bool { return m.everywhere.guarded && !m.speculative }
+func (m *machine) checksIntents() bool { return m.everywhere.guarded && !m.speculative }
 
 // missingIntents returns the buckets of read-everywhere keys that the command writes without a declared intent.
 func (t *Tx) missingIntents() (missing Buckets) {
@@ -56,14 +56,14 @@ func (t *Tx) missingIntents() (missing Buckets) {
 // missingForRequest returns the write intents (declared writes of read-everywhere keys) that a multi-call
 // request lacks. It runs first, because only a single call can be rolled back. A command with key arguments
 // writes only keys with the same tags, as routing also assumes. Commands without keys are dry-run on a clone.
-func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
+func (m *machine) missingForRequest(calls []command.Call) (missing Buckets) {
 	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
 		return nil
 	}
 	c, keyless := m.EverywhereKeys(), false
 	var buf [8][]byte
 	for _, call := range calls {
-		cmd := m.cfg.Table.Lookup(call.Args)
+		cmd := m.table.lookup(call.Args)
 		if cmd.Write == nil || !cmd.ArityOK(len(call.Args)) {
 			continue
 		}
@@ -78,13 +78,13 @@ func (m *Machine) missingForRequest(calls []command.Call) (missing Buckets) {
 }
 
 // dryRun executes the writes among calls on a copy of the state, and returns the intents that they lack.
-func (m *Machine) dryRun(calls []command.Call) (missing Buckets) {
+func (m *machine) dryRun(calls []command.Call) (missing Buckets) {
 	c := m.clone()
 	c.detach()
 	c.cfg.OnPanic, c.speculative = nil, false // unlike a fork, the copy must check write intents as the real entry would
 	c.intents, c.applyingIndex, c.entryWall, c.released = m.intents, m.applyingIndex, m.entryWall, m.released
 	for i := range calls {
-		if cmd := m.cfg.Table.Lookup(calls[i].Args); cmd.Write != nil {
+		if cmd := m.table.lookup(calls[i].Args); cmd.Write != nil {
 			c.run(cmd, &calls[i])
 			for _, b := range c.missing {
 				missing = missing.Add(b)
@@ -119,9 +119,7 @@ func (c *EverywhereKeys) Predict(calls []command.Call) (s Buckets) {
 	return s
 }
 
-// SessionBuckets returns the buckets of the read-everywhere keys that the next log entry would write by
-// releasing the grants of a session. It must not run concurrently with Apply.
-func (m *Machine) SessionBuckets(id string) (s Buckets) {
+func (m *machine) SessionBuckets(id string) (s Buckets) {
 	if c := m.EverywhereKeys(); !c.Empty() {
 		m.SessionKeys(id, DrainLimit, func(_ int, key string) { s = c.addKeys(s, [][]byte{[]byte(key)}) })
 	}

@@ -19,10 +19,7 @@ type localRead struct {
 	ineligible bool // the read touched a key that only the leader may read, or that this group does not own
 }
 
-// ReadLocal executes reads on any replica. ok is false unless they touch only this group's read-everywhere
-// keys. The replies are linearizable if the replica's read lease covers f. It must not run concurrently with
-// Apply.
-func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
+func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
 	r := &localRead{Footprint: Footprint{Index: m.index}, keys: m.EverywhereKeys()}
 	if !r.keys.guarded {
 		return nil, f, false
@@ -41,7 +38,7 @@ func (m *Machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 }
 
 // record adds a key lookup to the footprint. n is nil if the key does not exist.
-func (r *localRead) record(m *Machine, key []byte, n *item[record]) {
+func (r *localRead) record(m *machine, key []byte, n *item[record]) {
 	b, covered := r.keys.bucket(key)
 	if !covered || !m.migration.has(m.cfg.Group, key) {
 		r.ineligible = true

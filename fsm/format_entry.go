@@ -65,7 +65,7 @@ type Request struct {
 	Node       string               // for RegisterProposer: the node id
 	Reads      []command.KeyVersion // if one of these keys has changed, the request is not applied
 	Calls      []command.Call
-	// StateVersion is for Effects. If nonzero, the request is applied only if it equals [Machine.StateVersion].
+	// StateVersion is for Effects. If nonzero, the request is applied only if it equals [Position.StateVersion].
 	// It is used when a script's read set cannot be listed key by key.
 	StateVersion uint64
 	// Replies holds, for an Effects request, the replies that the leader computed.

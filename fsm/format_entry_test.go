@@ -136,7 +136,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		cfg := testConfig()
 		cfg.Table = table
 		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
-		m := New(cfg)
+		m := newMachine(cfg)
 		if _, err := m.Apply(1, e.Term, e); err != nil && !errors.Is(err, ErrEntry) {
 			t.Fatal(err)
 		}
@@ -198,9 +198,9 @@ func TestEntriesAndSnapshotsMatchGoldenFiles(t *testing.T) {
 			t.Errorf("encoding differs from golden file %s:\n%s", name, hex.Dump(got))
 		}
 	}
-	for name, same := range map[string]*Machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
+	for name, same := range map[string]*machine{"snapshot-v1.hex": sampleMachine(t), "snapshot-v2.hex": migratedMachine(t), "snapshot-v3.hex": machineWithChunks(t), "snapshot-v4.hex": machineWithReceipts(t)} {
 		b := undump(t, filepath.Join("testdata", name))
-		m, err := Restore(migrationConfig(), bytes.NewReader(b))
+		m, err := restore(migrationConfig(), bytes.NewReader(b), nil)
 		if err != nil || m.Snapshot().Sum() != same.Snapshot().Sum() {
 			t.Fatalf("golden file %s does not restore to the expected state: %v", name, err)
 		}

@@ -24,27 +24,37 @@ var ErrSnapshot = errors.New("fsm: bad snapshot")
 
 // Snapshot is the state of a machine after an entry. Taking it costs O(1). It can be written while
 // the machine applies further entries.
-type Snapshot struct {
-	m *Machine // copy of the machine, with only the fields that a snapshot contains
+type Snapshot interface {
+	// Index returns the index of the last entry in the snapshot.
+	Index() uint64
+	// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases,
+	// the fields of later format versions, and a checksum.
+	WriteTo(w io.Writer) (int64, error)
+	// Sum returns a checksum of the whole state, for comparing replicas. It takes as long as writing the snapshot,
+	// unlike [Position.Digest].
+	Sum() uint64
 }
 
-// Snapshot captures the current state. It must not run concurrently with Apply.
-func (m *Machine) Snapshot() *Snapshot {
+type snapshot struct {
+	m *machine // copy of the machine, with only the fields that a snapshot contains
+}
+
+func (m *machine) Snapshot() Snapshot { return &snapshot{m.capture()} }
+
+// capture returns a clone that also has the digest and the proposers.
+func (m *machine) capture() *machine {
 	c := m.clone()
 	c.sum.sum = m.sum.sum
 	c.proposers = make(map[uint64]*proposer, len(m.proposers))
 	for id, o := range m.proposers {
 		c.proposers[id] = o.clone()
 	}
-	return &Snapshot{c}
+	return c
 }
 
-// Index returns the index of the last entry in the snapshot.
-func (s *Snapshot) Index() uint64 { return s.m.index }
+func (s *snapshot) Index() uint64 { return s.m.index }
 
-// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases,
-// the fields of later format versions, and a checksum.
-func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	e := newEncoder(w)
 	e.header(s.m)
 	e.deletions(s.m.deletions)
@@ -85,9 +95,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return e.close()
 }
 
-// Sum returns a checksum of the whole state, for comparing replicas. It takes as long as writing
-// the snapshot, unlike [Machine.Digest].
-func (s *Snapshot) Sum() uint64 {
+func (s *snapshot) Sum() uint64 {
 	h := xxhash.New()
 	s.WriteTo(h) // writing to a hash never fails
 	return h.Sum64()
@@ -95,16 +103,23 @@ func (s *Snapshot) Sum() uint64 {
 
 // Restore builds a machine from a snapshot. It returns one only if the whole snapshot was read and its checksum
 // matches. The error wraps [ErrSnapshot], or comes from r.
-func Restore(cfg Config, r io.Reader) (*Machine, error) { return restore(cfg, r, nil) }
+//
+//go:noinline
+func Restore(cfg Config, r io.Reader) (Machine, error) { return orError(restore(cfg, r, nil)) }
 
-// CatchUp is like [Restore] for a lagging replica. The new machine shares unchanged keys with m, so the two
-// need little more memory than one. m remains readable, and is unaffected by an error. It must not run
-// concurrently with Apply.
-func (m *Machine) CatchUp(r io.Reader) (*Machine, error) { return restore(m.cfg, r, m) }
+func (m *machine) CatchUp(r io.Reader) (Machine, error) { return orError(restore(m.cfg, r, m)) }
 
-func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
+// orError converts the results of restore, so that an error comes with a nil interface.
+func orError(m *machine, err error) (Machine, error) {
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	d := newSnapshotReader(r)
-	m := New(cfg)
+	m := newMachine(cfg)
 	version := d.header(m)
 	if earlier != nil {
 		d.earlier, d.was = earlier.ks, newEncoder(io.Discard)
@@ -162,7 +177,7 @@ func restore(cfg Config, r io.Reader, earlier *Machine) (*Machine, error) {
 }
 
 // snapshotVersion returns the lowest format version that can represent the state.
-func (m *Machine) snapshotVersion() byte {
+func (m *machine) snapshotVersion() byte {
 	if !m.receipts.empty() || m.draining.len() > 0 || m.everywhere.guarded || m.restoring != nil {
 		return 4
 	}
@@ -175,7 +190,7 @@ func (m *Machine) snapshotVersion() byte {
 	return 1
 }
 
-func (e *encoder) header(m *Machine) {
+func (e *encoder) header(m *machine) {
 	e.raw(snapshotMagic)
 	e.byte(m.snapshotVersion())
 	e.string(m.cfg.Group)
@@ -200,7 +215,7 @@ func (e *encoder) deletions(g *deletions) {
 	}
 }
 
-func (e *encoder) proposers(m *Machine) {
+func (e *encoder) proposers(m *machine) {
 	list := m.sortedProposers()
 	e.uvarint(uint64(len(list)))
 	for _, o := range list {
@@ -260,7 +275,7 @@ func (e *encoder) record(key string, v *record) {
 	v.obj().encode(e)
 }
 
-func (d *snapshotReader) header(m *Machine) (version byte) {
+func (d *snapshotReader) header(m *machine) (version byte) {
 	if magic := d.raw(len(snapshotMagic)); d.err == nil && magic != snapshotMagic {
 		d.failf("missing magic bytes %q", snapshotMagic)
 	}
@@ -298,7 +313,7 @@ func (e *encoder) migration(s *migration) {
 	}
 }
 
-func (d *snapshotReader) migration(m *Machine) *migration {
+func (d *snapshotReader) migration(m *machine) *migration {
 	s := &migration{number: d.uvarint(), text: d.string(), closed: int(d.uvarint()), cleared: int(d.uvarint())}
 	for range d.count() {
 		s.opened = append(s.opened, opened{d.string(), int(d.uvarint())})
@@ -324,7 +339,7 @@ func (d *snapshotReader) deletions(g *deletions) {
 	}
 }
 
-func (d *snapshotReader) proposers(m *Machine) {
+func (d *snapshotReader) proposers(m *machine) {
 	last := uint64(0)
 	for i := range d.count() {
 		o := &proposer{id: d.uint64(), node: d.string(), seen: d.varint(), maxSeq: d.uvarint(), acked: d.uvarint()}

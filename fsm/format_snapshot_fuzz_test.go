@@ -19,7 +19,7 @@ import (
 // consistent machine whose snapshot has the same bytes. Each input is also tried with a valid checksum, which
 // mutations rarely have.
 func FuzzRestore(f *testing.F) {
-	for _, m := range []*Machine{New(testConfig()), sampleMachine(f), randomMachine(f, 1, 40)} {
+	for _, m := range []*machine{newMachine(testConfig()), sampleMachine(f), randomMachine(f, 1, 40)} {
 		b := snapshotBytes(f, m)
 		f.Add(b[:len(b)-8])
 	}
@@ -31,9 +31,9 @@ func FuzzRestore(f *testing.F) {
 }
 
 func tryRestore(t *testing.T, b []byte) {
-	var m *Machine
+	var m *machine
 	var err error
-	boundedAlloc(t, len(b), func() { m, err = Restore(testConfig(), bytes.NewReader(b)) })
+	boundedAlloc(t, len(b), func() { m, err = restore(testConfig(), bytes.NewReader(b), nil) })
 	if err != nil {
 		if !errors.Is(err, ErrSnapshot) || m != nil {
 			t.Fatalf("Restore = %p, %v, want nil and ErrSnapshot", m, err)
@@ -47,8 +47,8 @@ func tryRestore(t *testing.T, b []byte) {
 }
 
 // randomMachine returns a machine that has applied random entries.
-func randomMachine(t testing.TB, seed uint64, entries int) *Machine {
-	m := New(testConfig())
+func randomMachine(t testing.TB, seed uint64, entries int) *machine {
+	m := newMachine(testConfig())
 	for _, entry := range randomLog(rand.New(rand.NewPCG(seed, 1)), entries) {
 		applyBytes(t, m, entry)
 	}
@@ -56,7 +56,7 @@ func randomMachine(t testing.TB, seed uint64, entries int) *Machine {
 }
 
 // checkInvariants checks that a machine's indexes and counters match its keys.
-func checkInvariants(t *testing.T, m *Machine) {
+func checkInvariants(t *testing.T, m *machine) {
 	t.Helper()
 	for db, d := range m.ks {
 		keys, due, streams, locks, bytes := 0, 0, 0, 0, int64(0)
@@ -136,7 +136,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		})
 	}
 	proposers := func(ids, seqs []uint64) []byte {
-		m := New(testConfig())
+		m := newMachine(testConfig())
 		return several(len(ids), func(e *encoder, i int) {
 			m.proposers = map[uint64]*proposer{ids[i]: {id: ids[i]}}
 			one := piece(func(e *encoder) { e.proposers(m) })
@@ -145,7 +145,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		})
 	}
 	names := []string{"a", "b", "c"} // keys, sorted below into hash order like those of a valid snapshot
-	h := New(testConfig()).hasher()
+	h := newMachine(testConfig()).hasher()
 	slices.SortFunc(names, func(x, y string) int { return int(int64(h.sum([]byte(x))) - int64(h.sum([]byte(y)))) })
 	key := func(name string, kind kind) []byte {
 		return append(append([]byte{byte(kind), 1}, name...), 0, 0, 0)
@@ -160,7 +160,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	}
 	score := make([]byte, 8)
 	none := []byte{0}
-	empty := snapshotBytes(t, New(testConfig()))
+	empty := snapshotBytes(t, newMachine(testConfig()))
 	header := empty[:len(empty)-8-2-3-Databases]
 	for _, tt := range []struct {
 		what                         string
@@ -198,7 +198,7 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	} {
 		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, Databases-1))
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
-		m, err := Restore(testConfig(), bytes.NewReader(b))
+		m, err := restore(testConfig(), bytes.NewReader(b), nil)
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, ErrSnapshot) {
 			t.Errorf("%s: unexpected result of Restore: error %v", tt.what, err)
 		} else if tt.ok && !bytes.Equal(snapshotBytes(t, m), b) {

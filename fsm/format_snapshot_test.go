@@ -12,7 +12,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func snapshotBytes(t testing.TB, m *Machine) []byte {
+func snapshotBytes(t testing.TB, m *machine) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	n, err := m.Snapshot().WriteTo(&b)
@@ -23,9 +23,9 @@ func snapshotBytes(t testing.TB, m *Machine) []byte {
 }
 
 // restored writes a snapshot of a machine and restores it.
-func restored(t testing.TB, m *Machine) *Machine {
+func restored(t testing.TB, m *machine) *machine {
 	t.Helper()
-	r, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)))
+	r, err := restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 	slow := restored(t, r.m)
 	r.do("SET", "changed", "v")
 	r.do("PEXPIRE", "expires", "100000")
-	kept := func(m *Machine) (list []string) {
+	kept := func(m *machine) (list []string) {
 		for _, key := range []string{"kept", "kept-hash", "changed", "expires"} {
 			if m.ks[0].keys.get([]byte(key)) == slow.ks[0].keys.get([]byte(key)) {
 				list = append(list, key)
@@ -50,11 +50,12 @@ func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 		}
 		return list
 	}
-	catchUp := func() *Machine {
-		m, err := slow.CatchUp(bytes.NewReader(snapshotBytes(t, r.m)))
+	catchUp := func() *machine {
+		caughtUp, err := slow.CatchUp(bytes.NewReader(snapshotBytes(t, r.m)))
 		if err != nil {
 			t.Fatal(err)
 		}
+		m := caughtUp.(*machine)
 		if !bytes.Equal(snapshotBytes(t, m), snapshotBytes(t, r.m)) {
 			t.Errorf("state after CatchUp differs from the snapshot's")
 		}
@@ -117,7 +118,7 @@ func randomCall(rnd chooser) command.Call {
 	}
 }
 
-func applyBytes(t testing.TB, m *Machine, b []byte) []Outcome {
+func applyBytes(t testing.TB, m *machine, b []byte) []Outcome {
 	t.Helper()
 	e, err := DecodeEntry(b)
 	if err != nil {
@@ -134,8 +135,8 @@ func TestMachinesApplyingSameLogReachSameState(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			log := randomLog(rand.New(rand.NewPCG(seed, 1)), 600)
-			a, b := New(testConfig()), New(testConfig())
-			var held *Snapshot
+			a, b := newMachine(testConfig()), newMachine(testConfig())
+			var held Snapshot
 			var heldSum uint64
 			for i, entry := range log {
 				outA, outB := applyBytes(t, a, entry), applyBytes(t, b, entry)
@@ -173,7 +174,7 @@ func TestMachinesApplyingSameLogReachSameState(t *testing.T) {
 
 func TestSnapshotIsStableDuringApply(t *testing.T) {
 	log := randomLog(rand.New(rand.NewPCG(9, 9)), 1000)
-	m := New(testConfig())
+	m := newMachine(testConfig())
 	for _, entry := range log[:500] {
 		applyBytes(t, m, entry)
 	}
@@ -197,7 +198,7 @@ func TestSnapshotIsStableDuringApply(t *testing.T) {
 
 // sampleMachine returns a machine with a key of every type, a key with a deadline, a script, and a proposer
 // with replies.
-func sampleMachine(t testing.TB) *Machine {
+func sampleMachine(t testing.TB) *machine {
 	r := newHarness(t)
 	for _, args := range [][]string{
 		{"SET", "string", "value"}, {"SET", "lock", "owner", "PX", "30000"}, {"HSET", "hash", "f", "v", "g", "w"},
@@ -218,7 +219,7 @@ func TestRestoreRejectsCorruptOrForeignSnapshot(t *testing.T) {
 	restore := func(b []byte, change func(c *Config)) error {
 		cfg := testConfig()
 		change(&cfg)
-		m, err := Restore(cfg, bytes.NewReader(b))
+		m, err := restore(cfg, bytes.NewReader(b), nil)
 		if (m == nil) != (err != nil) {
 			t.Fatalf("Restore = %p, %v, want exactly one of machine and error", m, err)
 		}

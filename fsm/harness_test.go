@@ -23,14 +23,14 @@ const (
 // harness applies commands to a machine as a leader would, one command per entry.
 type harness struct {
 	t       testing.TB
-	m       *Machine
+	m       *machine
 	seq     uint64
 	clock   int64
 	checked bool // also run reads through the log, and compare the replies
 }
 
 func newHarness(t testing.TB) *harness {
-	r := &harness{t: t, m: New(testConfig()), clock: 1000}
+	r := &harness{t: t, m: newMachine(testConfig()), clock: 1000}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
 }
@@ -72,7 +72,7 @@ func (r *harness) do(args ...string) resp.Value { r.t.Helper(); return r.call(ca
 
 func (r *harness) call(c command.Call) resp.Value {
 	r.t.Helper()
-	cmd := r.m.cfg.Table.Lookup(c.Args)
+	cmd := r.m.table.lookup(c.Args)
 	switch {
 	case cmd == nil:
 		return r.unknown(c)
@@ -100,7 +100,7 @@ func (r *harness) call(c command.Call) resp.Value {
 func (r *harness) unknown(c command.Call) resp.Value {
 	name := strings.ToLower(string(c.Args[0]))
 	switch {
-	case r.m.cfg.Table.byName[name] == nil:
+	case r.m.table.byName[name] == nil:
 		return resp.Err("ERR unknown command '" + string(c.Args[0]) + "'")
 	case len(c.Args) == 1:
 		return resp.ErrArity(name)

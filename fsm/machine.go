@@ -5,9 +5,13 @@
 // Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
 // The package never uses a clock, the network, files or Raft.
 //
+// No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
+// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [Image]
+// are interfaces, and their constructors are not inlined. "make lint" detects a leak.
+//
 // Files are grouped by prefix:
 //
-//	machine*      the Machine, and forks for speculative execution with their read sets
+//	machine*      the Machine and its interfaces, and forks for speculative execution with their read sets
 //	apply*        executing an entry: deduplication, clocks, transactions, the digest
 //	cmd_*         the command table and the Redis commands
 //	coord_*       locks, semaphores, sessions, references and fencing tokens
@@ -37,7 +41,7 @@ var ErrDiverged = errors.New("fsm: this replica's state differs from the leader'
 type Config struct {
 	Group string    // name of the Raft group; snapshots must match it
 	Seed  [2]uint64 // key of the hash that orders the keys: secret, and the same on all replicas
-	Table *Table    // the commands that the group supports
+	Table Table     // the commands that the group supports
 	// OnPanic is called after a command has panicked. Its changes were dropped.
 	OnPanic func(command string, panicked any)
 	// Events returns the classes of keyspace events that have subscribers. It is called once per entry.
@@ -66,7 +70,7 @@ type Config struct {
 	Hottest func(n int) []resp.Value
 	// OpenBackup retains a backup until it has been read, and returns a reply that tells the client how to
 	// fetch it.
-	OpenBackup func(b *Backup) resp.Value
+	OpenBackup func(b Backup) resp.Value
 	// ParsePlan decodes a migration plan. It must be deterministic across replicas.
 	ParsePlan func(text string) (MigrationPlan, error)
 	// Tag returns the part of a key that read-everywhere prefixes are matched against. It must be the same on
@@ -74,10 +78,10 @@ type Config struct {
 	Tag func(key []byte) []byte
 }
 
-// Machine is the state machine of one Raft group. It does no locking of its own: only one goroutine may call
-// Apply, and read methods may run concurrently with each other but not with Apply.
-type Machine struct {
-	cfg Config
+// machine implements [Machine] and [Fork].
+type machine struct {
+	cfg   Config
+	table *table // cfg.Table, with its handlers
 
 	ks              *keyspace
 	scripts         *scripts // the script cache of EVALSHA
@@ -100,8 +104,8 @@ type Machine struct {
 	version   uint64     // number of key writes so far
 	deletions *deletions // when keys were deleted, for WATCH
 	clock     int64      // cluster clock, ms; never goes back
-	wall      int64      // cluster wall time, Unix ms: see [Machine.advance]. Only [SetTime] moves it back
-	slew      int64      // how far the wall time may still be corrected, in ns: see [Machine.advance]
+	wall      int64      // cluster wall time, Unix ms: see [machine.advance]. Only [SetTime] moves it back
+	slew      int64      // how far the wall time may still be corrected, in ns: see [machine.advance]
 	sweepAt   int64      // cluster clock of the next sweep for idle proposers
 	index     uint64     // Raft index of the last entry applied
 	term      uint64     // Raft term of the last entry applied
@@ -112,7 +116,7 @@ type Machine struct {
 	released      int64   // number of grants of ended sessions that the current entry has released
 	intents       Buckets // buckets of read-everywhere keys that the current entry may write
 	missing       Buckets // buckets that the last call wrote without a write intent; it was rolled back
-	atomic        bool    // a transaction or the effects of a script are being applied: see [Machine.run]
+	atomic        bool    // a transaction or the effects of a script are being applied: see [machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
 	loggedVersion uint64       // on a fork: the last version that a log entry has assigned
@@ -137,10 +141,14 @@ const recentDigests = 1024
 type checkpoint struct{ index, digest uint64 }
 
 // New returns an empty machine.
-func New(cfg Config) *Machine {
+//
+//go:noinline
+func New(cfg Config) Machine { return newMachine(cfg) }
+
+func newMachine(cfg Config) *machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
-	return &Machine{
-		cfg: cfg, ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
+	return &machine{
+		cfg: cfg, table: cfg.Table.(*table), ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
 	}
 }
@@ -149,9 +157,7 @@ func New(cfg Config) *Machine {
 // further entries while expired keys remain.
 const maxExpiries = 256
 
-// Apply executes an entry and returns the outcomes of its requests, in order. An error wraps
-// [ErrEntry] or [ErrDiverged], and the machine must not be used after it.
-func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
+func (m *machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 	if err := m.check(e); err != nil {
 		return nil, err
 	}
@@ -160,7 +166,7 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 	}
 	m.beginEvents()
 	m.reserved, m.applyingIndex, m.sharedVersion, m.released, m.intents = nil, index, m.version, 0, nil
-	a := applying{Machine: m, outcomes: make([]Outcome, len(e.Requests))}
+	a := applying{machine: m, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
 		// meaningless.
@@ -186,13 +192,13 @@ func (m *Machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 }
 
 // expire removes what has expired by the cluster clock, as an entry does before its requests.
-func (m *Machine) expire() {
+func (m *machine) expire() {
 	m.expireDue(maxExpiries)
 	m.receipts.expire(m.clock)
 }
 
 // check compares the leader's digest of an earlier entry with this replica's.
-func (m *Machine) check(e *Entry) error {
+func (m *machine) check(e *Entry) error {
 	c := m.recent[e.CheckIndex%recentDigests]
 	if e.CheckIndex != 0 && c.index == e.CheckIndex && c.digest != e.CheckDigest {
 		return fmt.Errorf("%w: after entry %d the leader has digest %016x, this replica %016x",
@@ -201,12 +207,10 @@ func (m *Machine) check(e *Entry) error {
 	return nil
 }
 
-// Read executes a read-only call on the current state. The caller is responsible for the state being fresh
-// enough. It must not run concurrently with Apply.
-func (m *Machine) Read(c command.Call) resp.Value { return m.read(&View{untracked: m, db: c.DB}, c) }
+func (m *machine) Read(c command.Call) resp.Value { return m.read(&View{untracked: m, db: c.DB}, c) }
 
-func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
-	cmd := m.cfg.Table.Lookup(c.Args)
+func (m *machine) read(v *View, c command.Call) (reply resp.Value) {
+	cmd := m.table.lookup(c.Args)
 	switch {
 	case cmd == nil || cmd.Read == nil:
 		return resp.ErrInternal
@@ -221,11 +225,8 @@ func (m *Machine) read(v *View, c command.Call) (reply resp.Value) {
 	return cmd.Read(v, c.Args)
 }
 
-// NoOp is the fast path for calls that would not change the current state: reads, and writes such as SET NX on
-// an existing key. It returns the call's reply, or ok == false if the call must go through the log. It must not
-// run concurrently with Apply.
-func (m *Machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
-	cmd := m.cfg.Table.Lookup(c.Args)
+func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
+	cmd := m.table.lookup(c.Args)
 	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, c.Args) {
 		return reply, false
 	}
@@ -244,23 +245,23 @@ func (m *Machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 }
 
 // recovered is deferred to turn a panic in a read command into an error reply.
-func (m *Machine) recovered(cmd *Command, reply *resp.Value) {
+func (m *machine) recovered(cmd *Command, reply *resp.Value) {
 	if p := recover(); p != nil {
 		m.onPanic(cmd.Name, p)
 		*reply = resp.ErrInternal
 	}
 }
 
-func (m *Machine) onPanic(name string, p any) {
+func (m *machine) onPanic(name string, p any) {
 	if m.cfg.OnPanic != nil {
 		m.cfg.OnPanic(name, p)
 	}
 }
 
 // hasher returns the hash function that orders keys and fields.
-func (m *Machine) hasher() hasher { return hasher{m.cfg.Seed[0], m.cfg.Seed[1]} }
+func (m *machine) hasher() hasher { return hasher{m.cfg.Seed[0], m.cfg.Seed[1]} }
 
-func (m *Machine) flushDB(db int) {
+func (m *machine) flushDB(db int) {
 	m.version++
 	if m.ks[db].keys.len() > 0 {
 		m.noteDeletions(db)
@@ -273,7 +274,7 @@ func (m *Machine) flushDB(db int) {
 	}
 }
 
-func (m *Machine) swapDBs(a, b int) {
+func (m *machine) swapDBs(a, b int) {
 	m.version++
 	// WATCH of a missing key must detect a SWAPDB that brings the key in, followed by one that removes it
 	// again. So SWAPDB records a deletion in each database that receives keys, but not in one that only loses
@@ -292,39 +293,30 @@ func (m *Machine) swapDBs(a, b int) {
 }
 
 // databasesChanged notifies Config.Replaced and Config.Changes that any key of dbs may have changed.
-func (m *Machine) databasesChanged(dbs ...int) {
+func (m *machine) databasesChanged(dbs ...int) {
 	if m.cfg.Replaced != nil {
 		m.cfg.Replaced()
 	}
 	for _, db := range dbs {
 		if m.cfg.Changes != nil {
-			m.cfg.Changes.addDatabase(m, db)
+			m.cfg.Changes.addDatabase(m.change(db, ""))
 		}
 	}
 }
 
-// Index returns the index of the last entry applied.
-func (m *Machine) Index() uint64 { return m.index }
+func (m *machine) Index() uint64 { return m.index }
 
-// Term returns the Raft term of the last entry applied.
-func (m *Machine) Term() uint64 { return m.term }
+func (m *machine) Term() uint64 { return m.term }
 
-// Digest returns the rolling digest after the last entry.
-func (m *Machine) Digest() uint64 { return m.sum.sum }
+func (m *machine) Digest() uint64 { return m.sum.sum }
 
-// Clock returns the cluster clock in ms.
-func (m *Machine) Clock() int64 { return m.clock }
+func (m *machine) Clock() int64 { return m.clock }
 
-// Offset returns the wall time minus the cluster clock, in ms. Adding it to a deadline gives a Unix time. It
-// changes whenever the wall time is corrected.
-func (m *Machine) Offset() int64 { return m.wall - m.clock }
+func (m *machine) Offset() int64 { return m.wall - m.clock }
 
-// Epoch returns the group's epoch.
-func (m *Machine) Epoch() uint64 { return m.epoch }
+func (m *machine) Epoch() uint64 { return m.epoch }
 
-// NextDeadline returns the cluster clock at which the next key or the next holder's grant expires,
-// 0 if nothing expires.
-func (m *Machine) NextDeadline() int64 {
+func (m *machine) NextDeadline() int64 {
 	d, _ := m.ks.nextKeyExpiry()
 	l, _ := m.ks.nextHolderExpiry()
 	if d.at == 0 || l.at != 0 && l.at < d.at {

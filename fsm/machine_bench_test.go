@@ -208,7 +208,7 @@ func BenchmarkRestore(b *testing.B) {
 	}
 	b.SetBytes(int64(buf.Len()))
 	for b.Loop() {
-		if _, err := Restore(testConfig(), bytes.NewReader(buf.Bytes())); err != nil {
+		if _, err := restore(testConfig(), bytes.NewReader(buf.Bytes()), nil); err != nil {
 			b.Fatal(err)
 		}
 	}

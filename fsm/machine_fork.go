@@ -8,12 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Fork returns an O(1) copy of the state for speculative execution. The copy is advanced to the state that the
-// next entry of this term would see, given its timestamp and wall time. Writes to the fork do not affect m, and
-// m may apply entries while the fork is in use.
-//
-// A fork is not safe for concurrent use. Fork itself must not run concurrently with Apply.
-func (m *Machine) Fork(stamp, wall int64) *Machine {
+func (m *machine) Fork(stamp, wall int64) Fork {
 	f := m.clone()
 	f.loggedVersion = m.version
 	f.advance(&Entry{Stamp: stamp, Wall: wall}, f.term)
@@ -22,11 +17,8 @@ func (m *Machine) Fork(stamp, wall int64) *Machine {
 	return f
 }
 
-// Preview returns a copy of the state on which a leader can apply entries before they are committed, with exactly
-// the results that m will have. That has no outside effect. Its cost does not depend on the number of keys. It
-// must not run concurrently with any other method.
-func (m *Machine) Preview() *Machine {
-	p := m.Snapshot().m
+func (m *machine) Preview() Machine {
+	p := m.capture()
 	p.detach()
 	p.sum.sum, p.recent, p.speculative = m.sum.sum, make([]checkpoint, recentDigests), false
 	p.cfg.OnPanic, p.cfg.Events = nil, nil
@@ -37,26 +29,23 @@ func (m *Machine) Preview() *Machine {
 }
 
 // detach removes a clone's change hooks and gives it its own digest, so that its writes have no outside effect.
-func (m *Machine) detach() {
+func (m *machine) detach() {
 	m.sum, m.cfg.Changed, m.cfg.Swapped, m.cfg.Replaced, m.cfg.SessionChanged, m.cfg.Changes = newDigest(), nil, nil, nil, nil, nil
 }
 
-// Copy returns a copy of a fork. It costs O(1).
-func (m *Machine) Copy() *Machine {
+func (m *machine) Copy() Fork {
 	c := m.clone()
 	c.sum, c.reads, c.loggedVersion = newDigest(), m.reads, m.loggedVersion
 	return c
 }
 
-// Try executes a call on a fork and returns its reply. The fork keeps the changes.
-func (m *Machine) Try(c command.Call) resp.Value { return m.try(c, false) }
+func (m *machine) Try(c command.Call) resp.Value { return m.try(c, false) }
 
-// TryInScript is like Try for a call made by a script. As in Redis, some replies are then sorted.
-func (m *Machine) TryInScript(c command.Call) resp.Value { return m.try(c, true) }
+func (m *machine) TryInScript(c command.Call) resp.Value { return m.try(c, true) }
 
-func (m *Machine) try(c command.Call, scripted bool) resp.Value {
+func (m *machine) try(c command.Call, scripted bool) resp.Value {
 	m.scripted = scripted
-	cmd := m.cfg.Table.Lookup(c.Args)
+	cmd := m.table.lookup(c.Args)
 	if cmd == nil {
 		return resp.ErrInternal
 	}
@@ -65,17 +54,14 @@ func (m *Machine) try(c command.Call, scripted bool) resp.Value {
 	return m.run(cmd, &c)
 }
 
-// Wrote reports whether the last call on a fork changed anything. stateVersion is [Machine.StateVersion] before it.
-func (m *Machine) Wrote(stateVersion uint64) bool {
+func (m *machine) Wrote(stateVersion uint64) bool {
 	return m.version != stateVersion || !reflect.ValueOf(&m.tx.unversionedChanges).Elem().IsZero()
 }
 
 // longReadElements is the number of elements that a read may visit while it blocks Apply.
 const longReadElements = 1000
 
-// Reader returns, in O(1), the machine on which to run the given reads. If they may take long, it returns a
-// clone and true, and the caller can let Apply continue while it reads.
-func (m *Machine) Reader(calls []command.Call) (from *Machine, cloned bool) {
+func (m *machine) Reader(calls []command.Call) (from State, cloned bool) {
 	for i := range calls {
 		if m.isLongRead(&calls[i]) {
 			return m.clone(), true
@@ -84,7 +70,7 @@ func (m *Machine) Reader(calls []command.Call) (from *Machine, cloned bool) {
 	return m, false
 }
 
-func (m *Machine) isLongRead(c *command.Call) bool {
+func (m *machine) isLongRead(c *command.Call) bool {
 	switch {
 	case len(c.Args) > longReadElements:
 		return true
@@ -111,13 +97,13 @@ func (m *Machine) isLongRead(c *command.Call) bool {
 }
 
 // clone returns an O(1) copy of the state without its proposers. It is safe for concurrent use.
-func (m *Machine) clone() *Machine {
+func (m *machine) clone() *machine {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()
 	deletions := *m.deletions
 	m.sharedVersion = m.version
-	return &Machine{
-		cfg: m.cfg, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
+	return &machine{
+		cfg: m.cfg, table: m.table, ks: m.ks.clone(), scripts: m.scripts.clone(), sessions: m.sessions.clone(), sessionRankings: m.sessionRankings.clone(), journal: newJournal(m.journal.last), audits: m.audits,
 		epoch: m.epoch, counter: m.counter, version: m.version, clock: m.clock, wall: m.wall, slew: m.slew,
 		sweepAt: m.sweepAt, index: m.index, term: m.term, partialRequests: slices.Clone(m.partialRequests), deletions: &deletions, migration: m.migration, restoring: m.restoring,
 		everywhere: m.everywhere, receipts: m.receipts.clone(), draining: m.draining.clone(), sharedVersion: m.sharedVersion, speculative: true,

@@ -57,7 +57,7 @@ func TestForkAdvancesToGivenTimestamp(t *testing.T) {
 	r.do("SET", "k", "v", "PX", "100")
 	at, wall := r.m.Clock(), r.m.wall
 	for _, c := range []struct{ passed, want int64 }{{-1, 100}, {0, 100}, {99, 1}, {100, 0}, {101, -2}} {
-		f := r.m.Fork(at+c.passed, wall+c.passed)
+		f := r.m.Fork(at+c.passed, wall+c.passed).(*machine)
 		wantReply(t, f.Try(callOf(0, "PTTL", "k")), resp.Int64(c.want))
 		if want := wall + max(c.passed, 0); f.wall != want {
 			t.Fatalf("wall time after %d ms = %d, want %d", c.passed, f.wall, want)

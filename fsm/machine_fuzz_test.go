@@ -27,7 +27,7 @@ type fuzzStep struct {
 // machine, because later entries depend on the state.
 type logWriter struct {
 	*tape
-	m     *Machine
+	m     *machine
 	term  uint64
 	stamp int64
 	seq   [3]uint64 // sequence number of each proposer's last request
@@ -143,7 +143,7 @@ func (w *logWriter) write(t *testing.T) {
 }
 
 // applied applies the entry of a step and returns the outcomes.
-func applied(t *testing.T, m *Machine, s *fuzzStep) string {
+func applied(t *testing.T, m *machine, s *fuzzStep) string {
 	t.Helper()
 	e, err := DecodeEntry(s.entry)
 	if err != nil {
@@ -168,7 +168,7 @@ func applied(t *testing.T, m *Machine, s *fuzzStep) string {
 }
 
 // follow applies the same log to another machine and compares the results.
-func follow(t *testing.T, who string, m *Machine, steps []fuzzStep) {
+func follow(t *testing.T, who string, m *machine, steps []fuzzStep) {
 	t.Helper()
 	for i := range steps {
 		s := &steps[i]
@@ -191,14 +191,14 @@ func FuzzMachines(f *testing.F) {
 	f.Fuzz(func(t *testing.T, program []byte, at, lag uint8) {
 		cfg := cfg
 		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
-		w := &logWriter{tape: &tape{program}, m: New(cfg), term: 1, stamp: 1000}
+		w := &logWriter{tape: &tape{program}, m: newMachine(cfg), term: 1, stamp: 1000}
 		w.write(t)
 		taken := int(at) % (len(w.steps) + 1)
 		writing := min(taken+int(lag)%8, len(w.steps))
 
-		second := New(cfg)
+		second := newMachine(cfg)
 		follow(t, "second", second, w.steps[:taken])
-		s, preview := second.Snapshot(), second.Preview()
+		s, preview := second.Snapshot(), second.Preview().(*machine)
 		follow(t, "preview", preview, w.steps[taken:])
 		for i := range w.steps[taken:writing] {
 			readOutsideLog(second, i)
@@ -208,15 +208,15 @@ func FuzzMachines(f *testing.F) {
 		if _, err := s.WriteTo(&b); err != nil {
 			t.Fatal(err)
 		}
-		third, err := Restore(cfg, bytes.NewReader(b.Bytes()))
+		third, err := restore(cfg, bytes.NewReader(b.Bytes()), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		checkInvariants(t, third)
-		slow := New(cfg)
+		slow := newMachine(cfg)
 		follow(t, "slow", slow, w.steps[:taken/2])
 		before := snapshotBytes(t, slow)
-		fourth, err := slow.CatchUp(&b)
+		fourth, err := restore(cfg, &b, slow)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +229,7 @@ func FuzzMachines(f *testing.F) {
 		}
 		checkInvariants(t, w.m)
 		first := snapshotBytes(t, w.m)
-		for who, m := range map[string]*Machine{"second": second, "preview": preview, "third": third, "fourth": fourth} {
+		for who, m := range map[string]*machine{"second": second, "preview": preview, "third": third, "fourth": fourth} {
 			if got := snapshotBytes(t, m); !bytes.Equal(got, first) {
 				t.Fatalf("state of the %s machine:\n%x\nwant\n%x", who, got, first)
 			}
@@ -238,7 +238,7 @@ func FuzzMachines(f *testing.F) {
 }
 
 // readOutsideLog calls Read and NoOp, which must not change the state.
-func readOutsideLog(m *Machine, i int) {
+func readOutsideLog(m *machine, i int) {
 	for _, c := range []command.Call{
 		callOf(i%3, "SRANDMEMBER", "a"), callOf(i%3, "RANDOMKEY"), callOf(0, "SET", "b", fmt.Sprint(i), "NX"), callOf(i%3, "HGETALL", "c"),
 	} {

@@ -23,8 +23,7 @@ type ReadSet struct {
 	loggedVersion uint64 // the last version that a log entry has assigned
 }
 
-// Track makes a fork record the reads of the following calls in r, which must be empty.
-func (m *Machine) Track(r *ReadSet) {
+func (m *machine) Track(r *ReadSet) {
 	m.reads, r.stateVersion, r.loggedVersion = r, m.version, m.loggedVersion
 }
 
@@ -92,7 +91,7 @@ func (v *View) readsUnversioned() {
 }
 
 // machine returns the whole state. On a fork, it makes the request exclusive.
-func (v *View) machine() *Machine {
+func (v *View) machine() *machine {
 	v.readsUnversioned()
 	return v.untracked
 }

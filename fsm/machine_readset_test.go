@@ -21,7 +21,7 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 		"LOCK.CHECK lock 1":   {"", true, false},
 		"DEL lock":            {"lock", true, false}, // looks up the holder's session
 	} {
-		m := New(Config{Table: DataCommands()})
+		m := newMachine(Config{Table: DataCommands()})
 		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"))
 		if _, err := m.Apply(1, 1, &Entry{Epoch: 1, Term: 1, Requests: []Request{{Kind: FromLeader, Calls: setup}}}); err != nil {
 			t.Fatal(err)

@@ -291,11 +291,11 @@ var failingCommands = []Command{
 
 func TestFailedCommandAppliesNothing(t *testing.T) {
 	cfg := testConfig()
-	cfg.Table = NewTable(stringCommands, scriptCommands, failingCommands)
+	cfg.Table = newTable(stringCommands, scriptCommands, failingCommands)
 	var reported []string
 	cfg.OnPanic = func(name string, _ any) { reported = append(reported, name) }
 	a, b := newHarness(t), newHarness(t)
-	a.m, b.m = New(cfg), New(cfg)
+	a.m, b.m = newMachine(cfg), newMachine(cfg)
 	for _, r := range []*harness{a, b} {
 		r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 		r.do("SET", "k", "v")

@@ -103,12 +103,12 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 // isListed reports whether KEYS and SCAN show a key. An outgoing key is shown until it is deleted here, because
 // its destination may not show it yet.
 func (v *View) isListed(key string) bool {
-	return v.owns([]byte(key)) || v.machine().MigratedOut([]byte(key))
+	return v.owns([]byte(key)) || v.machine().migratedOut([]byte(key))
 }
 
 // misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
 // misrouted while any keys are in transit.
-func (m *Machine) misrouted(cmd *Command, args [][]byte) bool {
+func (m *machine) misrouted(cmd *Command, args [][]byte) bool {
 	s := m.migration
 	if s == nil {
 		return false
@@ -121,22 +121,19 @@ func (m *Machine) misrouted(cmd *Command, args [][]byte) bool {
 	return slices.ContainsFunc(keys, func(key []byte) bool { return !s.has(m.cfg.Group, key) })
 }
 
-// Misrouted returns a redirect if any of the calls needs a key that this group does not own, and nil otherwise.
-// It must not run concurrently with Apply.
-func (m *Machine) Misrouted(calls []command.Call) *WrongGroup {
-	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.cfg.Table.Lookup(c.Args), c.Args) }) {
+func (m *machine) Misrouted(calls []command.Call) *WrongGroup {
+	if m.migration == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return m.misrouted(m.table.lookup(c.Args), c.Args) }) {
 		return nil
 	}
 	return m.wrongGroup()
 }
 
-func (m *Machine) wrongGroup() *WrongGroup {
+func (m *machine) wrongGroup() *WrongGroup {
 	return &WrongGroup{m.migration.number, m.cfg.Group, m.migration.closed}
 }
 
-// MigratedOut reports whether a key has migrated out of this group, or is in transit and no longer served. It
-// must not run concurrently with Apply.
-func (m *Machine) MigratedOut(key []byte) bool {
+// migratedOut reports whether a key has migrated out of this group, or is in transit and no longer served.
+func (m *machine) migratedOut(key []byte) bool {
 	if m.migration == nil {
 		return false
 	}
@@ -152,17 +149,14 @@ type MigrationState struct {
 	Text    string // the encoded [MigrationPlan]
 }
 
-// Migration returns the group's progress in the latest migration. It must not run concurrently with Apply.
-func (m *Machine) Migration() (s MigrationState) {
+func (m *machine) Migration() (s MigrationState) {
 	if m.migration != nil {
 		s = MigrationState{m.migration.number, m.migration.closed, m.migration.cleared, m.migration.text}
 	}
 	return s
 }
 
-// ClosedSlots returns, by group, a slot below which that group has stopped serving its outgoing keys. It covers
-// this group and those that sent it keys in the latest migration. It must not run concurrently with Apply.
-func (m *Machine) ClosedSlots() map[string]int {
+func (m *machine) ClosedSlots() map[string]int {
 	if m.migration == nil {
 		return nil
 	}
@@ -179,10 +173,7 @@ type KeyName struct {
 	Key string
 }
 
-// EachOutgoing calls f for each stored key that the migration assigns to another group, until f returns false.
-// size estimates the key's memory. A missing key phonon_R.nodelist is included if R has REF.MERGE receipts,
-// which migrate with it: see [Backup.ReceiptChunks].
-func (b *Backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool) {
+func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64) bool) {
 	if b.m.migration == nil {
 		return
 	}
@@ -204,10 +195,7 @@ func (b *Backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 	b.m.receiptsWithoutKey()(visit)
 }
 
-// OutgoingBytes estimates, per destination group, the memory of the keys that a plan would move out of this
-// group. It inspects at most the given number of keys per database: the first ones, which are a random sample
-// because keys are in keyed-hash order.
-func (b *Backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int64 {
+func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int64 {
 	total := map[string]int64{}
 	var buf []byte
 	for db := range b.m.ks {
@@ -227,8 +215,7 @@ func (b *Backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 	return total
 }
 
-// OrphanedKeys returns up to limit keys that are stored in this group but owned by another.
-func (b *Backup) OrphanedKeys(limit int) (list []KeyName) {
+func (b *backup) OrphanedKeys(limit int) (list []KeyName) {
 	if b.m.migration == nil {
 		return nil
 	}
@@ -281,7 +268,7 @@ func (t *Tx) currentMigration(args [][]byte) (s migration, ok bool) {
 	return *t.machine().migration, true
 }
 
-func (m *Machine) parsePlan(text string) (MigrationPlan, error) {
+func (m *machine) parsePlan(text string) (MigrationPlan, error) {
 	if m.cfg.ParsePlan == nil {
 		return nil, errors.New("this group does not support migration")
 	}
@@ -459,13 +446,9 @@ func (t *Tx) commitMigration() {
 	}
 }
 
-// Serves reports whether the group owns a key, whether or not the key exists. Before its first migration, a
-// group accepts every key that is routed to it. It must not run concurrently with Apply.
-func (m *Machine) Serves(key []byte) bool { return m.migration.has(m.cfg.Group, key) }
+func (m *machine) Serves(key []byte) bool { return m.migration.has(m.cfg.Group, key) }
 
-// Receives reports whether the latest migration moves a key into this group. It must not run concurrently with
-// Apply.
-func (m *Machine) Receives(key []byte) bool {
+func (m *machine) Receives(key []byte) bool {
 	if m.migration == nil {
 		return false
 	}
@@ -473,9 +456,7 @@ func (m *Machine) Receives(key []byte) bool {
 	return to == m.cfg.Group && from != to
 }
 
-// Ownership returns a checksum that changes whenever [Machine.Serves] may change for any key. It is "" before
-// the group's first migration. It must not run concurrently with Apply.
-func (m *Machine) Ownership() string {
+func (m *machine) Ownership() string {
 	s := m.migration
 	if s == nil {
 		return ""

@@ -36,7 +36,7 @@ func migrationConfig() Config {
 func migratingHarness(t *testing.T, group string) *harness {
 	c := migrationConfig()
 	c.Group = group
-	r := &harness{t: t, m: New(c)}
+	r := &harness{t: t, m: newMachine(c)}
 	r.apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
 		t.Fatalf("MOVE.BEGIN = %+v, want OK", v)
@@ -44,7 +44,7 @@ func migratingHarness(t *testing.T, group string) *harness {
 	return r
 }
 
-func migratedMachine(t *testing.T) *Machine {
+func migratedMachine(t *testing.T) *machine {
 	r := migratingHarness(t, testConfig().Group)
 	r.do("MOVE.CLOSE", "1", "5")
 	r.do("MOVE.CLEAR", "1", "4", "0")
@@ -165,7 +165,7 @@ func TestWrongGroupRedirectIsParsedFromErrorReply(t *testing.T) {
 	if replies, err := CompletedReplies([]resp.Value{resp.Err("ERR ELSEWHERE")}, false); err != nil || len(replies) != 1 {
 		t.Error("ordinary error was parsed as a redirect")
 	}
-	if _, err := Restore(testConfig(), bytes.NewReader(snapshotBytes(t, m))); !errors.Is(err, ErrSnapshot) {
+	if _, err := restore(testConfig(), bytes.NewReader(snapshotBytes(t, m)), nil); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("Restore without ParsePlan: error %v, want ErrSnapshot", err)
 	}
 }
@@ -234,7 +234,7 @@ func BenchmarkMigration(b *testing.B) {
 	for _, group := range []string{"eu", "us"} {
 		c := migrationConfig()
 		c.Group = group
-		harnesses[group] = &harness{t: b, m: New(c)}
+		harnesses[group] = &harness{t: b, m: newMachine(c)}
 		harnesses[group].apply(Request{Kind: RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	}
 	from, to := harnesses["eu"], harnesses["us"]

@@ -27,13 +27,13 @@ type Change struct {
 	DB      int
 	Key     string
 	All     bool   // the whole database may have changed (FLUSHDB, FLUSHALL, SWAPDB); Key is empty
-	Version uint64 // [Machine.StateVersion] after the change
+	Version uint64 // [Position.StateVersion] after the change
 	Index   uint64 // index of the log entry that made the change
 	Clock   int64  // cluster clock of that entry, ms
 
-	atTarget *record // the old value, which the mirror's Redis still has; nil if unknown
-	missing  uint64  // value of Changes.missing before Take returned this change
-	resets   int     // value of Changes.resets when Take returned this change
+	atTarget any    // the *record with the old value, which the mirror's Redis still has; nil if unknown
+	missing  uint64 // value of Changes.missing before Take returned this change
+	resets   int    // value of Changes.resets when Take returned this change
 }
 
 // NewChanges returns an empty list that tracks the keys selected by covers. covers runs for every changed key
@@ -155,14 +155,19 @@ func (c *Changes) Wait() <-chan struct{} { return c.added }
 
 // Restart resets the list after m has replaced the tracked machine, because the changes between the two states
 // are unknown.
-func (c *Changes) Restart(m *Machine) {
+func (c *Changes) Restart(m Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.reset(m.version)
+	c.reset(m.StateVersion())
 }
 
-// add records that m has just changed or deleted a key. old is the key's previous item, or nil.
-func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
+// change returns the change that the current command makes to a key.
+func (m *machine) change(db int, key string) Change {
+	return Change{DB: db, Key: key, Version: m.version, Index: m.applyingIndex, Clock: m.clock}
+}
+
+// feedChange records in c that m has just changed or deleted a key. old is the key's previous item, or nil.
+func (m *machine) feedChange(c *Changes, db int, key string, old *item[record]) {
 	if !c.covers(db, key) {
 		return
 	}
@@ -182,7 +187,7 @@ func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
 		if c.keeping && old != nil && !m.owns(&old.val) && !d.all() && old.val.size() >= c.minKept && !m.expired(&old.val) && !old.val.held() {
 			d.keep(key, &old.val)
 		}
-		d.add(Change{DB: db, Key: key, Version: m.version, Index: m.applyingIndex, Clock: m.clock}, 0)
+		d.add(m.change(db, key), 0)
 	} else {
 		c.reset(m.version)
 		return
@@ -191,15 +196,15 @@ func (c *Changes) add(m *Machine, db int, key string, old *item[record]) {
 }
 
 // addDatabase marks a whole database as changed.
-func (c *Changes) addDatabase(m *Machine, db int) {
+func (c *Changes) addDatabase(ch Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if m.version <= c.copied {
+	if ch.Version <= c.copied {
 		return
 	}
-	d := &c.dbs[db]
-	*d = changedKeys{}
-	d.add(Change{DB: db, All: true, Version: m.version, Index: m.applyingIndex, Clock: m.clock}, 0)
+	d := &c.dbs[ch.DB]
+	*d, ch.All = changedKeys{}, true
+	d.add(ch, 0)
 	c.signal()
 }
 
@@ -268,8 +273,8 @@ type changedKeys struct {
 	byName      map[string]position
 	first, last position
 	blocks      [][]changedKey
-	free        position           // head of the free list, linked through next
-	atTarget    map[string]*record // old values of some keys, which the mirror's Redis still has
+	free        position       // head of the free list, linked through next
+	atTarget    map[string]any // old values of some keys, which the mirror's Redis still has
 }
 
 // position is the index of an element across all blocks. 0 means none.
@@ -335,9 +340,9 @@ func (d *changedKeys) take() *changedKey {
 }
 
 // keep stores the old value of a key, which the mirror's Redis still has, so that a diff can be sent.
-func (d *changedKeys) keep(key string, e *record) {
+func (d *changedKeys) keep(key string, e any) {
 	if d.atTarget == nil {
-		d.atTarget = map[string]*record{}
+		d.atTarget = map[string]any{}
 	}
 	d.atTarget[key] = e
 }

@@ -14,7 +14,7 @@ import (
 // steps, between which the source may change.
 type copier struct {
 	t       *testing.T
-	m       *Machine
+	m       *machine
 	changes *Changes
 	target  *harness
 	at      map[dbKey]string // by key in the target: its deadline, and whether it is a held lock
@@ -30,7 +30,7 @@ type copier struct {
 }
 
 // held formats the metadata of a key that is compared along with its value.
-func held(i Image) string { return fmt.Sprint(i.deadline(), i.Held()) }
+func held(i Image) string { return fmt.Sprint(i.(*image).deadline(), i.Held()) }
 
 // take takes up to n changes and reads their values. If the change feed has a gap, it reads all databases.
 func (c *copier) take(n int) {
@@ -150,7 +150,7 @@ func (c *copier) compare() {
 
 // elements formats a value.
 func elements(i Image) string {
-	if i.record == nil {
+	if i == nil {
 		return "nothing"
 	}
 	text := i.Type()
@@ -182,7 +182,7 @@ func FuzzChanges(f *testing.F) {
 		changes.minKept = 0
 		cfg := testConfig()
 		cfg.Changes = changes
-		w := &logWriter{tape: &tape{program}, m: New(cfg), term: 1, stamp: 1000}
+		w := &logWriter{tape: &tape{program}, m: newMachine(cfg), term: 1, stamp: 1000}
 		c := &copier{t: t, m: w.m, changes: changes, target: newHarness(t), at: map[dbKey]string{}}
 		for w.more() {
 			e := w.entry()
@@ -258,8 +258,8 @@ func TestChangeFeedListsEachKeyOnceByLastWrite(t *testing.T) {
 		{func() { r.do("SET", "e", "1") }, "", 15},
 		{func() { r.do("SET", "a", "1"); c.Return(first) }, "0a16", 15},
 		{func() { c.Restart(r.m) }, "", 16},
-		{func() { c.Done(18); r.do("SET", "a", "1"); r.do("FLUSHDB"); r.do("SET", "b", "1") }, "0b19", 18},          // changes already marked Done are ignored
-		{func() { r.do("SET", "a", "1"); first = c.Take(1); c.Restart(New(testConfig())); c.Return(first) }, "", 0}, // a change taken before Restart is dropped
+		{func() { c.Done(18); r.do("SET", "a", "1"); r.do("FLUSHDB"); r.do("SET", "b", "1") }, "0b19", 18},                 // changes already marked Done are ignored
+		{func() { r.do("SET", "a", "1"); first = c.Take(1); c.Restart(newMachine(testConfig())); c.Return(first) }, "", 0}, // a change taken before Restart is dropped
 	} {
 		step.do()
 		since := c.Since()
@@ -374,10 +374,10 @@ func TestMirrorDiffIsValidOnlyUntilOldValueExpires(t *testing.T) {
 
 // Recording a change must not allocate if the key is untracked or already listed.
 func TestUntrackedKeyChangeDoesNotAllocate(t *testing.T) {
-	m, old := New(testConfig()), &item[record]{}
+	m, old := newMachine(testConfig()), &item[record]{}
 	c := NewChanges(func(_ int, key string) bool { return key == "wanted" }, 10)
-	c.add(m, 0, "wanted", old)
-	if n := testing.AllocsPerRun(100, func() { c.add(m, 0, "unwanted", old); c.add(m, 0, "wanted", old) }); n != 0 {
+	m.feedChange(c, 0, "wanted", old)
+	if n := testing.AllocsPerRun(100, func() { m.feedChange(c, 0, "unwanted", old); m.feedChange(c, 0, "wanted", old) }); n != 0 {
 		t.Errorf("recording a change allocates %v times, want 0", n)
 	}
 }

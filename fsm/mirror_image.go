@@ -7,34 +7,65 @@ import (
 
 // Image is the value of a key at one moment. It is immutable, and can be read while the machine
 // applies further entries.
-type Image struct {
-	*record
+type Image interface {
+	// Type returns the type of the value as TYPE prints it.
+	Type() string
+	// Len returns the number of elements, or the length of a string in bytes.
+	Len() int
+	// Bytes estimates the memory of the value, in bytes.
+	Bytes() int64
+	// Version returns the key's version, which increases with every write to the key.
+	Version() uint64
+	// ExpireAt returns the Unix time in ms at which the key expires, 0 for never.
+	ExpireAt() int64
+	// Held reports whether the key has holders (of a lock, permits or references), or is probably a lock: a string
+	// with a TTL that was stored by SET NX or a similar command.
+	Held() bool
+	// Elements yields the value's contents for comparison: field and value for a hash, member and formatted score
+	// for a sorted set, each element of a list or set, or the string itself. For a stream it yields the id, field
+	// names and values of each entry.
+	Elements() iter.Seq2[string, string]
+
+	// Build returns Redis commands that create the value, without its deadline, under a key that does not exist. All
+	// arguments are strings. A command has at most about [buildBytes] bytes and [buildElements] elements, unless a
+	// single element is longer.
+	Build(key string) iter.Seq[[]any]
+	// Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
+	// and are empty if only the deadline changed. ok is false if the old value is unknown, or if sending i whole is
+	// no more expensive.
+	//
+	// Always set the deadline after the commands, in the same transaction. If the key has just expired in the
+	// target, the commands create a partial value, which the past deadline then deletes.
+	Patch(c *Change, key string) (commands [][]any, ok bool)
+	// PatchDeadline returns the Unix time in ms at which the old value expires in the target, and by which the
+	// commands of [Image.Patch] must therefore have run. 0 means no limit.
+	PatchDeadline(c *Change) int64
+}
+
+type image struct {
+	record
 	clock    int64 // cluster clock when the image was taken, ms
-	offset   int64 // [Machine.Offset] when the image was taken
+	offset   int64 // [Position.Offset] when the image was taken
 	expireAt int64 // deadline in Unix ms, 0 for never
 }
 
-// Image returns the current value of a key. ok is false if the key does not exist or has expired. It must not
-// run concurrently with Apply.
-func (m *Machine) Image(db int, key string) (i Image, ok bool) {
+func (m *machine) Image(db int, key string) (i Image, ok bool) {
 	n := m.ks[db].keys.get([]byte(key))
 	if n == nil || m.expired(&n.val) {
-		return Image{}, false
+		return nil, false
 	}
 	return m.imageOf(&n.val), true
 }
 
-func (m *Machine) imageOf(e *record) Image {
-	i := Image{record: e, clock: m.clock, offset: m.Offset()}
+func (m *machine) imageOf(e *record) *image {
+	i := &image{record: *e, clock: m.clock, offset: m.Offset()}
 	if e.deadline() != 0 {
 		i.expireAt = (&View{untracked: m}).unixTimeOf(e.deadline())
 	}
 	return i
 }
 
-// Images calls f for a page of about count keys of a database, starting at cursor. It returns the next cursor,
-// or 0 at the end. It must not run concurrently with Apply.
-func (m *Machine) Images(db int, cursor uint64, count int, f func(key string, i Image)) (next uint64) {
+func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i Image)) (next uint64) {
 	return m.ks[db].keys.scan(cursor, count, func(key string, e record) {
 		if !m.expired(&e) {
 			f(key, m.imageOf(&e))
@@ -42,10 +73,7 @@ func (m *Machine) Images(db int, cursor uint64, count int, f func(key string, i 
 	})
 }
 
-// DeletedSince reports whether any key of a database may have been deleted after state version since. Databases
-// share the deletion table, so a deletion in another database can cause a false positive. It must not run
-// concurrently with Apply.
-func (m *Machine) DeletedSince(db int, since uint64) bool {
+func (m *machine) DeletedSince(db int, since uint64) bool {
 	for _, version := range m.deletions.byHash {
 		if version > since {
 			return true
@@ -54,10 +82,7 @@ func (m *Machine) DeletedSince(db int, since uint64) bool {
 	return m.ReplacedSince(db, since)
 }
 
-// ReplacedSince reports whether a database may have been flushed or swapped after state version since. It
-// checks all databases, because SWAPDB records only those that receive keys. It must not run concurrently with
-// Apply.
-func (m *Machine) ReplacedSince(_ int, since uint64) bool {
+func (m *machine) ReplacedSince(_ int, since uint64) bool {
 	for _, version := range m.deletions.byDatabase {
 		if version > since {
 			return true
@@ -66,19 +91,16 @@ func (m *Machine) ReplacedSince(_ int, since uint64) bool {
 	return false
 }
 
-// Type returns the type of the value as TYPE prints it.
-func (i Image) Type() string { return i.kind().String() }
+func (i *image) Type() string { return i.kind().String() }
 
-// Len returns the number of elements, or the length of a string in bytes.
-func (i Image) Len() int {
+func (i *image) Len() int {
 	if i.isString() {
 		return len(i.str())
 	}
 	return i.obj().len()
 }
 
-// Bytes estimates the memory of the value, in bytes.
-func (i Image) Bytes() int64 { return i.record.size() }
+func (i *image) Bytes() int64 { return i.record.size() }
 
 // size estimates the memory of the value, in bytes.
 func (e *record) size() int64 {
@@ -88,22 +110,15 @@ func (e *record) size() int64 {
 	return e.obj().bytes()
 }
 
-// Version returns the key's version, which increases with every write to the key.
-func (i Image) Version() uint64 { return i.revision.version() }
+func (i *image) Version() uint64 { return i.revision.version() }
 
-// ExpireAt returns the Unix time in ms at which the key expires, 0 for never.
-func (i Image) ExpireAt() int64 { return i.expireAt }
+func (i *image) ExpireAt() int64 { return i.expireAt }
 
-// Held reports whether the key has holders (of a lock, permits or references), or is probably a lock: a string
-// with a TTL that was stored by SET NX or a similar command.
-func (i Image) Held() bool { return i.record.held() }
+func (i *image) Held() bool { return i.record.held() }
 
 func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.deadline() != 0 }
 
-// Elements yields the value's contents for comparison: field and value for a hash, member and formatted score
-// for a sorted set, each element of a list or set, or the string itself. For a stream it yields the id, field
-// names and values of each entry.
-func (i Image) Elements() iter.Seq2[string, string] {
+func (i *image) Elements() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		switch o := i.obj().(type) {
 		case nil:
@@ -129,10 +144,7 @@ func (i Image) Elements() iter.Seq2[string, string] {
 	}
 }
 
-// Build returns Redis commands that create the value, without its deadline, under a key that does
-// not exist. All arguments are strings. A command has at most about [buildBytes] bytes and
-// [buildElements] elements, unless a single element is longer.
-func (i Image) Build(key string) iter.Seq[[]any] {
+func (i *image) Build(key string) iter.Seq[[]any] {
 	return func(yield func([]any) bool) {
 		if i.isString() {
 			i.buildString(key, yield)
@@ -171,7 +183,7 @@ const (
 	buildString   = 128 << 10 // bytes per string command; cheap for Redis, but the network may be slow
 )
 
-func (i Image) buildString(key string, yield func([]any) bool) {
+func (i *image) buildString(key string, yield func([]any) bool) {
 	name, rest := "SET", i.str()
 	for {
 		n := min(len(rest), buildString)

@@ -20,14 +20,8 @@ const maxPatchElements = 16 * buildElements
 // value.
 const minPatchedTTL = 60_000
 
-// Patch returns Redis commands that turn the key's value before change c into i. They do not set the deadline,
-// and are empty if only the deadline changed. ok is false if the old value is unknown, or if sending i whole is
-// no more expensive.
-//
-// Always set the deadline after the commands, in the same transaction. If the key has just expired in the
-// target, the commands create a partial value, which the past deadline then deletes.
-func (i Image) Patch(c *Change, key string) (commands [][]any, ok bool) {
-	was := c.atTarget
+func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
+	was, _ := c.atTarget.(*record)
 	if was == nil || was.kind() != i.kind() ||
 		was.deadline() != 0 && was.deadline() != i.deadline() && was.deadline() < i.clock+minPatchedTTL {
 		return nil, false
@@ -58,10 +52,8 @@ func (i Image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 	return commands, p.left >= 0
 }
 
-// PatchDeadline returns the Unix time in ms at which the old value expires in the target, and by which the
-// commands of [Image.Patch] must therefore have run. 0 means no limit.
-func (i Image) PatchDeadline(c *Change) int64 {
-	if was := c.atTarget; was != nil && was.deadline() != 0 && was.deadline() != i.deadline() {
+func (i *image) PatchDeadline(c *Change) int64 {
+	if was, _ := c.atTarget.(*record); was != nil && was.deadline() != 0 && was.deadline() != i.deadline() {
 		return was.deadline() + i.offset
 	}
 	return 0

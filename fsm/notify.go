@@ -84,10 +84,7 @@ type Event struct {
 	Key   string
 }
 
-// TakeEvents returns and clears the events of the last entry, in order, limited to the classes from
-// [Config.Events]. Events are not replicated state: replaying an entry after a restart emits them again. It
-// must not run concurrently with Apply.
-func (m *Machine) TakeEvents() []Event {
+func (m *machine) TakeEvents() []Event {
 	events := m.events
 	m.events = nil
 	return events
@@ -99,7 +96,7 @@ func (k kind) events() EventClass {
 }
 
 // beginEvents resets the event buffer at the start of an entry.
-func (m *Machine) beginEvents() {
+func (m *machine) beginEvents() {
 	m.events, m.eventClasses = nil, 0
 	if m.cfg.Events != nil {
 		m.eventClasses = m.cfg.Events()

@@ -45,9 +45,7 @@ type RestoreState struct {
 	Phase  RestorePhase
 }
 
-// Restoring returns the in-place restore in progress, or the zero value. It must not run concurrently with
-// Apply.
-func (m *Machine) Restoring() RestoreState {
+func (m *machine) Restoring() RestoreState {
 	if m.restoring == nil {
 		return RestoreState{}
 	}
@@ -270,12 +268,11 @@ func RestoreCovers(prefix, key string) bool {
 
 func (s *stagedRestore) covers(key []byte) bool { return RestoreCovers(s.Prefix, string(key)) }
 
-// Fenced reports whether an in-place restore rejects any of the calls. It must not run concurrently with Apply.
-func (m *Machine) Fenced(calls ...command.Call) bool {
-	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool { return m.fenced(m.cfg.Table.Lookup(c.Args), &c) })
+func (m *machine) Fenced(calls ...command.Call) bool {
+	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool { return m.fenced(m.table.lookup(c.Args), &c) })
 }
 
-func (m *Machine) fenced(cmd *Command, c *command.Call) bool {
+func (m *machine) fenced(cmd *Command, c *command.Call) bool {
 	s := m.restoring
 	switch {
 	case s == nil || s.Phase < RestoreFenced || !cmd.ArityOK(len(c.Args)):
@@ -295,7 +292,7 @@ func (m *Machine) fenced(cmd *Command, c *command.Call) bool {
 
 // fencedKey reports whether an in-place restore rejects calls on a key. Locks are not replaced, so their
 // holders can renew and release them.
-func (m *Machine) fencedKey(db int, key []byte) bool {
+func (m *machine) fencedKey(db int, key []byte) bool {
 	s := m.restoring
 	if s == nil || s.Phase < RestoreFenced || !s.covers(key) {
 		return false

@@ -17,7 +17,7 @@ type keyCursor struct {
 }
 
 // scanKeys calls f for some keys of one database, and returns the position after them.
-func (m *Machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) keyCursor {
+func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) keyCursor {
 	for at.db < Databases && m.ks[at.db].keys.len() == 0 {
 		at = keyCursor{db: at.db + 1}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // blocksOf returns the items of a backup, in blocks of about size bytes.
-func blocksOf(t testing.TB, m *Machine, size int) (blocks []string) {
+func blocksOf(t testing.TB, m *machine, size int) (blocks []string) {
 	for b := range m.Backup().Blocks(size) {
 		items, err := b.content()
 		if err != nil {
@@ -46,7 +46,7 @@ func (r *harness) applyRestore() {
 	for more := true; more; more = r.restoreStep(RestoreApply, "id") == 1 {
 		var snapshot bytes.Buffer
 		r.m.Snapshot().WriteTo(&snapshot)
-		m, err := Restore(r.m.cfg, &snapshot)
+		m, err := restore(r.m.cfg, &snapshot, nil)
 		if err != nil || m.Snapshot().Sum() != r.m.Snapshot().Sum() {
 			r.t.Fatalf("the snapshot differs from the state: %v", err)
 		}

@@ -11,9 +11,7 @@ import (
 // compares clients' scripts with them to find equivalents.
 func LockScripts() []string { return slices.Clone(lockTexts) }
 
-// TryLockScript dry-runs an EVAL of one of [LockScripts]. It returns the reply that the call would get in the
-// current state, and whether it would change anything. It must not run concurrently with Apply.
-func (m *Machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
+func (m *machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
 	keys, argv, errReply := ScriptArgs(c.Args)
 	if errReply.IsError() {
 		return errReply, false

@@ -73,8 +73,7 @@ func lockScriptCalls(args [][]byte) []string {
 // appear in the log.
 func speculativeCmd(*Tx, [][]byte) resp.Value { return resp.ErrInternal }
 
-// Script returns the text of a cached script. It must not run concurrently with Apply.
-func (m *Machine) Script(sha []byte) (text string, ok bool) {
+func (m *machine) Script(sha []byte) (text string, ok bool) {
 	return m.scripts.get(appendLower(nil, sha))
 }
 

@@ -124,7 +124,7 @@ type collection interface {
 }
 
 // owns reports whether no clone or other key shares the tree nodes of e's collection.
-func (m *Machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
+func (m *machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
 // looked-up key, and returns false for all others.

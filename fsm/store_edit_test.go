@@ -103,14 +103,14 @@ func changeOf(rnd *rand.Rand) command.Call {
 }
 
 // contents formats all keys with their versions, elements and sizes, without cloning the machine.
-func contents(m *Machine) string { return imagesOf(m)() }
+func contents(m *machine) string { return imagesOf(m)() }
 
 // imagesOf captures an image of every key, and returns a function that formats these images.
-func imagesOf(m *Machine) func() string {
+func imagesOf(m *machine) func() string {
 	var lines []func() string
 	for db := range 2 {
 		m.Images(db, 0, math.MaxInt, func(key string, i Image) {
-			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), elementsOf(i.record)) })
+			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), elementsOf(&i.(*image).record)) })
 		})
 	}
 	return func() string {
@@ -123,7 +123,7 @@ func imagesOf(m *Machine) func() string {
 }
 
 func elementsOf(e *record) (list []string) {
-	for element, value := range (Image{record: e}).Elements() {
+	for element, value := range (&image{record: *e}).Elements() {
 		list = append(list, element, value)
 	}
 	return list
@@ -140,17 +140,17 @@ type kept struct {
 type editHarness struct {
 	*harness
 	rnd    *rand.Rand
-	copies *Machine
+	copies *machine
 	kept   []kept
 }
 
 func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg := testConfig()
-	cfg.Table = NewTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
+	cfg.Table = newTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
 		[]Command{write("spoil", 3, 1, editWithoutStoring, "", "")})
-	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: New(cfg)}
-	r.m = New(cfg)
-	for _, m := range []*Machine{r.m, r.copies} {
+	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: newMachine(cfg)}
+	r.m = newMachine(cfg)
+	for _, m := range []*machine{r.m, r.copies} {
 		changes, n := NewChanges(func(int, string) bool { return true }, 1000), 0
 		changes.minKept = 0
 		m.cfg.Changes = changes
@@ -171,7 +171,7 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 func (r *editHarness) applyBoth(reqs ...Request) {
 	r.t.Helper()
 	e := r.entry(reqs...)
-	for _, m := range []*Machine{r.copies, r.m} {
+	for _, m := range []*machine{r.copies, r.m} {
 		m.cfg.Changes.KeepOldValues(true)
 		if _, err := m.Apply(m.Index()+1, 1, e); err != nil {
 			r.t.Fatal(err)
@@ -182,8 +182,8 @@ func (r *editHarness) applyBoth(reqs ...Request) {
 	}
 	old := r.copies.cfg.Changes.Take(math.MaxInt)
 	for i, c := range r.m.cfg.Changes.Take(math.MaxInt) {
-		if c.atTarget != nil && fmt.Sprint(elementsOf(c.atTarget)) != fmt.Sprint(elementsOf(old[i].atTarget)) {
-			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(c.atTarget))
+		if c.atTarget != nil && fmt.Sprint(elementsOf(c.atTarget.(*record))) != fmt.Sprint(elementsOf(old[i].atTarget.(*record))) {
+			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, elementsOf(c.atTarget.(*record)))
 		}
 	}
 }
@@ -212,11 +212,11 @@ func (r *editHarness) script() {
 	for _, c := range r.calls() {
 		if r.rnd.IntN(8) == 0 {
 			second := fork.Copy()
-			r.keep(func() string { return contents(second) })
+			r.keep(func() string { return contents(second.(*machine)) })
 		}
 		fork.Try(c)
 	}
-	r.keep(func() string { return contents(fork) })
+	r.keep(func() string { return contents(fork.(*machine)) })
 }
 
 // In-place edits must be indistinguishable from copy-on-write: for other keys, for copies of the state, and

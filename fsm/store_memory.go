@@ -72,9 +72,7 @@ func (s set) bytes() int64  { return setBytes + s.dict.bytes }
 func (z zset) bytes() int64 { return zsetBytes + z.scores.bytes }
 func (l list) bytes() int64 { return listBytes + l.listElems.bytes }
 
-// Bytes estimates the memory of all keys, scripts and sessions. The figure is maintained incrementally, and is
-// the same on all replicas. It must not run concurrently with Apply.
-func (m *Machine) Bytes() int64 {
+func (m *machine) Bytes() int64 {
 	n := m.scripts.bySHA.bytes + m.sessions.bytes + m.draining.bytes + m.restoring.bytes()
 	for i := range m.ks {
 		n += m.ks[i].keys.bytes
@@ -82,12 +80,9 @@ func (m *Machine) Bytes() int64 {
 	return n
 }
 
-// Scripts returns the number of scripts that EVALSHA can run. It must not run concurrently with Apply.
-func (m *Machine) Scripts() int { return m.scripts.len() }
+func (m *machine) Scripts() int { return m.scripts.len() }
 
-// DBSize returns the number of keys in a database, and how many of them have a deadline. It must not run
-// concurrently with Apply.
-func (m *Machine) DBSize(db int) (keys, expires int) {
+func (m *machine) DBSize(db int) (keys, expires int) {
 	d := &m.ks[db]
 	expired := d.countExpired(m.clock)
 	return d.keys.len() - expired, d.keyDeadlines.Len() - expired
@@ -154,13 +149,8 @@ func keyspaceCmd(v *View, _ [][]byte) resp.Value {
 	return dbs
 }
 
-// Grows reports whether a call may enlarge the state. The leader rejects such calls while its disk is full. It
-// errs toward true: SET counts even if it replaces a longer value.
-//
-// For a lock script the result depends on the current state, so that a held lock can still be extended and
-// released. It must not run concurrently with Apply.
-func (m *Machine) Grows(c command.Call) (grows bool) {
-	cmd := m.cfg.Table.Lookup(c.Args)
+func (m *machine) Grows(c command.Call) (grows bool) {
+	cmd := m.table.lookup(c.Args)
 	switch {
 	case cmd == nil || !cmd.ArityOK(len(c.Args)):
 		return false // a call that fails cannot enlarge the state

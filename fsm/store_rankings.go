@@ -149,7 +149,7 @@ func (r sessionRankings) clone() sessionRankings {
 }
 
 // rankSession adds a session to the rankings, or removes it.
-func (m *Machine) rankSession(s *sessionState, open bool) {
+func (m *machine) rankSession(s *sessionState, open bool) {
 	ranking := m.sessionRankings.own
 	if SessionGroup(s.id) != m.cfg.Group {
 		ranking, open = m.sessionRankings.lossy, open && s.losses > 0

@@ -74,9 +74,7 @@ func (a *applying) keepWaiting(w *waiter) {
 	}
 }
 
-// Poppable reports whether a key holds a list or sorted set that a blocked pop could take from. For streams,
-// use [Machine.Ready]. It must not run concurrently with Apply.
-func (m *Machine) Poppable(db int, key string) bool {
+func (m *machine) Poppable(db int, key string) bool {
 	if !m.migration.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
@@ -90,13 +88,7 @@ func (v *View) hasNewEntries(args [][]byte) bool {
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }
 
-// ReadNow returns the reply that a blocking call gets without a log entry. ok is false if the call must keep
-// waiting, or needs an entry.
-//
-// XREAD fails only on its first attempt (arrives is true); afterwards it keeps waiting even if a key changes
-// type. XREADGROUP fails when its stream or group is deleted. The caller is responsible for the state being
-// fresh enough. It must not run concurrently with Apply.
-func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool) {
+func (m *machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool) {
 	redirect := m.Misrouted([]command.Call{c.Call})
 	switch {
 	case redirect != nil && c.Grouped:
@@ -119,7 +111,7 @@ func (m *Machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 }
 
 // groupGone returns the error for a blocked XREADGROUP whose stream or consumer group was deleted.
-func (m *Machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
+func (m *machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
 	v := &View{untracked: m, db: c.DB}
 	for _, key := range c.Keys {
 		switch s, ok := get[stream](v, key); {

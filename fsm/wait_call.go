@@ -30,9 +30,9 @@ type BlockingCall struct {
 	// same grant, even if they arrive through different nodes.
 	Identity string
 
-	claim   claimArgs // parsed arguments of a lock, semaphore or REF.WAITLAST call; nil if invalid
-	timeout int64     // WAIT option in ms; 0 blocks forever, -1 does not block
-	ttl     int64     // requested TTL of the lock or permits, in ms
+	claim   any   // the [claimArgs] of a lock, semaphore or REF.WAITLAST call; nil if invalid
+	timeout int64 // WAIT option in ms; 0 blocks forever, -1 does not block
+	ttl     int64 // requested TTL of the lock or permits, in ms
 
 	kind  kind // for BLPOP and similar commands: the type of value to pop from
 	first int  // index of a pop call's first key in Args
@@ -129,26 +129,20 @@ func SessionOf(c command.Call) string {
 	return ""
 }
 
-// Ready reports whether a blocked call could complete now, with a result or an error, ignoring older waiters.
-// It must not run concurrently with Apply.
-func (m *Machine) Ready(c *BlockingCall) bool {
+func (m *machine) Ready(c *BlockingCall) bool {
 	_, ok := m.servable(c, nil)
 	return ok
 }
 
-// Holds reports whether the client of a queued call already holds the requested grant. Such a call is served
-// immediately, ahead of older waiters. It must not run concurrently with Apply.
-func (m *Machine) Holds(c *BlockingCall) bool {
-	v := &View{untracked: m, db: c.DB}
-	return c.valid(v) && c.claim.holds(v)
+func (m *machine) Holds(c *BlockingCall) bool {
+	return (&View{untracked: m, db: c.DB}).holdsClaim(c)
 }
 
-// ErrorReply returns the error reply that a call would get if it ran now, or the zero Value if it would not
-// fail. It must not run concurrently with Apply.
-func (m *Machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
+func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
-	if v := (&View{untracked: m, db: c.DB}); c.valid(v) {
-		reply, _ = c.claim.rejected(v)
+	v := &View{untracked: m, db: c.DB}
+	if claim := v.validClaim(c); claim != nil {
+		reply, _ = claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
 	}
@@ -158,20 +152,31 @@ func (m *Machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	return errReply
 }
 
-// valid reports whether c is a lock, semaphore or REF.WAITLAST call with valid arguments. Its TTL can become
-// invalid while it waits, because [longestTTL] shrinks over time.
-func (c *BlockingCall) valid(v *View) bool { return c.claim != nil && c.ttl <= longestTTL(v) }
+// validClaim returns the arguments of a lock, semaphore or REF.WAITLAST call, or nil if they are invalid. A TTL can
+// become invalid while the call waits, because [longestTTL] shrinks over time.
+func (v *View) validClaim(c *BlockingCall) claimArgs {
+	if c.claim == nil || c.ttl > longestTTL(v) {
+		return nil
+	}
+	return c.claim.(claimArgs)
+}
+
+// holdsClaim reports whether the client of a queued call already holds the requested grant.
+func (v *View) holdsClaim(c *BlockingCall) bool {
+	claim := v.validClaim(c)
+	return claim != nil && claim.holds(v)
+}
 
 // servable reports whether a blocked call can complete now, and returns the call to execute. For queued calls
 // and XREADGROUP that is the call itself. Other calls are narrowed to their first ready key, because an earlier
 // key of another type would cause an error.
-func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
+func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
 	if m.Misrouted([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
 	}
 	v := &View{untracked: m, db: c.DB}
 	if c.Queued {
-		return c.Call, c.grantable(v, reserved)
+		return c.Call, v.grantable(c, reserved)
 	}
 	if c.Grouped {
 		_, rejected := xreadgroupNoOp(v, c.Args)
@@ -186,14 +191,15 @@ func (m *Machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 }
 
 // grantable reports whether a blocked lock, semaphore or REF.WAITLAST call can now succeed or fail.
-func (c *BlockingCall) grantable(v *View, reserved reservedKeys) bool {
-	if !c.valid(v) {
+func (v *View) grantable(c *BlockingCall, reserved reservedKeys) bool {
+	claim := v.validClaim(c)
+	if claim == nil {
 		return true // an invalid call completes immediately, with an error
 	}
-	if rejection, rejected := c.claim.rejected(v); rejected && !rejection.IsError() {
+	if rejection, rejected := claim.rejected(v); rejected && !rejection.IsError() {
 		return false
 	}
-	return c.claim.holds(v) || !reserved.any(c.DB, c.Keys)
+	return claim.holds(v) || !reserved.any(c.DB, c.Keys)
 }
 
 // withKey returns the arguments of a pop call with Keys[i] as its only key.
@@ -243,9 +249,7 @@ func (t *Tx) isReserved(keys [][]byte) bool {
 		return m.reserved.any(t.db, keys)
 	}
 	return slices.ContainsFunc(keys, func(key []byte) bool {
-		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool {
-			return !w.Call.valid(&t.View) || !w.Call.claim.holds(&t.View)
-		})
+		return slices.ContainsFunc(m.cfg.Queue(t.db, string(key)), func(w QueuedCall) bool { return !t.holdsClaim(&w.Call) })
 	})
 }
 

@@ -48,7 +48,7 @@ type Commands struct {
 	LocalReads func() (calls int64, ages time.Duration)
 	// EverywhereReads counts linearizable local reads of keys that are readable in every region.
 	EverywhereReads func() int64
-	Mirror          func() *mirrortoredis.Mirror // nil if this region has no mirror
+	Mirror          func() mirrortoredis.Mirror // nil if this region has no mirror
 
 	HasMirror metadata.HasMirror
 	Gossip    func() []gossip.Member // the nodes as seen by gossip

@@ -59,12 +59,7 @@ func New(n Node) *Reads {
 			}
 			return s.Migration.Number, true
 		},
-		Spec: func(args [][]byte) *command.Spec {
-			if c := n.Peers.Commands.Lookup(args); c != nil {
-				return &c.Spec
-			}
-			return nil
-		},
+		Spec:      n.Peers.Commands.Lookup,
 		Neighbors: n.neighbors,
 		Call: func(ctx context.Context, node string, request []byte) ([]byte, error) {
 			return n.Peers.Call(ctx, node, "near", request)

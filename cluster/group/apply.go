@@ -145,7 +145,7 @@ func (m *raftFSM) Restore(r io.ReadCloser) error {
 // snapshot is a snapshot that is being written.
 type snapshot struct {
 	g     *Group
-	s     *fsm.Snapshot
+	s     fsm.Snapshot
 	stall time.Duration
 }
 

@@ -77,7 +77,7 @@ func (g *Group) predict(calls []command.Call) fsm.Buckets {
 	buckets := c.Predict(calls)
 	for i := range calls {
 		if calls[i].Spec.Wakes == command.SessionWaiters && len(calls[i].Args) > 1 {
-			g.View(func(m *fsm.Machine) { buckets = buckets.Union(m.SessionBuckets(string(calls[i].Args[1]))) })
+			g.withMachine(func(m fsm.Machine) { buckets = buckets.Union(m.SessionBuckets(string(calls[i].Args[1]))) })
 		}
 	}
 	return buckets

@@ -25,7 +25,7 @@ type leaseholder struct {
 func (h *leaseholder) init() { h.id, h.renew = rand.Uint64(), make(chan struct{}, 1) }
 
 // follow refreshes the cached set of locally readable keys after the state has changed. g.mu must be held.
-func (h *leaseholder) follow(m *fsm.Machine) {
+func (h *leaseholder) follow(m fsm.Machine) {
 	switch c, old := m.EverywhereKeys(), h.coverage.Load(); {
 	case c.Empty():
 		if old != nil {
@@ -48,7 +48,7 @@ func (h *leaseholder) guarded() bool {
 // argument least. It also returns the epoch and index of that state.
 func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
 	var f fsm.Footprint
-	g.readFrom(calls, func(m *fsm.Machine) {
+	g.readFrom(calls, func(m fsm.State) {
 		replies, f, ok = m.ReadLocal(calls)
 		epoch = m.Epoch()
 	})
@@ -59,7 +59,7 @@ func (g *Group) ReadEverywhere(least uint64, calls []command.Call) (replies []re
 // match.
 func (g *Group) SetEverywhere(prefixes []string) []string {
 	var c fsm.EverywhereKeys
-	g.View(func(m *fsm.Machine) { c = m.EverywhereKeys() })
+	g.withMachine(func(m fsm.Machine) { c = m.EverywhereKeys() })
 	if c.Guards(prefixes) {
 		return nil
 	}

@@ -104,7 +104,7 @@ type Group struct {
 	raft *raftshim.Raft
 
 	mu       sync.RWMutex // guards machine and clockRef; Apply, Snapshot and Restore hold it for writing
-	machine  *fsm.Machine
+	machine  fsm.Machine
 	clockRef clockRef
 	failed   atomic.Bool // the process is about to exit; nothing is applied or served
 
@@ -302,7 +302,7 @@ func (g *Group) Read(calls []command.Call) []resp.Value {
 		g.awaitEvents(c)
 	}
 	replies := make([]resp.Value, len(calls))
-	g.readFrom(calls, func(m *fsm.Machine) {
+	g.readFrom(calls, func(m fsm.State) {
 		for i, c := range calls {
 			replies[i] = m.Read(c)
 		}
@@ -312,7 +312,7 @@ func (g *Group) Read(calls []command.Call) []resp.Value {
 
 // readFrom calls f with a state from which to serve calls. Expensive calls get a copy, so that they do not
 // block Apply.
-func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
+func (g *Group) readFrom(calls []command.Call, f func(m fsm.State)) {
 	g.mu.RLock()
 	from, apart := g.machine.Reader(calls)
 	if apart {
@@ -326,7 +326,7 @@ func (g *Group) readFrom(calls []command.Call, f func(m *fsm.Machine)) {
 // ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
 // the state is from another epoch, is older than the given index, does not own the keys, or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
-	g.readFrom(calls, func(m *fsm.Machine) {
+	g.readFrom(calls, func(m fsm.State) {
 		if m.Epoch() != epoch || m.Index() < least || m.Misrouted(calls) != nil || m.Fenced(calls...) {
 			return
 		}
@@ -340,19 +340,26 @@ func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []res
 
 // HasApplied reports whether this replica is in the given epoch and has applied index.
 func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
-	g.View(func(m *fsm.Machine) { reached = m.Epoch() == epoch && m.Index() >= index })
+	g.View(func(m fsm.State) { reached = m.Epoch() == epoch && m.Index() >= index })
 	return reached
 }
 
 // KnowsMigration reports whether this replica has seen the key migration with the given number, or a later one.
 func (g *Group) KnowsMigration(number uint64) (knows bool) {
-	g.View(func(m *fsm.Machine) { knows = m.Migration().Number >= number })
+	g.View(func(m fsm.State) { knows = m.Migration().Number >= number })
 	return knows
 }
 
 // View calls f with the current state. f blocks Apply, so it must be fast. It must not retain references into
 // the state, except to parts documented as immutable.
-func (g *Group) View(f func(m *fsm.Machine)) {
+func (g *Group) View(f func(m fsm.State)) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	f(g.machine)
+}
+
+// withMachine is View for this package, which may use all of the machine's read methods.
+func (g *Group) withMachine(f func(m fsm.Machine)) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	f(g.machine)

@@ -237,7 +237,7 @@ func call(args ...string) command.Call {
 		c.Args = append(c.Args, []byte(a))
 	}
 	if cmd := dataTable.Lookup(c.Args); cmd != nil {
-		c.Spec = &cmd.Spec
+		c.Spec = cmd
 	}
 	return c
 }

@@ -94,7 +94,7 @@ func newLockTracker() lockTracker {
 
 // follow handles the lock events of the entry that was just applied. Only the leader counts them,
 // so that no event counts twice.
-func (t *lockTracker) follow(m *fsm.Machine, leads bool) {
+func (t *lockTracker) follow(m fsm.Machine, leads bool) {
 	if m.LastLockEvent() == t.counted {
 		return
 	}

@@ -148,7 +148,7 @@ func (p *proposer) send(due bool) bool {
 	if p.slowScripts.Load() < maxSlowScripts {
 		batch = p.queue.takeScripts()
 	}
-	var state *fsm.Machine
+	var state fsm.Machine
 	if len(batch) > 0 || p.manyWaiters {
 		var err error
 		if state, err = p.previewState(lead); err != nil {

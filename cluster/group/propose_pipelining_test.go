@@ -185,7 +185,7 @@ func TestScriptDoesNotRevealUncommittedWrite(t *testing.T) {
 			n.eval("GET KEYS[1]", "k") // the first run of a script is logged, to cache it
 			req := n.unacked("EVAL", "GET KEYS[1]", "1", "k")
 			if watched {
-				n.View(func(m *fsm.Machine) {
+				n.View(func(m fsm.State) {
 					req.Kind, req.Reads = fsm.Exec, []command.KeyVersion{{Key: []byte("k"), Version: m.Version(0, []byte("k"))}}
 				})
 			}

@@ -18,13 +18,13 @@ const previewLifetime = time.Second
 //
 // The entries come from the log, because some commands depend on their entry's index.
 type preview struct {
-	*fsm.Machine
+	fsm.Machine
 	lead    *leadership
 	created time.Time
 }
 
 // previewState returns the state after all proposed entries, or nil if that is the applied state.
-func (p *proposer) previewState(lead *leadership) (*fsm.Machine, error) {
+func (p *proposer) previewState(lead *leadership) (fsm.Machine, error) {
 	last := p.lastIndex()
 	if last == 0 {
 		return nil, nil

@@ -26,7 +26,7 @@ type RecoveryTarget struct {
 // uncommitted ones. choose receives that state and returns the new replica.
 //
 // This replica's storage is left unchanged, so Recover can be repeated after an error or a crash.
-func (g *Group) Recover(choose func(*fsm.Machine) (RecoveryTarget, error)) error {
+func (g *Group) Recover(choose func(fsm.State) (RecoveryTarget, error)) error {
 	err := g.halt()
 	if err == nil {
 		err = g.writeRecovered(choose)
@@ -34,7 +34,7 @@ func (g *Group) Recover(choose func(*fsm.Machine) (RecoveryTarget, error)) error
 	return errors.Join(err, g.raft.Close())
 }
 
-func (g *Group) writeRecovered(choose func(*fsm.Machine) (RecoveryTarget, error)) (err error) {
+func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (err error) {
 	end, err := g.raft.Position()
 	if err != nil {
 		return err

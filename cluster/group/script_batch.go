@@ -68,7 +68,7 @@ func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
 
 // fork prepares a batch of scripts to run on a copy of a state as of the given timestamp. state is the result of
 // [proposer.previewState].
-func (p *proposer) fork(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) *scriptBatch {
+func (p *proposer) fork(lead *leadership, state fsm.Machine, batch []*evaluation, timestamp, wall int64) *scriptBatch {
 	var after <-chan struct{}
 	if state != nil {
 		after = p.last.done
@@ -134,7 +134,7 @@ func (g *Group) run(b *scriptBatch) {
 
 // evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
 // were not started.
-func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) []*evaluated {
+func (p *proposer) evaluate(lead *leadership, state fsm.Machine, batch []*evaluation, timestamp, wall int64) []*evaluated {
 	b := p.fork(lead, state, batch, timestamp, wall)
 	unlimited := batch[0].holdsLog
 	select {
@@ -162,7 +162,7 @@ func (p *proposer) evaluate(lead *leadership, state *fsm.Machine, batch []*evalu
 
 // scripts runs a batch of script requests. It returns proposals for those that wrote something, which go first
 // in the next entry, and the others, which are served like reads.
-func (p *proposer) scripts(lead *leadership, state *fsm.Machine, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
+func (p *proposer) scripts(lead *leadership, state fsm.Machine, batch []*evaluation, timestamp, wall int64) (calls []*proposal, reads []*evaluated) {
 	if len(batch) == 0 {
 		return nil, nil
 	}

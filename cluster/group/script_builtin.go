@@ -39,7 +39,7 @@ func (g *Group) asBuiltin(e *evaluation) *builtinScript {
 		return nil
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
-	return &builtinScript{g, e, command.Call{Spec: &g.cfg.Machine.Table.Lookup(args).Spec, DB: c.DB, Args: args, Client: c.Client}}
+	return &builtinScript{g, e, command.Call{Spec: g.cfg.Machine.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client}}
 }
 
 // Script returns the SHA1 and text of the script that a call runs. known is false unless the script is cached;

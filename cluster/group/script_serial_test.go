@@ -207,7 +207,7 @@ func (s *serialTest) examples(spec *command.Spec) (lines []string) {
 }
 
 // applyCalls applies calls in one entry, and returns their replies. It replaces a script by its command.
-func applyCalls(t *testing.T, m *fsm.Machine, calls ...command.Call) []resp.Value {
+func applyCalls(t *testing.T, m fsm.Machine, calls ...command.Call) []resp.Value {
 	calls = slices.Clone(calls)
 	for i, c := range calls {
 		if c.Spec.RunsScript() {
@@ -237,7 +237,7 @@ func (s *serialTest) check(line string, kind fsm.RequestKind, inScript bool) {
 		t.Fatalf("%s: %v; the other client: %v", line, ours.err, theirs.err)
 	}
 	synctest.Wait()
-	outcome := func(m *fsm.Machine, reply resp.Value, others []resp.Value) string {
+	outcome := func(m fsm.Machine, reply resp.Value, others []resp.Value) string {
 		if tested.Spec.Has(command.Random) || isTimeCommand(tested) {
 			reply = resp.Value{Kind: reply.Kind}
 		}
@@ -260,7 +260,7 @@ func (s *serialTest) check(line string, kind fsm.RequestKind, inScript bool) {
 }
 
 // describe returns the state that clients can see.
-func (s *serialTest) describe(m *fsm.Machine) string {
+func (s *serialTest) describe(m fsm.Machine) string {
 	read := func(db int, args ...string) resp.Value {
 		c := call(args...)
 		c.DB = db

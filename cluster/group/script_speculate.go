@@ -51,7 +51,7 @@ type Message struct {
 type speculation struct {
 	g    *Group
 	ctx  context.Context
-	fork *fsm.Machine
+	fork fsm.Fork
 
 	reads       fsm.ReadSet
 	clock       bool // whether the replies depend on the current time
@@ -99,7 +99,7 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 			t.timeMicros = 0
 		}
 		cmd := t.g.cfg.Machine.Table.Lookup(c.Args)
-		c.Spec, t.index = &cmd.Spec, i
+		c.Spec, t.index = cmd, i
 		switch {
 		case c.Spec.Scripting == command.RunFunction:
 			replies[i] = t.function(c)
@@ -132,7 +132,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 		return t.time(reply)
 	}
 	if c.Spec.Has(command.Write) && !reply.IsError() && (t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting) {
-		if effect, ok := t.effectOf(c, reply); ok {
+		if effect, ok := t.g.cfg.Machine.Table.Effect(c, reply); ok {
 			t.add(effect)
 		}
 	}
@@ -172,21 +172,6 @@ func sizeOf(args [][]byte) (n int) {
 		n += len(a) + effectOverhead
 	}
 	return n
-}
-
-// effectOf returns the deterministic call to log for c: on any replica and at any later time, it changes the
-// state as c did when the script ran. ok is false if c changed nothing.
-func (t *speculation) effectOf(c command.Call, reply resp.Value) (effect command.Call, ok bool) {
-	table := t.g.cfg.Machine.Table
-	cmd := table.Lookup(c.Args)
-	if cmd.Effect == nil {
-		return c, true
-	}
-	args := cmd.Effect(c.Args, reply)
-	if args == nil {
-		return c, false
-	}
-	return command.Call{Spec: &table.Lookup(args).Spec, DB: c.DB, Args: args}, true
 }
 
 // request encodes the log request that applies the scripts' writes on every replica.
@@ -287,7 +272,7 @@ func (t *speculation) attempt(s *scriptCalls, run func(context.Context, *scriptC
 // loadOf returns a SCRIPT LOAD call for text, because EVAL also caches its script.
 func (t *speculation) loadOf(text []byte) command.Call {
 	args := [][]byte{[]byte("SCRIPT"), []byte("LOAD"), text}
-	return command.Call{Spec: &t.g.cfg.Machine.Table.Lookup(args).Spec, Args: args}
+	return command.Call{Spec: t.g.cfg.Machine.Table.Lookup(args), Args: args}
 }
 
 // The errors of commands in scripts.
@@ -361,7 +346,7 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 			return rejection
 		}
 	}
-	c := command.Call{Spec: &cmd.Spec, DB: s.db, Args: args}
+	c := command.Call{Spec: cmd, DB: s.db, Args: args}
 	if s.marked || cmd.Signed != nil && cmd.Signed(args) {
 		c.Client = s.client
 	}
@@ -385,7 +370,7 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 }
 
 // waitTime returns the BLOCK timeout of a stream command in ms, or a negative number for any other call.
-func waitTime(cmd *fsm.Command, args [][]byte) (ms int64, errReply resp.Value) {
+func waitTime(cmd *command.Spec, args [][]byte) (ms int64, errReply resp.Value) {
 	if cmd.Group != "stream" || !cmd.Has(command.Blocking) {
 		return -1, errReply
 	}

@@ -28,7 +28,7 @@ func (g *Group) splitEverywhere(ids []string) (plain, everywhereIDs []string, bu
 		return ids, nil, nil
 	}
 	for _, id := range ids {
-		g.View(func(m *fsm.Machine) {
+		g.withMachine(func(m fsm.Machine) {
 			if b := m.SessionBuckets(id); len(b) > 0 {
 				everywhereIDs, buckets = append(everywhereIDs, id), buckets.Union(b)
 			} else {

@@ -55,7 +55,7 @@ const (
 func newExpirer() sessionExpirer { return sessionExpirer{wake: make(chan struct{}, 1)} }
 
 // begin starts tracking all sessions in the state.
-func (k *sessionExpirer) begin(lead *leadership, m *fsm.Machine) {
+func (k *sessionExpirer) begin(lead *leadership, m fsm.Machine) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lead, k.byID, k.due, k.slack = lead, map[string]*trackedSession{}, nil, 0

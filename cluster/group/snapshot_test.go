@@ -64,7 +64,7 @@ func TestChangedKeyListStartsOverAfterSnapshotRestore(t *testing.T) {
 		r.crash("v")
 		n = r.open("v")
 		r.leader()
-		n.View(func(m *fsm.Machine) {
+		n.View(func(m fsm.State) {
 			since, list := changes.Since(), changes.Take(10)
 			if since != 1 || len(list) != 1 || list[0].Key != "after" || list[0].Version != m.StateVersion() {
 				t.Errorf("change log = %+v since version %d, want only the key after, at version %d", list, since, m.StateVersion())
@@ -132,12 +132,12 @@ func TestDivergedReplicaStops(t *testing.T) {
 	runGroup(t, func(r *harness) {
 		odd := ""
 		r.config = func(c *Config) {
-			c.Machine.Table = fsm.NewTable([]fsm.Command{{
+			c.Machine.Table = fsm.NewTable(fsm.ExternalCommand{
 				Spec: command.Spec{Name: "whoami", Arity: 1, Flags: command.Write},
-				Write: func(*fsm.Tx, [][]byte) resp.Value {
+				Write: func(fsm.StringWriter, [][]byte) resp.Value {
 					return resp.Flag(c.Node == odd)
 				},
-			}})
+			})
 		}
 		r.openAll()
 		n := r.leader()

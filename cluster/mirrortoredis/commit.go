@@ -98,7 +98,7 @@ func (c *copier) nextCursor() cursor {
 	// Standby nodes judge from the cursor's fields epoch and seen whether the writer's replica is up to date,
 	// so reread both for every transaction, even in the middle of a large value.
 	var epoch, seen uint64
-	c.source.View(func(m *fsm.Machine) { epoch, seen = m.Epoch(), m.StateVersion() })
+	c.source.View(func(m fsm.State) { epoch, seen = m.Epoch(), m.StateVersion() })
 	if epoch != c.epoch {
 		at = position{} // reset the position: the data being sent is from the previous epoch
 	}

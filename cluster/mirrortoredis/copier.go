@@ -30,7 +30,7 @@ const (
 
 // copier copies the keys of one group while this node is the writer, and stands by otherwise.
 type copier struct {
-	mirror  *Mirror
+	mirror  *mirror
 	group   string
 	source  Source
 	changes *fsm.Changes
@@ -70,7 +70,7 @@ type copier struct {
 	comparison   Comparison // result of the latest comparison: see [Mirror.Verified]
 }
 
-func newCopier(m *Mirror, s Source, changes *fsm.Changes) *copier {
+func newCopier(m *mirror, s Source, changes *fsm.Changes) *copier {
 	return &copier{
 		mirror: m, group: s.Name(), source: s, changes: changes, log: m.cfg.Log.With("group", s.Name()),
 		woken: make(chan struct{}, 1), stopped: make(chan struct{}), byteLimit: startByteLimit, takeoverTimeout: takeoverTimeout, storedStatus: storedStatus{role: Standby, state: OK},

@@ -21,7 +21,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 			return err
 		}
 		var payloads []string
-		v.source.View(func(m *fsm.Machine) {
+		v.source.View(func(m fsm.State) {
 			cursor = m.Images(db, cursor, pageSize, func(key string, _ fsm.Image) {
 				if name, ok := fsm.ResourceOf(key); ok && strings.HasSuffix(key, ".nodelist") {
 					if i, ok := payload(m, db, name); ok && i.Type() == "string" {
@@ -46,7 +46,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 }
 
 // howToCover advises how to change the settings to copy a key that they neither include nor exclude.
-func (m *Mirror) howToCover(db int, key string) string {
+func (m *mirror) howToCover(db int, key string) string {
 	if bookkeeping(key) {
 		return "keys with such a name are never copied: rename the resource"
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // verified compares the target with the cluster, and fails the test if they differ.
-func verified(t *testing.T, m *Mirror) Comparison {
+func verified(t *testing.T, m *mirror) Comparison {
 	t.Helper()
 	c := verifyGroups(t, m)[0]
 	if !c.Equal() {

@@ -44,7 +44,7 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 
 // startAfterFailover starts a standby node that connects first to the old master and then to the new one, where
 // another node is the writer.
-func startAfterFailover(t *testing.T, before, now string) (c *cluster, writer *Mirror, standby *replica) {
+func startAfterFailover(t *testing.T, before, now string) (c *cluster, writer *mirror, standby *replica) {
 	old := cursor{cluster: "c1", epoch: 1, version: 1, index: 1, seen: 1, writer: "gone"}
 	if err := connect(t, before).Do(t.Context(), old.write(cursorKey+"east")...).Err(); err != nil {
 		t.Fatal(err)

@@ -44,7 +44,7 @@ type advancingReplica struct {
 	upTo atomic.Int64
 }
 
-func (b *advancingReplica) View(f func(*fsm.Machine)) {
+func (b *advancingReplica) View(f func(fsm.State)) {
 	if next := int(b.index()) + 1; next <= int(b.upTo.Load()) {
 		b.follow(next)
 	}

@@ -65,7 +65,7 @@ func awaitCursor(t *testing.T, target *redis.Client, r *replica) {
 	t.Helper()
 	await(t, "the cursor to catch up", func() (reached bool) {
 		version, _ := target.HGet(t.Context(), cursorKey+"east", "version").Uint64()
-		r.View(func(m *fsm.Machine) { reached = version == m.StateVersion() })
+		r.View(func(m fsm.State) { reached = version == m.StateVersion() })
 		return reached
 	})
 }

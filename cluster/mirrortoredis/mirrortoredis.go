@@ -109,7 +109,7 @@ type Source interface {
 	Name() string
 	// View calls f with the group's state machine. No entry is applied until f returns, so f must
 	// be quick.
-	View(f func(*fsm.Machine))
+	View(f func(fsm.State))
 	// Now returns this node's estimate of the cluster clock, in ms.
 	Now() int64
 	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
@@ -143,7 +143,37 @@ type Config struct {
 var ErrConfig = errors.New("mirror: invalid configuration")
 
 // Mirror copies the keys of the groups added to it. It is safe for concurrent use.
-type Mirror struct {
+//
+// It is an interface so that importers do not see the Redis client: see "Build time" in docs/contributing.md.
+type Mirror interface {
+	// Wanted reports whether a key's name and database select it for copying.
+	Wanted(db int, key string) bool
+	// Add starts copying the keys of a group. c is the list in which the group's state machine records
+	// its changes.
+	Add(s Source, c *fsm.Changes)
+	// Remove stops copying a group's keys on this node, and waits until the copier has stopped reading the replica.
+	Remove(group string)
+	// Status returns the state of each group's copy.
+	Status() (list []Status)
+	// Resync requests a full resync of one group, or of all groups if group is "". It takes effect only on the
+	// writer, or on a node that sees no writer.
+	//
+	// It also permits the mirror to replace and delete keys that were in the target before the first copy.
+	Resync(group string) error
+	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
+	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
+	// the results.
+	Verify()
+	// Verified returns the last comparison of each group that this node has compared.
+	Verified() (list []Comparison)
+	// Renew replaces the user name, password and TLS configuration for new connections.
+	Renew(username, password string, conf *tls.Config)
+	// Close stops copying. A transaction that was sent may or may not be executed. Another node takes
+	// over.
+	Close()
+}
+
+type mirror struct {
 	cfg         Config
 	filter      filter
 	ctx         context.Context
@@ -161,13 +191,12 @@ type credentials struct {
 	tls                *tls.Config
 }
 
-// Renew replaces the user name, password and TLS configuration for new connections.
-func (m *Mirror) Renew(username, password string, conf *tls.Config) {
+func (m *mirror) Renew(username, password string, conf *tls.Config) {
 	m.credentials.Store(&credentials{username, password, conf})
 }
 
 // target returns the target with the current credentials.
-func (m *Mirror) target() *Target {
+func (m *mirror) target() *Target {
 	t := m.cfg.Target
 	if l := m.credentials.Load(); l != nil {
 		t.Username, t.Password, t.TLS = l.username, l.password, l.tls
@@ -176,7 +205,7 @@ func (m *Mirror) target() *Target {
 }
 
 // New returns a mirror that copies nothing until [Mirror.Add] is called.
-func New(cfg Config) (*Mirror, error) {
+func New(cfg Config) (Mirror, error) {
 	if len(cfg.Target.Addresses) == 0 || cfg.Cluster == "" || cfg.Layout == nil {
 		return nil, ErrConfig
 	}
@@ -184,20 +213,17 @@ func New(cfg Config) (*Mirror, error) {
 		cfg.Target.Include = DefaultInclude
 	}
 	logging.Disable() // go-redis would duplicate the node's log on stderr
-	m := &Mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}}
+	m := &mirror{cfg: cfg, filter: filter{cfg.Target.Include, cfg.Target.Exclude}}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, nil
 }
 
-// Wanted reports whether a key's name and database select it for copying.
-func (m *Mirror) Wanted(db int, key string) bool {
+func (m *mirror) Wanted(db int, key string) bool {
 	_, ok := m.cfg.Target.database(db)
 	return ok && m.filter.copies(key)
 }
 
-// Add starts copying the keys of a group. c is the list in which the group's state machine records
-// its changes.
-func (m *Mirror) Add(s Source, c *fsm.Changes) {
+func (m *mirror) Add(s Source, c *fsm.Changes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := newCopier(m, s, c)
@@ -211,8 +237,7 @@ func (m *Mirror) Add(s Source, c *fsm.Changes) {
 	})
 }
 
-// Remove stops copying a group's keys on this node, and waits until the copier has stopped reading the replica.
-func (m *Mirror) Remove(group string) {
+func (m *mirror) Remove(group string) {
 	m.mu.Lock()
 	i := slices.IndexFunc(m.copiers, func(c *copier) bool { return c.group == group })
 	if i < 0 {
@@ -226,26 +251,19 @@ func (m *Mirror) Remove(group string) {
 	<-c.stopped
 }
 
-// Close stops copying. A transaction that was sent may or may not be executed. Another node takes
-// over.
-func (m *Mirror) Close() {
+func (m *mirror) Close() {
 	m.cancel()
 	m.tasks.Wait()
 }
 
-// Status returns the state of each group's copy.
-func (m *Mirror) Status() (list []Status) {
+func (m *mirror) Status() (list []Status) {
 	for _, c := range m.all() {
 		list = append(list, c.status())
 	}
 	return list
 }
 
-// Resync requests a full resync of one group, or of all groups if group is "". It takes effect only on the
-// writer, or on a node that sees no writer.
-//
-// It also permits the mirror to replace and delete keys that were in the target before the first copy.
-func (m *Mirror) Resync(group string) error {
+func (m *mirror) Resync(group string) error {
 	found := false
 	for _, c := range m.all() {
 		if group == "" || c.group == group {
@@ -262,9 +280,9 @@ func (m *Mirror) Resync(group string) error {
 	return nil
 }
 
-func (m *Mirror) cursorKey(group string) string { return m.cfg.Target.Prefix + cursorKey + group }
+func (m *mirror) cursorKey(group string) string { return m.cfg.Target.Prefix + cursorKey + group }
 
-func (m *Mirror) all() []*copier {
+func (m *mirror) all() []*copier {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.copiers)

@@ -149,7 +149,7 @@ func (c content) equal(o content) bool {
 // contents returns the keys of a replica that have to be copied.
 func contents(r *replica, prefix string) map[string]content {
 	all := map[string]content{}
-	r.View(func(m *fsm.Machine) {
+	r.View(func(m fsm.State) {
 		for db := range fsm.Databases {
 			m.Images(db, 0, 1<<30, func(key string, i fsm.Image) {
 				if strings.Contains(key, ".") && !i.Held() {

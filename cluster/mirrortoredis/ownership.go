@@ -30,8 +30,8 @@ const stallTimeout = 5 * time.Second
 
 // ownership is a writer's view of which group owns which keys.
 type ownership struct {
-	published string    // [fsm.Machine.Ownership] as written to the cursor
-	latest    string    // the replica's current [fsm.Machine.Ownership]
+	published string    // [fsm.Placement.Ownership] as written to the cursor
+	latest    string    // the replica's current [fsm.Placement.Ownership]
 	since     time.Time // when latest last changed
 
 	others string    // the key ownership published by the other groups' writers: see [copier.readOthers]
@@ -44,7 +44,7 @@ type ownership struct {
 func (c *copier) followOwnership(ctx context.Context) error {
 	o := &c.ownership
 	var now string
-	c.source.View(func(m *fsm.Machine) { now = m.Ownership() })
+	c.source.View(func(m fsm.State) { now = m.Ownership() })
 	if now != o.latest {
 		o.latest, o.since = now, time.Now()
 	}
@@ -113,7 +113,7 @@ func basisOf(own, others string) string {
 
 // ownsChange reports whether this group is responsible for copying a change. A migrated key is copied as soon as
 // it is stored, which is before the group serves it.
-func ownsChange(m *fsm.Machine, ch *fsm.Change) bool {
+func ownsChange(m fsm.State, ch *fsm.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true
 	}
@@ -124,7 +124,7 @@ func ownsChange(m *fsm.Machine, ch *fsm.Change) bool {
 // isExtra reports whether a target key belongs to this group and must be deleted. The replica decides
 // ownership, because the node's routing table may be older or newer. The table is used only if the group has
 // never seen a migration.
-func (c *copier) isExtra(m *fsm.Machine, db int, key string) bool {
+func (c *copier) isExtra(m fsm.State, db int, key string) bool {
 	if _, toCopy := payload(m, db, key); toCopy {
 		return false
 	}
@@ -135,6 +135,6 @@ func (c *copier) isExtra(m *fsm.Machine, db int, key string) bool {
 }
 
 // isCopied reports whether a key stored by this group belongs in the target.
-func (c *copier) isCopied(m *fsm.Machine, db int, key string, i fsm.Image) bool {
+func (c *copier) isCopied(m fsm.State, db int, key string, i fsm.Image) bool {
 	return c.mirror.Wanted(db, key) && copiesValue(key, i) && m.Serves([]byte(key))
 }

@@ -123,7 +123,7 @@ func TestVerifyWaitsForResyncAfterMigration(t *testing.T) {
 	}
 }
 
-func verifyGroups(t *testing.T, m *Mirror) []Comparison {
+func verifyGroups(t *testing.T, m *mirror) []Comparison {
 	t.Helper()
 	m.Verify()
 	await(t, "the comparisons", func() bool {

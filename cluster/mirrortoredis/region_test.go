@@ -51,7 +51,7 @@ type region struct {
 	t          *testing.T
 	addr       string
 	target     *redis.Client
-	mirror     *Mirror
+	mirror     *mirror
 	layout     *layout
 	east, west *replica
 }
@@ -103,8 +103,8 @@ func migrate(number string, from, to *replica, end int) {
 	to.c.do(0, "move.begin", number, text)
 	from.c.do(0, "move.close", number, slot)
 	from.follow(0)
-	var state *fsm.Backup
-	from.View(func(m *fsm.Machine) { state = m.Backup() })
+	var state fsm.Backup
+	from.View(func(m fsm.State) { state = m.Backup() })
 	var keys []fsm.KeyName
 	remove := []string{"move.clear", number, slot, "0"}
 	state.EachOutgoing(func(k fsm.KeyName, _ string, slot int, _ int64) bool {

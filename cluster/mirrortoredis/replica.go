@@ -21,7 +21,7 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 	}
 	mine := cursor{generation: c.replicaGeneration()}
 	for more := true; more; {
-		c.source.View(func(m *fsm.Machine) {
+		c.source.View(func(m fsm.State) {
 			mine.epoch, mine.seen = m.Epoch(), m.StateVersion()
 			behind, ahead = c.later(c.known, mine), c.later(mine, at)
 			if !sameGeneration(c.known.generation, mine.generation) {

@@ -50,7 +50,7 @@ func (c *cluster) do(db int, args ...string) {
 type replica struct {
 	c       *cluster
 	mu      sync.RWMutex
-	machine *fsm.Machine
+	machine fsm.Machine
 	changes *fsm.Changes
 
 	generation uint64
@@ -66,19 +66,19 @@ func (r *replica) Outdated(generation uint64) bool { return slices.Contains(r.ou
 
 func (r *replica) SinceLeader() time.Duration { return time.Duration(r.silence.Load()) }
 
-func (r *replica) View(f func(*fsm.Machine)) {
+func (r *replica) View(f func(fsm.State)) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	f(r.machine)
 }
 
 func (r *replica) Now() (clock int64) {
-	r.View(func(m *fsm.Machine) { clock = m.Clock() })
+	r.View(func(m fsm.State) { clock = m.Clock() })
 	return clock
 }
 
 // newReplica returns a replica that has applied nothing.
-func (c *cluster) newReplica(m *Mirror) *replica {
+func (c *cluster) newReplica(m *mirror) *replica {
 	r := &replica{c: c, changes: fsm.NewChanges(m.Wanted, 100_000)}
 	r.machine = fsm.New(r.config())
 	return r
@@ -94,7 +94,7 @@ func (r *replica) install(from *replica) { r.installAs(0, from) }
 // installAs is like install, but also sets the group's epoch unless epoch is 0.
 func (r *replica) installAs(epoch uint64, from *replica) {
 	var b bytes.Buffer
-	from.View(func(m *fsm.Machine) { _, _ = m.Snapshot().WriteTo(&b) })
+	from.View(func(fsm.State) { _, _ = from.machine.Snapshot().WriteTo(&b) })
 	if epoch != 0 { // no command raises the epoch, so patch the snapshot: see docs/formats.md
 		text := b.Bytes()
 		at, end := len("PHSN\x01\x04east")+3*8, len(text)-8
@@ -135,13 +135,13 @@ func (r *replica) follow(upTo int) (last []resp.Value) {
 
 // start adds a node with a mirror that copies to a target, and a replica that has applied all
 // entries.
-func (c *cluster) start(node string, target Target) (*Mirror, *replica) {
+func (c *cluster) start(node string, target Target) (*mirror, *replica) {
 	c.t.Helper()
 	return c.startAt(node, target, 0)
 }
 
 // startAt is like start, but the replica has applied only the entries up to upTo, or all if it is 0.
-func (c *cluster) startAt(node string, target Target, upTo int) (*Mirror, *replica) {
+func (c *cluster) startAt(node string, target Target, upTo int) (*mirror, *replica) {
 	c.t.Helper()
 	m, r := c.prepare(node, target)
 	r.follow(upTo)
@@ -150,7 +150,7 @@ func (c *cluster) startAt(node string, target Target, upTo int) (*Mirror, *repli
 }
 
 // prepare creates a mirror with no groups, and an empty replica for it.
-func (c *cluster) prepare(node string, target Target) (*Mirror, *replica) {
+func (c *cluster) prepare(node string, target Target) (*mirror, *replica) {
 	c.t.Helper()
 	m, err := New(Config{
 		Cluster: "c1", Node: node, Target: target, Layout: new(layout), Log: slog.New(slog.NewTextHandler(c.t.Output(), nil)),
@@ -159,5 +159,5 @@ func (c *cluster) prepare(node string, target Target) (*Mirror, *replica) {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(m.Close)
-	return m, c.newReplica(m)
+	return m.(*mirror), c.newReplica(m.(*mirror))
 }

@@ -120,7 +120,7 @@ func (c *copier) status() Status {
 		s.ErrorMs = time.Since(n.errAt).Milliseconds()
 	}
 	now := c.source.Now()
-	c.source.View(func(m *fsm.Machine) {
+	c.source.View(func(m fsm.State) {
 		first, ok := c.changes.Oldest()
 		if n.copying > 0 {
 			first.Index, first.Clock, ok = n.index, n.clock, true

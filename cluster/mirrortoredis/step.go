@@ -27,7 +27,7 @@ type pendingChange struct {
 
 // payload returns a key's value and whether to copy it. Missing keys, locks and other keys with holders must
 // not be in the target.
-func payload(m *fsm.Machine, db int, key string) (i fsm.Image, toCopy bool) {
+func payload(m fsm.State, db int, key string) (i fsm.Image, toCopy bool) {
 	i, ok := m.Image(db, key)
 	return i, ok && copiesValue(key, i)
 }
@@ -38,7 +38,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 	var list []pendingChange
 	var end position
 	var newEpoch bool
-	c.source.View(func(m *fsm.Machine) {
+	c.source.View(func(m fsm.State) {
 		if newEpoch = m.Epoch() != c.epoch; newEpoch {
 			return
 		}
@@ -87,7 +87,7 @@ func (c *copier) step(ctx context.Context) (more bool, err error) {
 }
 
 // endPosition returns how far the target is up to date once the changes taken from the list are copied.
-func (c *copier) endPosition(m *fsm.Machine) position {
+func (c *copier) endPosition(m fsm.State) position {
 	if first, ok := c.changes.Oldest(); ok {
 		return positionBefore(&first)
 	}
@@ -151,7 +151,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	for left := c.changes.Len(); left > 0 && err == nil; left -= pageSize {
 		var changes, later []fsm.Change
 		var gone []dbKey
-		c.source.View(func(m *fsm.Machine) {
+		c.source.View(func(m fsm.State) {
 			changes = c.changes.Take(pageSize)
 			for _, ch := range changes {
 				if !ownsChange(m, &ch) {

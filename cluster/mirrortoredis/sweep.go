@@ -39,7 +39,7 @@ func (c *copier) resume() {
 	c.written, c.sweeps, c.generation = at, nil, generation
 	c.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.changes.KeepOldValues(true)
-	c.source.View(func(m *fsm.Machine) {
+	c.source.View(func(m fsm.State) {
 		c.epoch, c.offset = m.Epoch(), at.offset
 		if !sameGeneration(at.generation, generation) || at.epoch != c.epoch || at.version == 0 || at.selection != c.conn.selection {
 			c.offset = m.Offset()
@@ -53,7 +53,7 @@ func (c *copier) resume() {
 
 // findGaps schedules database scans (sweeps) for changes missing from the change list. It also does so when the
 // cluster clock has shifted against Unix time, which invalidates the expiry times in the target.
-func (c *copier) findGaps(m *fsm.Machine) {
+func (c *copier) findGaps(m fsm.State) {
 	if known := c.changes.Since(); known > c.reached.version {
 		since := c.reached.version
 		for db := range fsm.Databases {
@@ -127,7 +127,7 @@ func (c *copier) sweep(ctx context.Context) error {
 // sendPage sends a page of the cluster's keys and returns the next scan position, or 0 at the end.
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
 	var list []item
-	c.source.View(func(m *fsm.Machine) {
+	c.source.View(func(m fsm.State) {
 		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i fsm.Image) {
 			s.read++
 			if i.Version() > s.newerThan && (!s.onlyExpiring || i.ExpireAt() != 0) && c.isCopied(m, s.db, key, i) {
@@ -163,7 +163,7 @@ func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
 	d := newBatch()
 	for len(keys) > 0 {
 		n := min(pageSize, len(keys))
-		c.source.View(func(m *fsm.Machine) {
+		c.source.View(func(m fsm.State) {
 			for _, key := range keys[:n] {
 				if c.isExtra(m, s.db, key) {
 					d.remove(to, c.mirror.cfg.Target.Prefix+key)

@@ -54,7 +54,7 @@ type stressTest struct {
 type stressNode struct {
 	name    string
 	gate    *gate
-	mirror  *Mirror
+	mirror  *mirror
 	replica *replica
 	speed   int // maximum entries applied per iteration
 }
@@ -86,7 +86,7 @@ func newStressTest(t *testing.T, seed uint64) *stressTest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.lead = r.cluster.newReplica(m)
+	r.lead = r.cluster.newReplica(m.(*mirror))
 	for _, name := range []string{"a", "b", "c"} {
 		n := &stressNode{name: name, gate: newGate(t, server.Addr), speed: 1000}
 		n.mirror, n.replica = r.cluster.start(name, n.target())
@@ -227,7 +227,7 @@ func (r *stressTest) heal() {
 }
 
 func (r *replica) index() (index uint64) {
-	r.View(func(m *fsm.Machine) { index = m.Index() })
+	r.View(func(m fsm.State) { index = m.Index() })
 	return index
 }
 

@@ -10,10 +10,7 @@ import (
 	"phonond/redisproto/command"
 )
 
-// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
-// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
-// the results.
-func (m *Mirror) Verify() {
+func (m *mirror) Verify() {
 	for _, c := range m.all() {
 		mine := c.isWriterOrVacant()
 		c.mu.Lock()
@@ -31,8 +28,7 @@ func (m *Mirror) Verify() {
 	}
 }
 
-// Verified returns the last comparison of each group that this node has compared.
-func (m *Mirror) Verified() (list []Comparison) {
+func (m *mirror) Verified() (list []Comparison) {
 	for _, c := range m.all() {
 		c.mu.Lock()
 		if c.comparison.Group != "" {
@@ -114,7 +110,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 
 // keys returns how many keys the group has, whether they are copied or not.
 func (v *verifier) keys() (n uint64) {
-	v.source.View(func(m *fsm.Machine) {
+	v.source.View(func(m fsm.State) {
 		for db := range fsm.Databases {
 			n += uint64(size(m, db))
 		}
@@ -123,7 +119,7 @@ func (v *verifier) keys() (n uint64) {
 }
 
 // size returns how many keys a database has.
-func size(m *fsm.Machine, db int) int {
+func size(m fsm.State, db int) int {
 	return int(m.Read(command.Call{DB: db, Args: [][]byte{[]byte("DBSIZE")}}).Int)
 }
 
@@ -131,7 +127,7 @@ func size(m *fsm.Machine, db int) int {
 func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, err error) {
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		var list []item
-		v.source.View(func(m *fsm.Machine) {
+		v.source.View(func(m fsm.State) {
 			cursor = m.Images(db, cursor, pageSize, func(key string, i fsm.Image) {
 				if v.isCopied(m, db, key, i) {
 					list = append(list, item{key, i})
@@ -153,7 +149,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 			return nil, err
 		}
 		for n := 0; n < len(keys); n += pageSize {
-			v.source.View(func(m *fsm.Machine) {
+			v.source.View(func(m fsm.State) {
 				for _, key := range keys[n:min(n+pageSize, len(keys))] {
 					if v.isExtra(m, db, key) {
 						suspects = append(suspects, dbKey{db, key})
@@ -169,7 +165,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 // catchUp waits until all changes that this node has applied are in the target, and no resync is due.
 func (v *verifier) catchUp(ctx context.Context) error {
 	var epoch, version uint64
-	v.source.View(func(m *fsm.Machine) { epoch, version = m.Epoch(), m.StateVersion() })
+	v.source.View(func(m fsm.State) { epoch, version = m.Epoch(), m.StateVersion() })
 	for began := time.Now(); ; {
 		if err := v.conn.watch(ctx); err != nil {
 			return err
@@ -196,7 +192,7 @@ func (v *verifier) resyncDue(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	var own string
-	v.source.View(func(m *fsm.Machine) { own = m.Ownership() })
+	v.source.View(func(m fsm.State) { own = m.Ownership() })
 	others, err := v.readOthers(ctx, v.conn)
 	return v.conn.cursor.basis != basisOf(own, others), err
 }
@@ -209,7 +205,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 			to, _ := v.mirror.cfg.Target.database(s.db)
 			var i fsm.Image
 			var toCopy bool
-			v.source.View(func(m *fsm.Machine) { i, toCopy = payload(m, s.db, s.key) })
+			v.source.View(func(m fsm.State) { i, toCopy = payload(m, s.db, s.key) })
 			differs, err := v.compareKey(ctx, to, s.key, i, toCopy)
 			if err != nil {
 				return nil, err
@@ -218,7 +214,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 				continue
 			}
 			changed := false
-			v.source.View(func(m *fsm.Machine) {
+			v.source.View(func(m fsm.State) {
 				now, there := payload(m, s.db, s.key)
 				changed = !m.Serves([]byte(s.key)) || there != toCopy || there && now.Version() != i.Version()
 			})
@@ -238,7 +234,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 func (v *verifier) expires(i fsm.Image) bool {
 	var now int64
 	clock := v.source.Now()
-	v.source.View(func(m *fsm.Machine) { now = clock + m.Offset() })
+	v.source.View(func(m fsm.State) { now = clock + m.Offset() })
 	return i.ExpireAt() <= now+ttlTolerance
 }
 

@@ -121,7 +121,7 @@ func (m *migration) others() []string {
 
 // progress returns the source group's progress in this migration.
 func (m *migration) progress() (s fsm.MigrationState) {
-	m.from.View(func(machine *fsm.Machine) { s = machine.Migration() })
+	m.from.View(func(machine fsm.State) { s = machine.Migration() })
 	if s.Number != m.move {
 		return fsm.MigrationState{}
 	}
@@ -165,8 +165,8 @@ func (m *migration) resetChanges() {
 }
 
 // snapshot returns a copy-on-write snapshot of the source group.
-func (m *migration) snapshot() (b *fsm.Backup) {
-	m.from.View(func(machine *fsm.Machine) { b = machine.Backup() })
+func (m *migration) snapshot() (b fsm.Backup) {
+	m.from.View(func(machine fsm.State) { b = machine.Backup() })
 	return b
 }
 
@@ -268,10 +268,10 @@ func (m *migration) leaving(from, end int) map[string][]fsm.KeyName {
 }
 
 // load stores keys in their destination group, which hides them from clients until it takes over their slots.
-func (m *migration) load(state *fsm.Backup, to string, keys []fsm.KeyName) error {
+func (m *migration) load(state fsm.Backup, to string, keys []fsm.KeyName) error {
 	for block := range state.MigrationBlocks(fsm.BackupBlock/4, keys) {
 		c := command.Call{Args: [][]byte{[]byte(fsm.MoveLoad), []byte(m.number()), slices.Clone(block)}}
-		c.Spec = &fsm.DataCommands().Lookup(c.Args).Spec
+		c.Spec = fsm.DataCommands().Lookup(c.Args)
 		if _, err := m.send(to, c); err != nil {
 			return err
 		}

@@ -83,8 +83,8 @@ func (m *Migrator) localSizes(q sizesRequest) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	var content *fsm.Backup
-	g.View(func(machine *fsm.Machine) { content = machine.Backup() })
+	var content fsm.Backup
+	g.View(func(machine fsm.State) { content = machine.Backup() })
 	return content.OutgoingBytes(places, sizesSample), nil
 }
 

@@ -86,7 +86,7 @@ func (m *Migrator) localClosedSlots() (list []fsm.WrongGroup) {
 		if name == placement.System {
 			continue
 		}
-		g.View(func(machine *fsm.Machine) {
+		g.View(func(machine fsm.State) {
 			for group, slot := range machine.ClosedSlots() {
 				list = append(list, fsm.WrongGroup{Move: machine.Migration().Number, Group: group, Closed: slot})
 			}

@@ -42,7 +42,7 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 // would reappear after the rollback.
 func (m *migration) resolveHalted(r *system.Rollback) error {
 	var at fsm.MigrationState
-	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
+	m.from.View(func(machine fsm.State) { at = machine.Migration() })
 	if at.Number < m.move {
 		opened := map[string]int64{}
 		for to, slot := range r.Moved[m.from.Name()] {
@@ -58,14 +58,14 @@ func (m *migration) resolveHalted(r *system.Rollback) error {
 // resolve gives the group the final placement, and deletes the keys that it stores but does not own.
 func (m *migration) resolve() error {
 	var at fsm.MigrationState
-	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
+	m.from.View(func(machine fsm.State) { at = machine.Migration() })
 	if at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
 		return nil
 	}
 	if err := m.exec(m.from.Name(), "move.settle", m.number(), m.text); err != nil {
 		return err
 	}
-	m.from.View(func(machine *fsm.Machine) { at = machine.Migration() })
+	m.from.View(func(machine fsm.State) { at = machine.Migration() })
 	if at.Number != m.move || at.Text != m.text {
 		return errors.New("this node lost leadership of the source group")
 	}

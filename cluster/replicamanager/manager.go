@@ -49,7 +49,7 @@ type Config struct {
 type Manager struct {
 	Config
 	// Mirror copies the data groups to the region's Redis. It is set by [Manager.Open], and is nil without a mirror.
-	Mirror *mirrortoredis.Mirror
+	Mirror mirrortoredis.Mirror
 
 	node       string
 	priorGrant time.Duration // longest leader lease that this node may have granted before its restart

@@ -61,7 +61,7 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 		// A replica is retired just before the metadata with its recovery is stored. Only that metadata tells whether
 		// it is the recovery's source, or can be discarded.
 	case old != nil && wanted && old.Replica() == spec.RecoveredFrom:
-		m.recoverFrom(old, func(*fsm.Machine) (*system.Group, []command.Call, error) { return &spec, nil, nil })
+		m.recoverFrom(old, func(fsm.State) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
 		m.close(old)
 		if err := m.dropRetired(old); err != nil {

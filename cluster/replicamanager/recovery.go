@@ -68,7 +68,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	}
 	m.retire(old)
 	var next *system.State
-	err := m.recoverFrom(old, func(machine *fsm.Machine) (_ *system.Group, change []command.Call, err error) {
+	err := m.recoverFrom(old, func(machine fsm.State) (_ *system.Group, change []command.Call, err error) {
 		if next, change, err = q.Plan(machine.Read(metadata.Call("SYS.STATE")[0]).Str, m.State.Load(), m.Settings.Mirror.Has); err != nil {
 			return nil, nil, err
 		}
@@ -85,14 +85,14 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 // recoverFrom restarts a group that lost quorum: it replaces the replica old with a new one, seeded from its
 // state. The callback plan receives that state, and returns the recovered group and the calls to append as one
 // more entry. The old data is kept until the group is fully replicated.
-func (m *Manager) recoverFrom(old *group.Group, plan func(*fsm.Machine) (*system.Group, []command.Call, error)) error {
+func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Group, []command.Call, error)) error {
 	var spec *system.Group
 	var dir string
 	token := uint64(0) // the system group issues no fencing tokens
 	if old.Name() != placement.System {
 		token = m.Survey.LastToken()
 	}
-	err := old.Recover(func(machine *fsm.Machine) (to group.RecoveryTarget, err error) {
+	err := old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
 		if spec, to.Calls, err = plan(machine); err != nil {
 			return to, err
 		}

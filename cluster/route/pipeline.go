@@ -228,7 +228,7 @@ func (r *Router) asRead(c command.Call) command.Call {
 		return c
 	}
 	name := [][]byte{[]byte(c.Spec.ReadOnlyVariant)}
-	c.Spec, c.Args = &r.cfg.Commands.Lookup(name).Spec, append(name, c.Args[1:]...)
+	c.Spec, c.Args = r.cfg.Commands.Lookup(name), append(name, c.Args[1:]...)
 	return c
 }
 

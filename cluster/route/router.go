@@ -34,7 +34,7 @@ type Config struct {
 	Replicas func(group string) []string
 	// Voters returns the nodes with a voting replica of a group.
 	Voters   func(group string) []string
-	Commands *fsm.Table // the commands of region groups
+	Commands fsm.Table // the commands of region groups
 	// Compile returns an error reply if a script has a syntax error, else the zero value.
 	Compile func(sha, text string) resp.Value
 	// LockScript returns the built-in lock script that is equivalent to a script, or "".
@@ -82,7 +82,7 @@ func New(cfg Config) *Router {
 		cfg: cfg, peers: cfg.Peers, proposer: rand.Uint64(), slowProposer: rand.Uint64(), waitIDs: waitIDs{proposer: rand.Uint64(), byGroup: map[string]*groupWaitIDs{}},
 		idsByGroup: map[idSpace]*requestIDs{}, leaders: map[string]string{}, terms: map[string]uint64{},
 	}
-	eval := cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil}).Spec
+	eval := *cfg.Commands.Lookup([][]byte{[]byte("EVAL"), nil, nil})
 	eval.Scripting, r.builtinEval = command.NoScripting, &eval
 	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())

@@ -68,7 +68,7 @@ func (p *pipeline) handleUnitResult(q *request) {
 // Watch returns the current versions of keys for [Router.Exec], or an error reply.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	cmd := r.cfg.Commands.Lookup([][]byte{[]byte("keyversion")})
-	calls := []command.Call{{Spec: &cmd.Spec, DB: db, Args: append([][]byte{[]byte(cmd.Name)}, keys...)}}
+	calls := []command.Call{{Spec: cmd, DB: db, Args: append([][]byte{[]byte(cmd.Name)}, keys...)}}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 	address := ""

@@ -119,7 +119,7 @@ func (p *Peers) resolveSpecs(group string, calls []command.Call) bool {
 		if cmd == nil || !cmd.ArityOK(len(c.Args)) {
 			return false
 		}
-		c.Spec = &cmd.Spec
+		c.Spec = cmd
 	}
 	return true
 }

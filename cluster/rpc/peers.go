@@ -32,8 +32,8 @@ type Config struct {
 	Nodes func() []string // returns the ids of all nodes
 	// Groups returns the local replicas by group name, as an immutable map. It returns nil during startup.
 	Groups   func() map[string]*group.Group
-	Commands *fsm.Table // the commands of region groups
-	System   *fsm.Table // the commands of the system group
+	Commands fsm.Table // the commands of region groups
+	System   fsm.Table // the commands of the system group
 	// Dial connects to the RPC service of another node.
 	Dial func(ctx context.Context, node string) (net.Conn, error)
 	// OnRecovery applies the metadata of another node's [Peers.AnnounceRecovery]. No later frame of that connection is

@@ -37,7 +37,7 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	s := New(config.Scripts{}, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})
 	who := "somebody"
-	do := func(m *fsm.Machine, args ...[]byte) resp.Value {
+	do := func(m fsm.Fork, args ...[]byte) resp.Value {
 		c := command.Call{Args: args}
 		if cmd := fsm.DataCommands().Lookup(args); cmd.Signed != nil && cmd.Signed(args) {
 			c.Client = &who
@@ -50,7 +50,7 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 		}
 		return args
 	}
-	after := func(m *fsm.Machine) (state string) {
+	after := func(m fsm.Fork) (state string) {
 		for _, key := range []string{"a", "b"} {
 			for _, look := range []string{"TYPE", "GET", "PTTL", "LOCK.INFO"} {
 				state += fmt.Sprintf("%s %s: %q\n", look, key, respcodec.AppendReply(nil, do(m, words(look, key)...), 3))
@@ -94,9 +94,10 @@ func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 			argv := pick(r, 4, "me", "me", "you", "", "0", "1", "5000", "-1000", "x", "1.5", "1e3", "9223372036854775807")
 			now := 1000 + int64(r.IntN(2))*1500
 			call := append(words("EVAL", like, fmt.Sprint(len(keys))), append(keys, argv...)...)
-			native, interpreted := state.Fork(now, 1_700_000_000_000), state.Fork(now, 1_700_000_000_000)
+			later := func() fsm.Fork { return state.(fsm.Machine).Fork(now, 1_700_000_000_000) }
+			native, interpreted := later(), later()
 			before := after(native)
-			foreseen, changes := native.TryLockScript(command.Call{Args: call})
+			foreseen, changes := native.(fsm.Admission).TryLockScript(command.Call{Args: call})
 			if foreseen.IsError() {
 				continue // this call needs the interpreter
 			}

@@ -28,7 +28,7 @@ type Config struct {
 	Run func(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
 	// Owner returns the group that owns all keys of a call. ok is false if they span groups.
 	Owner    func(c command.Call) (group string, ok bool)
-	Commands *fsm.Table
+	Commands fsm.Table
 	// ErrorReply converts an error of Run into an error reply.
 	ErrorReply func(error) resp.Value
 	// Timeout bounds a client command as a whole, however many groups it involves.

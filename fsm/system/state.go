@@ -265,15 +265,14 @@ func (s *State) Encode() string {
 const key = "state"
 
 // Commands returns the commands of the system group.
-var Commands = sync.OnceValue(func() *fsm.Table {
-	return fsm.NewTable([]fsm.Command{
+var Commands = sync.OnceValue(func() fsm.Table {
+	return fsm.NewTable([]fsm.ExternalCommand{
 		{Spec: spec("sys.init", 2, command.Write), Write: initialize},
 		{Spec: spec("sys.node", 2, command.Write), Write: putNode},
 		{Spec: spec("sys.setting", 3, command.Write), Write: putSetting},
 		{Spec: spec("sys.change", 3, command.Write), Write: changeState},
 		{Spec: spec("sys.state", 1, command.ReadOnly), Read: readState},
-		fsm.SetTimeCommand(),
-	})
+	}...)
 })
 
 func spec(name string, arity int, flags command.Flags) command.Spec {
@@ -282,7 +281,7 @@ func spec(name string, arity int, flags command.Flags) command.Spec {
 
 // initialize implements SYS.INIT state, which stores the first state of a cluster. If the group
 // already has a state of the same cluster, that state is kept.
-func initialize(t *fsm.Tx, args [][]byte) resp.Value {
+func initialize(t fsm.StringWriter, args [][]byte) resp.Value {
 	s, err := Decode(string(args[1]))
 	if err != nil {
 		return errNotState
@@ -299,7 +298,7 @@ func initialize(t *fsm.Tx, args [][]byte) resp.Value {
 
 // putNode implements SYS.NODE node, with which a node updates its own description. It rejects non-members, and
 // descriptions older than the stored one.
-func putNode(t *fsm.Tx, args [][]byte) resp.Value {
+func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 	var n Node
 	if err := json.Unmarshal(args[1], &n); err != nil {
 		return errNotNode
@@ -332,7 +331,7 @@ func putNode(t *fsm.Tx, args [][]byte) resp.Value {
 
 // changeState implements SYS.CHANGE epoch state, a compare-and-swap of the whole state. It replies with the new
 // epoch, or 0 if epoch is stale. Nodes propose it only when all nodes support it.
-func changeState(t *fsm.Tx, args [][]byte) resp.Value {
+func changeState(t fsm.StringWriter, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	old, err := Decode(text)
 	if err != nil {
@@ -352,7 +351,7 @@ func changeState(t *fsm.Tx, args [][]byte) resp.Value {
 
 // putSetting implements SYS.SETTING name value, which changes a cluster-wide setting. It replies with an epoch
 // at which the new value is in effect.
-func putSetting(t *fsm.Tx, args [][]byte) resp.Value {
+func putSetting(t fsm.StringWriter, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	s, err := Decode(text)
 	if err != nil {
@@ -374,7 +373,7 @@ func putSetting(t *fsm.Tx, args [][]byte) resp.Value {
 }
 
 // readState implements SYS.STATE. It replies nil if there is no state yet.
-func readState(v *fsm.View, _ [][]byte) resp.Value {
+func readState(v fsm.StringReader, _ [][]byte) resp.Value {
 	if text, ok := v.String(key); ok {
 		return resp.Str(text)
 	}

@@ -120,7 +120,7 @@ func TestDecodeRejectsInconsistentState(t *testing.T) {
 // group is a state machine with the system group's commands.
 type group struct {
 	t *testing.T
-	m *fsm.Machine
+	m fsm.Machine
 	n uint64
 }
 

@@ -17,7 +17,7 @@ import (
 const lastBackupSetting = "backup"
 
 // OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
-func (c *Commands) OpenReader(b *fsm.Backup) resp.Value {
+func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
 	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken())
 }
 

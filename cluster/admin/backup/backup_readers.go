@@ -51,7 +51,7 @@ type reader struct {
 }
 
 // Add registers a reader for b and returns its id.
-func (r *Readers) Add(b *fsm.Backup) string {
+func (r *Readers) Add(b fsm.Backup) string {
 	id := strconv.FormatUint(rand.Uint64(), 16)
 	next, stop := iter.Pull(b.Blocks(fsm.BackupBlock))
 	r.mu.Lock()

@@ -46,7 +46,7 @@ func (c *Commands) Run() {
 // resolve applies or aborts the restore staged in g, once the system group has decided its outcome.
 func (c *Commands) resolve(g *group.Group) {
 	var here fsm.RestoreState
-	g.View(func(m *fsm.Machine) { here = m.Restoring() })
+	g.View(func(m fsm.State) { here = m.Restoring() })
 	if here.Phase == fsm.RestoreNone {
 		return
 	}

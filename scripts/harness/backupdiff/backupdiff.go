@@ -70,7 +70,7 @@ func Read(file io.Reader) (*Content, error) {
 	return c, err
 }
 
-func inspect(m *fsm.Machine, n name) (e entry) {
+func inspect(m fsm.Machine, n name) (e entry) {
 	query := func(args ...string) resp.Value {
 		call := table.Call(append(args, n.key)...)
 		call.DB = n.db

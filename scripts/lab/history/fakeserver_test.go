@@ -46,8 +46,8 @@ type server struct {
 	start  time.Time
 
 	mu    sync.Mutex
-	table *fsm.Table
-	m     *fsm.Machine
+	table fsm.Table
+	m     fsm.Machine
 	log   []fsm.Entry
 	late  sync.WaitGroup
 	lua   *lua.Engine
@@ -157,7 +157,7 @@ func (s *server) locked(args []string) resp.Value {
 	if findScript(args) != nil {
 		return s.script(args)
 	}
-	write := s.table.Lookup(callOf(args).Args).Write != nil
+	write := s.table.Lookup(callOf(args).Args).Has(command.Write)
 	before := s.m.Digest()
 	if !write && s.wrong(readsStale, 20) && len(s.log) > 10 {
 		old := &server{start: s.start, table: s.table}

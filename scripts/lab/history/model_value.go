@@ -13,8 +13,8 @@ import (
 // [fsm.AppendCalls], of the commands that would create the current values, so equal values are equal states
 // however they were reached.
 type valueModel struct {
-	table *fsm.Table
-	m     *fsm.Machine
+	table fsm.Table
+	m     fsm.Machine
 	seq   uint64
 	keys  [][]byte // the keys of the partition, sorted
 	at    string   // the encoded state that the state machine currently holds
@@ -61,7 +61,7 @@ func wordSet(words string) map[string]bool {
 	return set
 }
 
-func newValueModel(table *fsm.Table, keys []string) *valueModel {
+func newValueModel(table fsm.Table, keys []string) *valueModel {
 	v := &valueModel{table: table, done: map[transition]result{}}
 	v.m = fsm.New(fsm.Config{Group: "model", Table: table})
 	v.apply(fsm.Request{Kind: fsm.RegisterProposer, ProposerID: modelProposer, Node: "model"})
@@ -148,7 +148,7 @@ func (v *valueModel) command(args []string, observed resp.Value) resp.Value {
 		return s.do(func(args ...string) resp.Value { return v.command(args, resp.Value{}) }, keys, argv, observed)
 	}
 	call := callOf(args)
-	if v.table.Lookup(call.Args).Read != nil {
+	if v.table.Lookup(call.Args).Has(command.ReadOnly) {
 		return v.m.Read(call)
 	}
 	return v.run(call)[0]

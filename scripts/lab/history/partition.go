@@ -16,7 +16,7 @@ type partition struct {
 }
 
 // commandTable looks up commands in the state machine's table.
-type commandTable struct{ table *fsm.Table }
+type commandTable struct{ table fsm.Table }
 
 // keys returns the keys of a command, or nil if it is unknown or invalid.
 func (r commandTable) keys(args []string) []string {
