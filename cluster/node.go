@@ -113,7 +113,7 @@ type Node struct {
 	resp       *redisproto.Server
 	localConns *transport.PipeListener // listener for client connections from within the process
 	http       *httpserver.Server      // nil if http.listen is off
-	console    *console.Console
+	console    console.Console
 
 	metrics    *metrics.Metrics
 	sampler    *metrics.Sampler

@@ -52,7 +52,7 @@ func outcomeOf(done string, err error) outcome {
 }
 
 // sign keeps a link from making the console report an action that never happened.
-func (s *Console) sign(q url.Values) string {
+func (s *server) sign(q url.Values) string {
 	mac := hmac.New(sha256.New, s.secret)
 	for _, name := range []string{"done", "class", "at", "key", "name", "db"} {
 		mac.Write([]byte(strconv.Quote(q.Get(name))))
@@ -61,7 +61,7 @@ func (s *Console) sign(q url.Values) string {
 }
 
 // outcomeIn returns the outcome in the address of a page, or nil.
-func (s *Console) outcomeIn(q url.Values) *outcome {
+func (s *server) outcomeIn(q url.Values) *outcome {
 	if !q.Has("done") || !hmac.Equal([]byte(q.Get("signature")), []byte(s.sign(q))) {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (s *Console) outcomeIn(q url.Values) *outcome {
 }
 
 // serveAction returns the handler of a form. It redirects back to the form's page, which shows the outcome.
-func (s *Console) serveAction(do action) http.HandlerFunc {
+func (s *server) serveAction(do action) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 		defer cancel()

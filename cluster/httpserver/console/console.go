@@ -2,7 +2,7 @@
 // cluster mounts it on the HTTP port. It is an ordinary client of its node, with the user's ACL rights, and never
 // accesses node state directly.
 //
-// Data that could not be read is never shown as empty: a failed page has only its error (see [Console.render]), and
+// Data that could not be read is never shown as empty: a failed page has only its error (see [server.render]), and
 // a failed part of a page cannot be rendered (see [result]).
 package console
 
@@ -17,8 +17,16 @@ import (
 //go:embed pages assets
 var files embed.FS
 
-// Console serves the pages.
-type Console struct {
+// Console serves the pages. It is an interface so that importers do not see the Redis client: see "Build time" in
+// docs/contributing.md.
+type Console interface {
+	// ServeHTTP rejects cross-site POST requests.
+	http.Handler
+	// Close closes the connections to the node.
+	Close()
+}
+
+type server struct {
 	dial   func(user, addr string) (net.Conn, error)
 	mux    http.ServeMux
 	secret []byte // signs the outcomes of actions
@@ -58,8 +66,8 @@ var pages = map[string]page{
 
 // New returns a console. dial connects to the node as an already authenticated user. addr is the browser's
 // address for connections that perform actions, and "" for those that render pages.
-func New(dial func(user, addr string) (net.Conn, error)) *Console {
-	s := &Console{dial: dial, secret: []byte(rand.Text()), users: map[string]*user{}, cache: map[string]cachedPage{}}
+func New(dial func(user, addr string) (net.Conn, error)) Console {
+	s := &server{dial: dial, secret: []byte(rand.Text()), users: map[string]*user{}, cache: map[string]cachedPage{}}
 	for path, p := range pages {
 		s.mux.HandleFunc("GET "+path, s.servePage(p))
 		if p.act != nil {
@@ -72,8 +80,7 @@ func New(dial func(user, addr string) (net.Conn, error)) *Console {
 	return s
 }
 
-// Close closes the connections to the node.
-func (s *Console) Close() {
+func (s *server) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, u := range s.users {
@@ -85,8 +92,7 @@ func (s *Console) Close() {
 // contentSecurityPolicy restricts pages to resources served by this node.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
-// ServeHTTP serves the console. It rejects cross-site POST requests.
-func (s *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")

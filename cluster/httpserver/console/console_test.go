@@ -19,7 +19,7 @@ type l = []any
 // xssPayload is client-supplied text that must be HTML-escaped.
 const xssPayload = `<script>alert("x")</script>`
 
-func open(t *testing.T, replies map[string]any, options ...clienttest.Option) *Console {
+func open(t *testing.T, replies map[string]any, options ...clienttest.Option) Console {
 	t.Helper()
 	node := clienttest.Start(t, replies, options...)
 	c := New(func(_, _ string) (net.Conn, error) { return net.Dial("tcp", node.Addr) })
@@ -27,14 +27,14 @@ func open(t *testing.T, replies map[string]any, options ...clienttest.Option) *C
 	return c
 }
 
-func serve(c *Console, r *http.Request) *httptest.ResponseRecorder {
+func serve(c Console, r *http.Request) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, r)
 	return w
 }
 
 // get returns a page, and checks that it has each of wants, but none of those that start with "!".
-func get(t *testing.T, c *Console, path string, wants ...string) string {
+func get(t *testing.T, c Console, path string, wants ...string) string {
 	t.Helper()
 	w := serve(c, httptest.NewRequest("GET", path, nil))
 	page := w.Body.String()
@@ -132,7 +132,7 @@ func TestFailedReadIsNeverShownAsEmpty(t *testing.T) {
 	}
 }
 
-func post(c *Console, path, site string, form url.Values) *httptest.ResponseRecorder {
+func post(c Console, path, site string, form url.Values) *httptest.ResponseRecorder {
 	r := httptest.NewRequest("POST", path, strings.NewReader(form.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.Header.Set("Sec-Fetch-Site", site)

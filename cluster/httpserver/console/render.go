@@ -59,7 +59,7 @@ func (p cachedPage) write(w http.ResponseWriter) {
 	w.Write(bytes.Replace(p.body, []byte(`data-age="0"`), fmt.Appendf(nil, `data-age="%d"`, time.Since(p.read).Milliseconds()), 1))
 }
 
-func (s *Console) servePage(p page) http.HandlerFunc {
+func (s *server) servePage(p page) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		user, _, _ := r.BasicAuth()
 		address, began := user+" "+r.URL.String(), time.Now()
@@ -91,7 +91,7 @@ func (s *Console) servePage(p page) http.HandlerFunc {
 }
 
 // render reads and renders a page. If the read fails, the page's own template is not executed.
-func (s *Console) render(p page, hr *http.Request, rows int) ([]byte, error) {
+func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	q := hr.URL.Query()
 	user, _, _ := hr.BasicAuth()
 	v := view{
@@ -114,7 +114,7 @@ func (s *Console) render(p page, hr *http.Request, rows int) ([]byte, error) {
 }
 
 // read runs read as the user of hr. notice says why the data is incomplete, if it is.
-func (s *Console) read(hr *http.Request, rows int, read func(*request) (any, error)) (data any, notice string, err error) {
+func (s *server) read(hr *http.Request, rows int, read func(*request) (any, error)) (data any, notice string, err error) {
 	u, err := s.user(hr)
 	if err != nil {
 		return nil, "", err
@@ -129,7 +129,7 @@ func (s *Console) read(hr *http.Request, rows int, read func(*request) (any, err
 	return data, notice, err
 }
 
-func (s *Console) serveJSON(read func(*request) (any, error)) http.HandlerFunc {
+func (s *server) serveJSON(read func(*request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		data, _, err := s.read(r, pageRows, read)
 		if err != nil {

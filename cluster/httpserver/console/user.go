@@ -27,7 +27,7 @@ type user struct {
 const maxUsers = 16
 
 // user returns the connections of the request's user, creating them if needed.
-func (s *Console) user(r *http.Request) (*user, error) {
+func (s *server) user(r *http.Request) (*user, error) {
 	name, _, _ := r.BasicAuth()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +48,7 @@ func (s *Console) user(r *http.Request) (*user, error) {
 }
 
 // connect creates a client that runs as the named user.
-func (s *Console) connect(name, addr string) (*user, error) {
+func (s *server) connect(name, addr string) (*user, error) {
 	c, err := client.New(client.Config{
 		Addrs: []string{"node:0"}, Timeout: actionTimeout, PoolSize: 12, // the reads of the front page run concurrently
 		Dial: func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
