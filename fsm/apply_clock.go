@@ -119,7 +119,7 @@ func (m *machine) expireHolders(db int, key string) {
 	}
 	t.reportExpired(db, []byte(key), e)
 	changed := *e
-	l := e.lock().withoutExpired(&t.View)
+	l := e.lock().withoutExpired(&t.view)
 	changed.setLock(l.seal())
 	t.stage(db, []byte(key), false, changed)
 	t.commit()
@@ -127,7 +127,7 @@ func (m *machine) expireHolders(db int, key string) {
 
 // reportExpired emits a lock event for each expired holder of record e, and increments the lost-grant counter
 // of the holder's session.
-func (t *Tx) reportExpired(db int, key []byte, e *record) {
+func (t *txn) reportExpired(db int, key []byte, e *record) {
 	back := t.db
 	t.db = db
 	defer func() { t.db = back }()
@@ -159,7 +159,7 @@ var timeCommands = group("server",
 
 // setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. Deadlines use the
 // cluster clock, so they are unaffected.
-func setTimeCmd(t *Tx, _ [][]byte) resp.Value {
+func setTimeCmd(t *txn, _ [][]byte) resp.Value {
 	t.settingTime = true
 	return resp.Int64(t.machine().entryWall - t.machine().wall)
 }

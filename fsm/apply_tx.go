@@ -5,26 +5,26 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// View is the state as a read command sees it: one database at the current cluster clock. Expired keys are
+// view is the state as a read command sees it: one database at the current cluster clock. Expired keys are
 // invisible, even if they have not been deleted yet.
-type View struct {
+type view struct {
 	// untracked is the machine. Commands reach it through the methods in machine_readset.go, which record what a
 	// fork has read.
 	untracked *machine
 	db        int
-	tx        *Tx        // set while a log entry is applied, nil for a read that is not in the log
+	tx        *txn       // set while a log entry is applied, nil for a read that is not in the log
 	local     *localRead // records the keys looked up; set only by [Keys.ReadLocal]
-	elapsed   int64      // ms since the last entry: see [View.current]
+	elapsed   int64      // ms since the last entry: see [view.current]
 }
 
 // now returns the cluster clock in ms.
-func (v *View) now() int64 { return v.untracked.clock + v.elapsed }
+func (v *view) now() int64 { return v.untracked.clock + v.elapsed }
 
 // current returns a view whose clock includes the time since the last entry, for reads that report ages without
 // the cost of a log entry. Their replies are not deterministic, so they must never be logged.
-func (v *View) current() *View {
+func (v *view) current() *view {
 	m := v.machine()
-	return &View{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
+	return &view{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
 }
 
 func (m *machine) estimatedClock() int64 {
@@ -36,13 +36,13 @@ func (m *machine) estimatedClock() int64 {
 
 // wallNow returns the cluster wall time in Unix ms, for TIME and absolute times such as EXPIREAT's. Never use
 // it to decide whether something has expired.
-func (v *View) wallNow() int64 { return v.untracked.wall }
+func (v *view) wallNow() int64 { return v.untracked.wall }
 
 // find returns the record of a key in the selected database, or nil.
-func (v *View) find(key []byte) *record { return v.findIn(v.db, key) }
+func (v *view) find(key []byte) *record { return v.findIn(v.db, key) }
 
 // findIn returns the record of a key in database db, or nil.
-func (v *View) findIn(db int, key []byte) *record {
+func (v *view) findIn(db int, key []byte) *record {
 	if v.tx != nil {
 		if c := v.tx.staged(db, key); c != nil {
 			if c.deleted {
@@ -59,7 +59,7 @@ func (v *View) findIn(db int, key []byte) *record {
 
 // lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
 // result, because a command usually writes the key that it has just read.
-func (v *View) lookup(db int, key []byte) *item[record] {
+func (v *view) lookup(db int, key []byte) *item[record] {
 	t := v.tx
 	switch {
 	case t == nil:
@@ -80,7 +80,7 @@ func (v *View) lookup(db int, key []byte) *item[record] {
 
 // get returns the object of type T under a key, or T's zero value if the key does not exist. ok is
 // false if the key holds another type.
-func get[T object](v *View, key []byte) (obj T, ok bool) {
+func get[T object](v *view, key []byte) (obj T, ok bool) {
 	e := v.find(key)
 	if e == nil {
 		return obj, true
@@ -91,8 +91,8 @@ func get[T object](v *View, key []byte) (obj T, ok bool) {
 
 // with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
 // not exist. A key of another type yields WRONGTYPE.
-func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byte) resp.Value {
-	return func(v *View, args [][]byte) resp.Value {
+func with[T object](f func(obj T, args [][]byte) resp.Value) func(*view, [][]byte) resp.Value {
+	return func(v *view, args [][]byte) resp.Value {
 		if obj, ok := get[T](v, args[1]); ok {
 			return f(obj, args)
 		}
@@ -101,9 +101,9 @@ func with[T object](f func(obj T, args [][]byte) resp.Value) func(*View, [][]byt
 }
 
 // withTx is like the function [with], but returns a write command handler.
-func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
-	return func(t *Tx, args [][]byte) resp.Value {
-		if obj, ok := get[T](&t.View, args[1]); ok {
+func withTx[T object](f func(t *txn, obj T, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
+	return func(t *txn, args [][]byte) resp.Value {
+		if obj, ok := get[T](&t.view, args[1]); ok {
 			return f(t, obj, args)
 		}
 		return resp.ErrWrongType
@@ -114,10 +114,10 @@ func withTx[T object](f func(t *Tx, obj T, args [][]byte) resp.Value) func(*Tx, 
 // any are removed, the handler emits the given keyspace event.
 func removeElementsCmd[T interface {
 	object
-	edit(t *Tx) T
+	edit(t *txn) T
 	delete(name []byte) bool
-}](event string) func(*Tx, [][]byte) resp.Value {
-	return withTx(func(t *Tx, obj T, args [][]byte) resp.Value {
+}](event string) func(*txn, [][]byte) resp.Value {
+	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
 		obj = obj.edit(t)
 		n := 0
 		for _, name := range args[2:] {
@@ -132,10 +132,10 @@ func removeElementsCmd[T interface {
 	})
 }
 
-// Tx is the state as a write command sees it, including its own staged changes. They are committed atomically
+// txn is the state as a write command sees it, including its own staged changes. They are committed atomically
 // when the command returns, and dropped if it returns an error or panics.
-type Tx struct {
-	View
+type txn struct {
+	view
 	client     string // address and name of the client, "" if the call does not carry them
 	trackingID string // client-side caching id of the caller: see [command.Call.TrackingID]
 	keys       []stagedKey
@@ -144,7 +144,7 @@ type Tx struct {
 	swapped    [2]int // the two databases that SWAPDB exchanges; equal if there is no swap
 	events     []Event
 	edits      []collection        // the collections that the command is editing
-	editSet    map[collection]bool // the edits slice as a set, built if it is long: see [Tx.edited]
+	editSet    map[collection]bool // the edits slice as a set, built if it is long: see [txn.edited]
 	// seen caches the result of the last key lookup.
 	seen struct {
 		valid bool
@@ -196,8 +196,8 @@ type dbKey struct {
 // fewKeys is the number of keys up to which a linear search beats a map.
 const fewKeys = 8
 
-func (t *Tx) reset(m *machine, db int) {
-	t.View = View{untracked: m, db: db, tx: t}
+func (t *txn) reset(m *machine, db int) {
+	t.view = view{untracked: m, db: db, tx: t}
 	t.client, t.trackingID = "", ""
 	clear(t.keys)
 	t.keys = t.keys[:0]
@@ -210,7 +210,7 @@ func (t *Tx) reset(m *machine, db int) {
 	t.seen.valid, t.seen.item = false, nil
 }
 
-func (t *Tx) staged(db int, key []byte) *stagedKey {
+func (t *txn) staged(db int, key []byte) *stagedKey {
 	if t.index != nil {
 		if i, ok := t.index[dbKey{db, string(key)}]; ok {
 			return &t.keys[i]
@@ -225,7 +225,7 @@ func (t *Tx) staged(db int, key []byte) *stagedKey {
 	return nil
 }
 
-func (t *Tx) stage(db int, key []byte, gone bool, e record) {
+func (t *txn) stage(db int, key []byte, gone bool, e record) {
 	if c := t.staged(db, key); c != nil {
 		c.deleted, c.record = gone, e
 		return
@@ -256,7 +256,7 @@ func (t *Tx) stage(db int, key []byte, gone bool, e record) {
 //
 // A new key gets a new fencing token. So does a string that had a lock record, or its former holder could
 // release the new value. Other keys keep their token.
-func (t *Tx) putIn(db int, key []byte, e record) {
+func (t *txn) putIn(db int, key []byte, e record) {
 	has := extras{deadline: e.deadline()}
 	if old := t.findIn(db, key); old != nil {
 		e.token = old.token
@@ -280,7 +280,7 @@ func (t *Tx) putIn(db int, key []byte, e record) {
 }
 
 // replace stores e under a key, and keeps the key's deadline.
-func (t *Tx) replace(key []byte, e record) {
+func (t *txn) replace(key []byte, e record) {
 	if old := t.find(key); old != nil {
 		e.more = old.more // carries the old deadline; putIn ignores the other optional fields
 	}
@@ -288,7 +288,7 @@ func (t *Tx) replace(key []byte, e record) {
 }
 
 // setString stores a string with the given deadline, 0 for none.
-func (t *Tx) setString(key []byte, s string, deadline int64) {
+func (t *txn) setString(key []byte, s string, deadline int64) {
 	e := record{value: textValue(s)}
 	e.setDeadline(deadline)
 	t.putIn(t.db, key, e)
@@ -297,7 +297,7 @@ func (t *Tx) setString(key []byte, s string, deadline int64) {
 
 // setObject stores an object under a key, keeps the key's deadline, and emits a keyspace event. An empty object
 // deletes the key.
-func (t *Tx) setObject(key []byte, o object, event string) {
+func (t *txn) setObject(key []byte, o object, event string) {
 	class := o.kind().events()
 	if o.len() == 0 {
 		t.notify(class, event, key)
@@ -310,7 +310,7 @@ func (t *Tx) setObject(key []byte, o object, event string) {
 
 // replaceObject stores an object under a key without a deadline, and emits a keyspace event. An empty object
 // deletes the key.
-func (t *Tx) replaceObject(key []byte, o object, event string) {
+func (t *txn) replaceObject(key []byte, o object, event string) {
 	if o.len() == 0 {
 		t.delete(key)
 		return
@@ -321,7 +321,7 @@ func (t *Tx) replaceObject(key []byte, o object, event string) {
 
 // setDeadline changes the deadline of an existing key, 0 for never. A deadline that has passed
 // deletes the key.
-func (t *Tx) setDeadline(key []byte, at int64) {
+func (t *txn) setDeadline(key []byte, at int64) {
 	e := t.find(key)
 	if e == nil {
 		return
@@ -347,7 +347,7 @@ func (t *Tx) setDeadline(key []byte, at int64) {
 }
 
 // delete deletes a key and reports whether it existed.
-func (t *Tx) delete(key []byte) bool {
+func (t *txn) delete(key []byte) bool {
 	deleted := t.deleteIn(t.db, key)
 	if deleted {
 		t.notify(EventGeneric, "del", key)
@@ -356,7 +356,7 @@ func (t *Tx) delete(key []byte) bool {
 }
 
 // deleteIn deletes a key from database db without a keyspace event, and reports whether it existed.
-func (t *Tx) deleteIn(db int, key []byte) bool {
+func (t *txn) deleteIn(db int, key []byte) bool {
 	e := t.findIn(db, key)
 	if e == nil {
 		return false
@@ -368,7 +368,7 @@ func (t *Tx) deleteIn(db int, key []byte) bool {
 
 // reportForced is called when a command such as DEL or SET removes a held key. It emits a lock event for each
 // holder, and increments the lost-grant counter of the holder's session.
-func (t *Tx) reportForced(db int, key []byte, e *record) {
+func (t *txn) reportForced(db int, key []byte, e *record) {
 	if e.lock() == nil || e.lock().mode == completions {
 		return
 	}
@@ -384,7 +384,7 @@ func (t *Tx) reportForced(db int, key []byte, e *record) {
 }
 
 // flush deletes every key of database db.
-func (t *Tx) flush(db int) {
+func (t *txn) flush(db int) {
 	t.flushed[db] = true
 	t.database(db).sessionKeys.sessions(t.countLoss)
 	kept := t.keys[:0]
@@ -399,17 +399,17 @@ func (t *Tx) flush(db int) {
 }
 
 // loadScript stages adding a script to the cache.
-func (t *Tx) loadScript(sha string, text []byte) {
+func (t *txn) loadScript(sha string, text []byte) {
 	if !t.hasScript(sha) {
 		t.scripts = append(t.scripts, loadedScript{sha, string(text)})
 	}
 }
 
 // flushScripts stages clearing the script cache.
-func (t *Tx) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
+func (t *txn) flushScripts() { t.scripts, t.scriptsFlushed = nil, true }
 
 // keepScripts drops all staged changes except scripts: as in Redis, EVAL caches a script even if it fails.
-func (t *Tx) keepScripts() {
+func (t *txn) keepScripts() {
 	t.finishEdit(false)
 	clear(t.keys)
 	t.keys, t.index, t.flushed, t.tokens, t.events = t.keys[:0], nil, [Databases]bool{}, 0, nil
@@ -418,7 +418,7 @@ func (t *Tx) keepScripts() {
 }
 
 // commit applies the staged changes to the state and adds them to the digest.
-func (t *Tx) commit() {
+func (t *txn) commit() {
 	m, shared := t.untracked, false
 	if len(t.edits) > 0 {
 		t.finishEdit(len(t.keys) > 0) // roll the edits back if the command stored nothing
@@ -514,7 +514,7 @@ func (m *machine) keyChanged(db int, key string, old *item[record], gone bool, b
 // run executes a command. A panic drops the command's changes and yields an error reply on every replica;
 // otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
 // the changes, and are listed in m.missing.
-func (m *machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
+func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	m.missing = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
@@ -533,7 +533,7 @@ func (m *machine) run(cmd *Command, c *command.Call) (reply resp.Value) {
 		}
 	}()
 	if cmd.Write == nil {
-		return cmd.Read(&t.View, c.Args)
+		return cmd.Read(&t.view, c.Args)
 	}
 	if reply = cmd.Write(t, c.Args); reply.IsError() {
 		t.keepScripts()

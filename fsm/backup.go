@@ -159,7 +159,7 @@ func (w *blockWriter) key(db int, key string, v *record) {
 		k |= ttlBit
 		deadline = timeLeft(deadline, w.m.clock)
 	default:
-		deadline = (&View{untracked: w.m}).unixTimeOf(deadline)
+		deadline = (&view{untracked: w.m}).unixTimeOf(deadline)
 	}
 	w.begin(k, db, key)
 	w.items.varint(deadline)
@@ -225,7 +225,7 @@ func timeLeft(at, now int64) int64 { return max(at-now, 1) }
 // lock encodes a lock record, with deadlines as remaining TTLs, and then the sessions of its holders.
 func (w *blockWriter) lock(l *lock) {
 	e := w.items
-	open := l.withoutExpired(&View{untracked: w.m})
+	open := l.withoutExpired(&view{untracked: w.m})
 	if open.delayEnd != 0 {
 		open.delayEnd = timeLeft(open.delayEnd, w.m.clock)
 	}
@@ -238,7 +238,7 @@ func (w *blockWriter) lock(l *lock) {
 			h.since = w.m.ago(h.since)
 			return
 		}
-		v := View{untracked: w.m}
+		v := view{untracked: w.m}
 		s := v.session(h.session)
 		if v.draining(h.session) { // back up an ended session that still has grants as open, so that it expires after a restore
 			s = &sessionState{id: h.session, ttl: MinSessionTTL}

@@ -29,7 +29,7 @@ var backupCommands = group("server",
 		flags(command.Internal|command.DenyOOM),
 )
 
-func openBackupCmd(v *View, _ [][]byte) resp.Value {
+func openBackupCmd(v *view, _ [][]byte) resp.Value {
 	if v.machine().cfg.OpenBackup == nil || v.tx != nil {
 		return resp.ErrInternal
 	}
@@ -175,7 +175,7 @@ func countItems(items []byte) (n int) {
 
 // expect preallocates for n staged keys, so that a command with thousands of keys does not regrow the index
 // repeatedly.
-func (t *Tx) expect(n int) {
+func (t *txn) expect(n int) {
 	if t.index == nil && len(t.keys) == 0 && n > fewKeys {
 		t.keys, t.index = slices.Grow(t.keys, n), make(map[dbKey]int, n)
 	}
@@ -277,13 +277,13 @@ func (d *snapshotReader) backupItem(h hasher) (i backupItem) {
 
 var errBackupItem = resp.Err("ERR not the keys of a backup")
 
-func loadBackupCmd(t *Tx, args [][]byte) resp.Value {
+func loadBackupCmd(t *txn, args [][]byte) resp.Value {
 	return t.load(args[1], func(string) bool { return true }, false)
 }
 
 // load stores the items whose keys satisfy wanted. If migrating is true, they come from another group of this
 // cluster, and holders keep their sessions.
-func (t *Tx) load(items []byte, wanted func(key string) bool, migrating bool) resp.Value {
+func (t *txn) load(items []byte, wanted func(key string) bool, migrating bool) resp.Value {
 	keys := 0
 	back := t.db
 	defer func() { t.db = back }()
@@ -310,7 +310,7 @@ func (t *Tx) load(items []byte, wanted func(key string) bool, migrating bool) re
 }
 
 // loadKey stores a key. It returns false if the key has expired since the backup was taken.
-func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
+func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 	e := i.record
 	has := e.extras()
 	switch {
@@ -339,7 +339,7 @@ func (t *Tx) loadKey(i *backupItem, migrating bool) bool {
 
 // heldSince returns the acquisition time of a loaded lock. A restored lock counts as acquired now. A migrated
 // lock keeps its age; ago is its acquisition time relative to now (see [machine.ago]).
-func (t *Tx) heldSince(ago int64, migrating bool) int64 {
+func (t *txn) heldSince(ago int64, migrating bool) int64 {
 	switch {
 	case !migrating:
 		return t.now()
@@ -352,7 +352,7 @@ func (t *Tx) heldSince(ago int64, migrating bool) int64 {
 // loadLock rebases a lock record's remaining TTLs on the current time, and opens the sessions of its holders in
 // this group. No client can keep these sessions alive, so they expire after their TTL. If migrating is true,
 // holders keep their original sessions.
-func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
+func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 	for _, s := range sessions {
 		s.id += "@" + t.machine().cfg.Group
 		if t.session(s.id) == nil {
@@ -378,7 +378,7 @@ func (t *Tx) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 
 // continueValue appends a fragment to the value of a key, unless the key has expired meanwhile. It returns
 // false if the key has another type, or if the fragment is out of order.
-func (t *Tx) continueValue(key []byte, more *record) bool {
+func (t *txn) continueValue(key []byte, more *record) bool {
 	old := t.find(key)
 	switch {
 	case old == nil:

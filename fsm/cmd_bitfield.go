@@ -50,12 +50,12 @@ func bitfieldAccess(args [][]byte) string {
 	return "RO access"
 }
 
-func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
+func bitfieldCmd(t *txn, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	if errReply.IsError() {
 		return errReply
 	}
-	s, _, ok := getString(&t.View, args[1])
+	s, _, ok := getString(&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -80,7 +80,7 @@ func bitfieldCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // bitfieldNoOp replies to a BITFIELD that only reads.
-func bitfieldNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func bitfieldNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	ops, size, errReply := parseBitfield(args[2:])
 	switch {
 	case errReply.IsError():
@@ -91,7 +91,7 @@ func bitfieldNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return v.readBitfield(args[1], ops), true
 }
 
-func bitfieldROCmd(v *View, args [][]byte) resp.Value {
+func bitfieldROCmd(v *view, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	switch {
 	case errReply.IsError():
@@ -102,7 +102,7 @@ func bitfieldROCmd(v *View, args [][]byte) resp.Value {
 	return v.readBitfield(args[1], ops)
 }
 
-func (v *View) readBitfield(key []byte, ops []bitfieldOp) resp.Value {
+func (v *view) readBitfield(key []byte, ops []bitfieldOp) resp.Value {
 	s, _, ok := getString(v, key)
 	if !ok {
 		return resp.ErrWrongType

@@ -37,7 +37,7 @@ func parseBitOffset(arg []byte) (offset int64, ok bool) {
 // bitMask returns the mask of a bit within its byte. Bit 0 is the most significant.
 func bitMask(offset int64) byte { return 0x80 >> (offset & 7) }
 
-func setbitCmd(t *Tx, args [][]byte) resp.Value {
+func setbitCmd(t *txn, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
 		return errBitOffset
@@ -46,7 +46,7 @@ func setbitCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok || on&^1 != 0 {
 		return errBitValue
 	}
-	s, _, ok := getString(&t.View, args[1])
+	s, _, ok := getString(&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -71,7 +71,7 @@ func zeroExtend(s string, n int) []byte {
 	return b
 }
 
-func getbitCmd(v *View, args [][]byte) resp.Value {
+func getbitCmd(v *view, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
 		return errBitOffset
@@ -84,7 +84,7 @@ func getbitCmd(v *View, args [][]byte) resp.Value {
 	return resp.Flag(i < len(s) && s[i]&bitMask(offset) != 0)
 }
 
-func bitopCmd(t *Tx, args [][]byte) resp.Value {
+func bitopCmd(t *txn, args [][]byte) resp.Value {
 	var combine func(a, b byte) byte
 	switch op := args[1]; {
 	case is(op, "AND"):
@@ -101,7 +101,7 @@ func bitopCmd(t *Tx, args [][]byte) resp.Value {
 	sources, longest := make([]string, len(args)-3), 0
 	for i, key := range args[3:] {
 		var ok bool
-		if sources[i], _, ok = getString(&t.View, key); !ok {
+		if sources[i], _, ok = getString(&t.view, key); !ok {
 			return resp.ErrWrongType
 		}
 		longest = max(longest, len(sources[i]))
@@ -161,7 +161,7 @@ func clampBits(start, end, unit int64, n int) bitRange {
 	return bitRange{start * unit, end*unit + unit - 1}
 }
 
-func bitcountCmd(v *View, args [][]byte) resp.Value {
+func bitcountCmd(v *view, args [][]byte) resp.Value {
 	s, found, ok := getString(v, args[1])
 	switch {
 	case !ok:
@@ -215,7 +215,7 @@ func (r bitRange) mask(i int64) byte {
 	return mask
 }
 
-func bitposCmd(v *View, args [][]byte) resp.Value {
+func bitposCmd(v *view, args [][]byte) resp.Value {
 	bit, ok := parseInt(args[2])
 	switch {
 	case !ok:

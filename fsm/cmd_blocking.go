@@ -37,9 +37,9 @@ var blockingCommands = append(
 )
 
 // blocking declares a blocking command. Its handler f runs unless the no-op fast path has replied.
-func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, noOp func(*View, [][]byte) (resp.Value, bool), syntax, summary string) Command {
-	unlessNoOp := func(t *Tx, args [][]byte) resp.Value {
-		if reply, ok := noOp(&t.View, args); ok {
+func blocking(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Value, noOp func(*view, [][]byte) (resp.Value, bool), syntax, summary string) commandDef {
+	unlessNoOp := func(t *txn, args [][]byte) resp.Value {
+		if reply, ok := noOp(&t.view, args); ok {
 			return reply
 		}
 		return f(t, args)
@@ -47,15 +47,15 @@ func blocking(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value
 	return write(name, arity, firstKey, unlessNoOp, syntax, summary).flags(command.Blocking).noOp(noOp)
 }
 
-func blpopCmd(t *Tx, args [][]byte) resp.Value { return t.blockingPop(args, left) }
-func brpopCmd(t *Tx, args [][]byte) resp.Value { return t.blockingPop(args, right) }
+func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, left) }
+func brpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, right) }
 
-func (t *Tx) blockingPop(args [][]byte, at end) resp.Value {
-	key, l, _ := firstExisting[list](&t.View, args[1:len(args)-1])
+func (t *txn) blockingPop(args [][]byte, at end) resp.Value {
+	key, l, _ := firstExisting[list](&t.view, args[1:len(args)-1])
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
 }
 
-func bpopNoOp[T object](v *View, args [][]byte) (resp.Value, bool) {
+func bpopNoOp[T object](v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := BlockTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
@@ -64,7 +64,7 @@ func bpopNoOp[T object](v *View, args [][]byte) (resp.Value, bool) {
 
 // firstExisting returns the first of keys that exists, and its value. If none exists, or the first existing key
 // has another type, key is nil and errReply is the reply for the client.
-func firstExisting[T object](v *View, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
+func firstExisting[T object](v *view, keys [][]byte) (key []byte, obj T, errReply resp.Value) {
 	for _, key := range keys {
 		switch obj, ok := get[T](v, key); {
 		case !ok:
@@ -78,14 +78,14 @@ func firstExisting[T object](v *View, keys [][]byte) (key []byte, obj T, errRepl
 
 // popNoOp is the no-op fast path of commands that pop from the first existing key. ok is true if no key exists,
 // or if the first existing key has another type.
-func popNoOp[T object](v *View, keys [][]byte) (reply resp.Value, ok bool) {
+func popNoOp[T object](v *view, keys [][]byte) (reply resp.Value, ok bool) {
 	key, _, errReply := firstExisting[T](v, keys)
 	return errReply, key == nil
 }
 
-func blmoveCmd(t *Tx, args [][]byte) resp.Value { return lmoveCmd(t, args[:5]) }
+func blmoveCmd(t *txn, args [][]byte) resp.Value { return lmoveCmd(t, args[:5]) }
 
-func blmoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func blmoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	_, ok1 := parseEnd(args[3])
 	_, ok2 := parseEnd(args[4])
 	if !ok1 || !ok2 {
@@ -94,11 +94,11 @@ func blmoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return listMoveNoOp(v, args)
 }
 
-func brpoplpushCmd(t *Tx, args [][]byte) resp.Value { return rpoplpushCmd(t, args[:3]) }
+func brpoplpushCmd(t *txn, args [][]byte) resp.Value { return rpoplpushCmd(t, args[:3]) }
 
 // listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
 // not a list.
-func listMoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func listMoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := BlockTimeout(args); errReply.IsError() {
 		return errReply, true
 	}
@@ -109,13 +109,13 @@ func listMoveNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Null, l.len() == 0
 }
 
-func blmpopCmd(t *Tx, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
-func bzmpopCmd(t *Tx, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
+func blmpopCmd(t *txn, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
+func bzmpopCmd(t *txn, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 
 // bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP: see [parseMultiPop]. As in Redis, the timeout
 // is checked last, although it is the first argument.
-func bmpopNoOp[T object](leftWord, rightWord string) func(v *View, args [][]byte) (resp.Value, bool) {
-	return func(v *View, args [][]byte) (resp.Value, bool) {
+func bmpopNoOp[T object](leftWord, rightWord string) func(v *view, args [][]byte) (resp.Value, bool) {
+	return func(v *view, args [][]byte) (resp.Value, bool) {
 		p, errReply := parseMultiPop(args[2:], leftWord, rightWord)
 		if !errReply.IsError() {
 			_, errReply = BlockTimeout(args)
@@ -127,11 +127,11 @@ func bmpopNoOp[T object](leftWord, rightWord string) func(v *View, args [][]byte
 	}
 }
 
-func bzpopminCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, left) }
-func bzpopmaxCmd(t *Tx, args [][]byte) resp.Value { return t.blockingZPop(args, right) }
+func bzpopminCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, left) }
+func bzpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, right) }
 
-func (t *Tx) blockingZPop(args [][]byte, at end) resp.Value {
-	key, z, _ := firstExisting[zset](&t.View, args[1:len(args)-1])
+func (t *txn) blockingZPop(args [][]byte, at end) resp.Value {
+	key, z, _ := firstExisting[zset](&t.view, args[1:len(args)-1])
 	m := t.popMembers(key, z, at, 1)[0]
 	return resp.List(resp.Str(string(key)), resp.Str(m.name), score(m.score))
 }

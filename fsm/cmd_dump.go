@@ -31,7 +31,7 @@ var (
 	errBusyKey      = resp.Err("BUSYKEY Target key name already exists.")
 )
 
-func dumpCmd(v *View, args [][]byte) resp.Value {
+func dumpCmd(v *view, args [][]byte) resp.Value {
 	e := v.find(args[1])
 	if e == nil {
 		return resp.Null
@@ -199,8 +199,8 @@ func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value)
 	return errReply
 }
 
-func restoreCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := restoreNoOp(&t.View, args); ok {
+func restoreCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := restoreNoOp(&t.view, args); ok {
 		return reply
 	}
 	ttl, _ := parseInt(args[2])
@@ -232,7 +232,7 @@ func restoreCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // restoreNoOp replies to a RESTORE that fails regardless of its payload.
-func restoreNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func restoreNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	o, errReply := parseRestoreOptions(args[4:])
 	switch {
 	case errReply.IsError():

@@ -29,23 +29,23 @@ var expireCommands = group("generic",
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )
 
-func expireCmd(t *Tx, args [][]byte) resp.Value {
+func expireCmd(t *txn, args [][]byte) resp.Value {
 	return t.expire(expiryOption{"expire", 1000, false}, args)
 }
-func pexpireCmd(t *Tx, args [][]byte) resp.Value {
+func pexpireCmd(t *txn, args [][]byte) resp.Value {
 	return t.expire(expiryOption{"pexpire", 1, false}, args)
 }
-func expireatCmd(t *Tx, args [][]byte) resp.Value {
+func expireatCmd(t *txn, args [][]byte) resp.Value {
 	return t.expire(expiryOption{"expireat", 1000, true}, args)
 }
-func pexpireatCmd(t *Tx, args [][]byte) resp.Value {
+func pexpireatCmd(t *txn, args [][]byte) resp.Value {
 	return t.expire(expiryOption{"pexpireat", 1, true}, args)
 }
 
 // expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
-func (t *Tx) expire(x expiryOption, args [][]byte) resp.Value {
+func (t *txn) expire(x expiryOption, args [][]byte) resp.Value {
 	cond, errReply := parseExpireCondition(args[3:])
 	if errReply.IsError() {
 		return errReply
@@ -84,7 +84,7 @@ func (t *Tx) expire(x expiryOption, args [][]byte) resp.Value {
 }
 
 // expireNoOp replies to EXPIRE and similar commands if the key does not exist.
-func expireNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func expireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	_, small := parseInt32(args[2]) // a larger TTL may overflow, and must then get an error reply
 	return resp.Int(0), len(args) == 3 && small && v.find(args[1]) == nil
 }
@@ -121,7 +121,7 @@ func (c expireCondition) allows(current, at int64) bool {
 		c.lt && current != 0 && at >= current)
 }
 
-func persistCmd(t *Tx, args [][]byte) resp.Value {
+func persistCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil || e.deadline() == 0 {
 		return resp.Int(0)
@@ -130,19 +130,19 @@ func persistCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func ttlCmd(v *View, args [][]byte) resp.Value {
+func ttlCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(at int64) int64 { return seconds(at - v.now()) })
 }
 
-func pttlCmd(v *View, args [][]byte) resp.Value {
+func pttlCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(at int64) int64 { return at - v.now() })
 }
 
-func expiretimeCmd(v *View, args [][]byte) resp.Value {
+func expiretimeCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(at int64) int64 { return seconds(v.unixTimeOf(at)) })
 }
 
-func pexpiretimeCmd(v *View, args [][]byte) resp.Value {
+func pexpiretimeCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], v.unixTimeOf)
 }
 
@@ -150,7 +150,7 @@ func pexpiretimeCmd(v *View, args [][]byte) resp.Value {
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
 // deadlineReply implements TTL and similar commands: f converts the key's deadline to the reply.
-func (v *View) deadlineReply(key []byte, f func(at int64) int64) resp.Value {
+func (v *view) deadlineReply(key []byte, f func(at int64) int64) resp.Value {
 	switch e := v.find(key); {
 	case e == nil:
 		return resp.Int(-2)

@@ -30,24 +30,24 @@ type StringWriter interface {
 // NewTable returns a table with the given commands and [SetTime]. It panics on a duplicate or overlong name, or if a
 // command does not have exactly one handler.
 func NewTable(external ...ExternalCommand) Table {
-	cmds := make([]Command, len(external))
+	cmds := make([]commandDef, len(external))
 	for i, e := range external {
 		cmds[i].Spec = e.Spec
 		if e.Read != nil {
-			cmds[i].Read = func(v *View, args [][]byte) resp.Value { return e.Read(v, args) }
+			cmds[i].Read = func(v *view, args [][]byte) resp.Value { return e.Read(v, args) }
 		}
 		if e.Write != nil {
-			cmds[i].Write = func(t *Tx, args [][]byte) resp.Value { return e.Write(t, args) }
+			cmds[i].Write = func(t *txn, args [][]byte) resp.Value { return e.Write(t, args) }
 		}
 	}
 	return newTable(cmds, timeCommands)
 }
 
-func (v *View) String(key string) (s string, ok bool) {
+func (v *view) String(key string) (s string, ok bool) {
 	if e := v.find([]byte(key)); e != nil && e.isString() {
 		return e.str(), true
 	}
 	return "", false
 }
 
-func (t *Tx) PutString(key, s string) { t.setString([]byte(key), s, 0) }
+func (t *txn) PutString(key, s string) { t.setString([]byte(key), s, 0) }

@@ -78,7 +78,7 @@ func parseUnit(arg []byte) (meters float64, ok bool) {
 	return 0, false
 }
 
-func geoaddCmd(t *Tx, args [][]byte) resp.Value {
+func geoaddCmd(t *txn, args [][]byte) resp.Value {
 	var o zaddOptions
 	elems := args[2:]
 	for len(elems) > 0 && setFlag(elems[0], toggle{"NX", &o.nx}, toggle{"XX", &o.xx}, toggle{"CH", &o.ch}) {
@@ -107,7 +107,7 @@ func (z zset) point(name []byte) (p geo.Point, ok bool) {
 	return geo.At(score), true
 }
 
-func geodistCmd(v *View, args [][]byte) resp.Value {
+func geodistCmd(v *view, args [][]byte) resp.Value {
 	unit := 1.
 	switch {
 	case len(args) > 5:
@@ -134,16 +134,16 @@ func distanceReply(distance float64) resp.Value {
 	return resp.Str(strconv.FormatFloat(distance, 'f', 4, 64))
 }
 
-func geohashCmd(v *View, args [][]byte) resp.Value {
+func geohashCmd(v *view, args [][]byte) resp.Value {
 	return v.pointReplies(args, resp.Null, func(p geo.Point) resp.Value { return resp.Str(p.Geohash()) })
 }
 
-func geoposCmd(v *View, args [][]byte) resp.Value {
+func geoposCmd(v *view, args [][]byte) resp.Value {
 	return v.pointReplies(args, resp.NullArray, pointReply)
 }
 
 // pointReplies returns one reply per member in args: reply(point), or none if the member is missing.
-func (v *View) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
+func (v *view) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
 	z, ok := get[zset](v, args[1])
 	if !ok {
 		return resp.ErrWrongType

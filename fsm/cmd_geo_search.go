@@ -28,7 +28,7 @@ type geoResult struct {
 	distance float64 // meters from the center of the search
 }
 
-func geosearchCmd(v *View, args [][]byte) resp.Value {
+func geosearchCmd(v *view, args [][]byte) resp.Value {
 	q, errReply := v.parseArea(args, 1)
 	if errReply.IsError() {
 		return errReply
@@ -36,7 +36,7 @@ func geosearchCmd(v *View, args [][]byte) resp.Value {
 	return q.reply()
 }
 
-func geosearchstoreCmd(t *Tx, args [][]byte) resp.Value {
+func geosearchstoreCmd(t *txn, args [][]byte) resp.Value {
 	q, errReply := t.parseArea(args, 2)
 	if errReply.IsError() {
 		return errReply
@@ -46,17 +46,17 @@ func geosearchstoreCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // radiusParser reads the arguments of GEORADIUS or GEORADIUSBYMEMBER.
-type radiusParser func(v *View, args [][]byte, mayStore bool) (geoSearch, resp.Value)
+type radiusParser func(v *view, args [][]byte, mayStore bool) (geoSearch, resp.Value)
 
-func georadiusCmd(t *Tx, args [][]byte) resp.Value {
-	return t.searchRadius(args, (*View).parseRadius)
+func georadiusCmd(t *txn, args [][]byte) resp.Value {
+	return t.searchRadius(args, (*view).parseRadius)
 }
-func georadiusbymemberCmd(t *Tx, args [][]byte) resp.Value {
-	return t.searchRadius(args, (*View).parseRadiusByMember)
+func georadiusbymemberCmd(t *txn, args [][]byte) resp.Value {
+	return t.searchRadius(args, (*view).parseRadiusByMember)
 }
 
-func (t *Tx) searchRadius(args [][]byte, parse radiusParser) resp.Value {
-	q, errReply := parse(&t.View, args, true)
+func (t *txn) searchRadius(args [][]byte, parse radiusParser) resp.Value {
+	q, errReply := parse(&t.view, args, true)
 	switch {
 	case errReply.IsError():
 		return errReply
@@ -66,14 +66,14 @@ func (t *Tx) searchRadius(args [][]byte, parse radiusParser) resp.Value {
 	return t.storeFound(&q, "georadiusstore")
 }
 
-func georadiusROCmd(v *View, args [][]byte) resp.Value {
-	return v.readRadius(args, (*View).parseRadius)
+func georadiusROCmd(v *view, args [][]byte) resp.Value {
+	return v.readRadius(args, (*view).parseRadius)
 }
-func georadiusbymemberROCmd(v *View, args [][]byte) resp.Value {
-	return v.readRadius(args, (*View).parseRadiusByMember)
+func georadiusbymemberROCmd(v *view, args [][]byte) resp.Value {
+	return v.readRadius(args, (*view).parseRadiusByMember)
 }
 
-func (v *View) readRadius(args [][]byte, parse radiusParser) resp.Value {
+func (v *view) readRadius(args [][]byte, parse radiusParser) resp.Value {
 	q, errReply := parse(v, args, false)
 	if errReply.IsError() {
 		return errReply
@@ -105,7 +105,7 @@ func (q *geoSearch) reply() resp.Value {
 	return resp.List(elems...)
 }
 
-func (t *Tx) storeFound(q *geoSearch, event string) resp.Value {
+func (t *txn) storeFound(q *geoSearch, event string) resp.Value {
 	z := newZSet(t.hasher())
 	for _, r := range q.find() {
 		if q.storeDist {
@@ -152,7 +152,7 @@ func (q *geoSearch) find() []geoResult {
 var errGeoMember = resp.Err("ERR could not decode requested zset member")
 
 // parseRadius parses the arguments of GEORADIUS.
-func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
+func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
 		return q, resp.ErrWrongType
@@ -168,7 +168,7 @@ func (v *View) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply 
 
 // parseRadiusByMember parses the arguments of GEORADIUSBYMEMBER. As in Redis, the radius and unit are not
 // validated if the key does not exist.
-func (v *View) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
+func (v *view) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[1]); !ok {
 		return q, resp.ErrWrongType
@@ -205,7 +205,7 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 }
 
 // parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
-func (v *View) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
+func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	if q.z, ok = get[zset](v, args[key]); !ok {
 		return q, resp.ErrWrongType

@@ -47,7 +47,7 @@ func (hash) kind() kind { return kindHash }
 func newHash(h hasher) hash { return hash{newElements(h, fieldWeight)} }
 
 // edit returns a writable copy of the hash: see [collection].
-func (h hash) edit(t *Tx) hash {
+func (h hash) edit(t *txn) hash {
 	if h.dict == nil {
 		return editing(t, newHash(t.hasher()))
 	}
@@ -61,7 +61,7 @@ func (h hash) field(name []byte) (string, bool) {
 	return "", false
 }
 
-func hsetCmd(t *Tx, args [][]byte) resp.Value {
+func hsetCmd(t *txn, args [][]byte) resp.Value {
 	added, errReply := t.setFields("hset", args)
 	if errReply.IsError() {
 		return errReply
@@ -69,18 +69,18 @@ func hsetCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(added)
 }
 
-func hmsetCmd(t *Tx, args [][]byte) resp.Value {
+func hmsetCmd(t *txn, args [][]byte) resp.Value {
 	if _, errReply := t.setFields("hmset", args); errReply.IsError() {
 		return errReply
 	}
 	return resp.OK
 }
 
-func (t *Tx) setFields(name string, args [][]byte) (added int, errReply resp.Value) {
+func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Value) {
 	if len(args)%2 != 0 {
 		return 0, resp.ErrArity(name)
 	}
-	h, ok := get[hash](&t.View, args[1])
+	h, ok := get[hash](&t.view, args[1])
 	if !ok {
 		return 0, resp.ErrWrongType
 	}
@@ -94,7 +94,7 @@ func (t *Tx) setFields(name string, args [][]byte) (added int, errReply resp.Val
 	return added, resp.Value{}
 }
 
-func hsetnxCmd(t *Tx, h hash, args [][]byte) resp.Value {
+func hsetnxCmd(t *txn, h hash, args [][]byte) resp.Value {
 	if _, ok := h.field(args[2]); ok {
 		return resp.Int(0)
 	}
@@ -103,7 +103,7 @@ func hsetnxCmd(t *Tx, h hash, args [][]byte) resp.Value {
 }
 
 // setField stores a field of the hash under key, and emits a keyspace event.
-func (t *Tx) setField(key []byte, h hash, name []byte, value, event string) {
+func (t *txn) setField(key []byte, h hash, name []byte, value, event string) {
 	h = h.edit(t)
 	h.set(string(name), value)
 	t.setObject(key, h, event)
@@ -172,7 +172,7 @@ func hstrlenCmd(h hash, args [][]byte) resp.Value {
 	return resp.Int(len(s))
 }
 
-func hscanCmd(v *View, args [][]byte) resp.Value {
+func hscanCmd(v *view, args [][]byte) resp.Value {
 	h, ok := get[hash](v, args[1])
 	if !ok {
 		return scanWrongType(args)
@@ -214,12 +214,12 @@ func decodeHash(d *snapshotReader, n uint64, hs hasher) object {
 	return h
 }
 
-func hincrbyCmd(t *Tx, args [][]byte) resp.Value {
+func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := parseInt(args[3])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	h, ok := get[hash](&t.View, args[1])
+	h, ok := get[hash](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -237,7 +237,7 @@ func hincrbyCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int64(n)
 }
 
-func hincrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
+func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := parseLongDouble(args[3])
 	switch {
 	case !ok:
@@ -245,7 +245,7 @@ func hincrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
 	case by.IsInf():
 		return resp.Err("ERR value is NaN or Infinity")
 	}
-	h, ok := get[hash](&t.View, args[1])
+	h, ok := get[hash](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -266,7 +266,7 @@ func hincrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Str(s)
 }
 
-func hrandfieldCmd(v *View, args [][]byte) resp.Value {
+func hrandfieldCmd(v *view, args [][]byte) resp.Value {
 	randomOptions, errReply := parseRandomOptions(args, "WITHVALUES")
 	if errReply.IsError() {
 		return errReply
@@ -316,7 +316,7 @@ var (
 )
 
 // randomElements replies with random elements of a dict, which is nil if the key does not exist.
-func randomElements[V any](v *View, d *dict[V], want randomOptions, value func(V) resp.Value) resp.Value {
+func randomElements[V any](v *view, d *dict[V], want randomOptions, value func(V) resp.Value) resp.Value {
 	if d == nil {
 		if want.one {
 			return resp.Null

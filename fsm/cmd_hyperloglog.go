@@ -28,7 +28,7 @@ var (
 
 // getSketch returns the HyperLogLog under a key, or nil if the key does not exist. The result aliases the
 // stored string: see [hyperloglog.View].
-func getSketch(v *View, key []byte) (s hyperloglog.Sketch, errReply resp.Value) {
+func getSketch(v *view, key []byte) (s hyperloglog.Sketch, errReply resp.Value) {
 	text, found, ok := getString(v, key)
 	switch {
 	case !ok:
@@ -43,8 +43,8 @@ func getSketch(v *View, key []byte) (s hyperloglog.Sketch, errReply resp.Value) 
 	return s, errReply
 }
 
-func pfaddCmd(t *Tx, args [][]byte) resp.Value {
-	s, errReply := getSketch(&t.View, args[1])
+func pfaddCmd(t *txn, args [][]byte) resp.Value {
+	s, errReply := getSketch(&t.view, args[1])
 	if errReply.IsError() {
 		return errReply
 	}
@@ -73,7 +73,7 @@ func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
 
 // pfaddNoOp replies to a PFADD of elements that change no register, which is the usual case for elements
 // that were added before.
-func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func pfaddNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	s, errReply := getSketch(v, args[1])
 	switch {
 	case errReply.IsError():
@@ -94,7 +94,7 @@ func pfaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 
 // pfcountCmd implements PFCOUNT. Unlike Redis, it does not cache the estimate in the value, because reads must
 // not modify the state.
-func pfcountCmd(v *View, args [][]byte) resp.Value {
+func pfcountCmd(v *view, args [][]byte) resp.Value {
 	if len(args) > 2 {
 		values, _, errReply := unionSketches(v, args[1:])
 		if errReply.IsError() {
@@ -118,7 +118,7 @@ func pfcountCmd(v *View, args [][]byte) resp.Value {
 
 // unionSketches returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
 // Keys that do not exist add nothing.
-func unionSketches(v *View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
+func unionSketches(v *view, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
 	for _, key := range keys {
 		s, errReply := getSketch(v, key)
 		switch {
@@ -134,12 +134,12 @@ func unionSketches(v *View, keys [][]byte) (values hyperloglog.Values, dense boo
 	return values, dense, errReply
 }
 
-func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
-	values, dense, errReply := unionSketches(&t.View, args[1:])
+func pfmergeCmd(t *txn, args [][]byte) resp.Value {
+	values, dense, errReply := unionSketches(&t.view, args[1:])
 	if errReply.IsError() {
 		return errReply
 	}
-	s, _ := getSketch(&t.View, args[1])
+	s, _ := getSketch(&t.view, args[1])
 	s = editSketch(s)
 	if dense && s.ToDense() != nil || s.Merge(&values) != nil {
 		return errCorruptSketch
@@ -150,11 +150,11 @@ func pfmergeCmd(t *Tx, args [][]byte) resp.Value {
 
 // pfdebugCmd handles the PFDEBUG calls that convert a HyperLogLog to the dense encoding. pfdebugNoOp handles
 // all others.
-func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := pfdebugNoOp(&t.View, args); ok {
+func pfdebugCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := pfdebugNoOp(&t.view, args); ok {
 		return reply
 	}
-	s, _ := getSketch(&t.View, args[2])
+	s, _ := getSketch(&t.view, args[2])
 	if s.ToDense() != nil {
 		return errCorruptSketch
 	}
@@ -167,7 +167,7 @@ func pfdebugCmd(t *Tx, args [][]byte) resp.Value {
 
 // pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
 // to dense.
-func pfdebugNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func pfdebugNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	s, errReply := getSketch(v, args[2])
 	switch op := args[1]; {
 	case errReply.IsError():
@@ -210,7 +210,7 @@ func registersOf(s hyperloglog.Sketch) resp.Value {
 	return resp.List(list...)
 }
 
-func pfselftestCmd(*View, [][]byte) resp.Value {
+func pfselftestCmd(*view, [][]byte) resp.Value {
 	if err := hyperloglog.SelfTest(); err != nil {
 		return resp.Err("TESTFAILED " + err.Error())
 	}

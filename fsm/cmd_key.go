@@ -41,7 +41,7 @@ var serverCommands = group("server",
 		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
 )
 
-func delCmd(t *Tx, args [][]byte) resp.Value {
+func delCmd(t *txn, args [][]byte) resp.Value {
 	n := 0
 	for _, key := range args[1:] {
 		if t.delete(key) {
@@ -52,7 +52,7 @@ func delCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // delNoOp replies to a DEL if none of the keys exist.
-func delNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func delNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	for _, key := range args[1:] {
 		if v.find(key) != nil {
 			return resp.Value{}, false
@@ -61,7 +61,7 @@ func delNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), true
 }
 
-func existsCmd(v *View, args [][]byte) resp.Value {
+func existsCmd(v *view, args [][]byte) resp.Value {
 	n := 0
 	for _, key := range args[1:] {
 		if v.find(key) != nil {
@@ -71,14 +71,14 @@ func existsCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-func typeCmd(v *View, args [][]byte) resp.Value {
+func typeCmd(v *view, args [][]byte) resp.Value {
 	if e := v.find(args[1]); e != nil {
 		return resp.Status(e.kind().String())
 	}
 	return resp.Status("none")
 }
 
-func renameCmd(t *Tx, args [][]byte) resp.Value {
+func renameCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
 		return resp.ErrNoSuchKey
@@ -87,7 +87,7 @@ func renameCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func renamenxCmd(t *Tx, args [][]byte) resp.Value {
+func renamenxCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
 		return resp.ErrNoSuchKey
@@ -100,7 +100,7 @@ func renamenxCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // rename moves a record with its deadline to another key.
-func (t *Tx) rename(key, to []byte, e record) {
+func (t *txn) rename(key, to []byte, e record) {
 	if string(to) == string(key) {
 		return
 	}
@@ -112,7 +112,7 @@ func (t *Tx) rename(key, to []byte, e record) {
 
 // overwriteIn is putIn for commands that Redis implements as delete and add: it emits the "new" event even if
 // the key existed.
-func (t *Tx) overwriteIn(db int, key []byte, e record) {
+func (t *txn) overwriteIn(db int, key []byte, e record) {
 	if t.findIn(db, key) != nil {
 		t.notifyIn(db, EventNew, "new", key)
 	}
@@ -137,7 +137,7 @@ var errNotInt32 = resp.Err("ERR value is out of range, value must between -21474
 
 var errSameObject = resp.Err("ERR source and destination objects are the same")
 
-func copyCmd(t *Tx, args [][]byte) resp.Value {
+func copyCmd(t *txn, args [][]byte) resp.Value {
 	db, replace := t.db, false
 	for i := 3; i < len(args); i++ {
 		switch {
@@ -165,7 +165,7 @@ func copyCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func moveCmd(t *Tx, args [][]byte) resp.Value {
+func moveCmd(t *txn, args [][]byte) resp.Value {
 	db, errReply := ParseDB(args[2])
 	switch {
 	case errReply.IsError():
@@ -184,12 +184,12 @@ func moveCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func dbsizeCmd(v *View, _ [][]byte) resp.Value {
+func dbsizeCmd(v *view, _ [][]byte) resp.Value {
 	d := v.database(v.db)
 	return resp.Int(d.keys.len() - d.countExpired(v.now()))
 }
 
-func flushdbCmd(t *Tx, args [][]byte) resp.Value {
+func flushdbCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[1:]) {
 		return resp.ErrSyntax
 	}
@@ -197,7 +197,7 @@ func flushdbCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func flushallCmd(t *Tx, args [][]byte) resp.Value {
+func flushallCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[1:]) {
 		return resp.ErrSyntax
 	}
@@ -212,7 +212,7 @@ func validFlush(args [][]byte) bool {
 	return len(args) == 0 || len(args) == 1 && (is(args[0], "ASYNC") || is(args[0], "SYNC"))
 }
 
-func timeCmd(v *View, _ [][]byte) resp.Value {
+func timeCmd(v *view, _ [][]byte) resp.Value {
 	ms := v.wallNow()
 	return resp.Strs(strconv.FormatInt(ms/1000, 10), strconv.FormatInt(ms%1000*1000, 10))
 }
@@ -220,7 +220,7 @@ func timeCmd(v *View, _ [][]byte) resp.Value {
 // randomkeyTries is the number of random picks after which RANDOMKEY falls back to the first unexpired key.
 const randomkeyTries = 100
 
-func randomkeyCmd(v *View, _ [][]byte) resp.Value {
+func randomkeyCmd(v *view, _ [][]byte) resp.Value {
 	keys := v.database(v.db).keys
 	if keys.len() == 0 {
 		return resp.Null
@@ -244,7 +244,7 @@ var swapdbCommands = group("server",
 		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
 )
 
-func swapdbCmd(t *Tx, args [][]byte) resp.Value {
+func swapdbCmd(t *txn, args [][]byte) resp.Value {
 	first, ok := parseInt32(args[1])
 	if !ok {
 		return resp.Err("ERR invalid first DB index")

@@ -59,7 +59,7 @@ func (l list) len() int {
 func newList() list { return list{&listElems{tree: newTreeMap[int64, string](elementsDegree)}} }
 
 // edit returns a writable copy of the list: see [collection].
-func (l list) edit(t *Tx) list {
+func (l list) edit(t *txn) list {
 	if l.listElems == nil {
 		return editing(t, newList())
 	}
@@ -174,13 +174,13 @@ func decodeList(d *snapshotReader, n uint64) object {
 	return l
 }
 
-func lpushCmd(t *Tx, args [][]byte) resp.Value  { return t.push(args, left, false) }
-func rpushCmd(t *Tx, args [][]byte) resp.Value  { return t.push(args, right, false) }
-func lpushxCmd(t *Tx, args [][]byte) resp.Value { return t.push(args, left, true) }
-func rpushxCmd(t *Tx, args [][]byte) resp.Value { return t.push(args, right, true) }
+func lpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, left, false) }
+func rpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, right, false) }
+func lpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, left, true) }
+func rpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, right, true) }
 
-func (t *Tx) push(args [][]byte, at end, onlyIfExists bool) resp.Value {
-	l, ok := get[list](&t.View, args[1])
+func (t *txn) push(args [][]byte, at end, onlyIfExists bool) resp.Value {
+	l, ok := get[list](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -195,10 +195,10 @@ func (t *Tx) push(args [][]byte, at end, onlyIfExists bool) resp.Value {
 	return resp.Int(l.len())
 }
 
-func lpopCmd(t *Tx, args [][]byte) resp.Value { return t.pop("lpop", args, left) }
-func rpopCmd(t *Tx, args [][]byte) resp.Value { return t.pop("rpop", args, right) }
+func lpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("lpop", args, left) }
+func rpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("rpop", args, right) }
 
-func (t *Tx) pop(name string, args [][]byte, at end) resp.Value {
+func (t *txn) pop(name string, args [][]byte, at end) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrArity(name)
 	}
@@ -206,7 +206,7 @@ func (t *Tx) pop(name string, args [][]byte, at end) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	l, ok := get[list](&t.View, args[1])
+	l, ok := get[list](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -225,7 +225,7 @@ func (t *Tx) pop(name string, args [][]byte, at end) resp.Value {
 }
 
 // popElements removes up to count elements from an end of a list that is not empty.
-func (t *Tx) popElements(key []byte, l list, at end, count int64) []resp.Value {
+func (t *txn) popElements(key []byte, l list, at end, count int64) []resp.Value {
 	l = l.edit(t)
 	elems := make([]resp.Value, min(count, int64(l.len())))
 	for i := range elems {
@@ -235,7 +235,7 @@ func (t *Tx) popElements(key []byte, l list, at end, count int64) []resp.Value {
 	return elems
 }
 
-func lrangeCmd(v *View, args [][]byte) resp.Value {
+func lrangeCmd(v *view, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {
 		return resp.ErrNotInteger

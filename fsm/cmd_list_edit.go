@@ -20,7 +20,7 @@ func lindexCmd(l list, args [][]byte) resp.Value {
 	return resp.Null
 }
 
-func lsetCmd(t *Tx, l list, args [][]byte) resp.Value {
+func lsetCmd(t *txn, l list, args [][]byte) resp.Value {
 	if l.len() == 0 {
 		return resp.ErrNoSuchKey
 	}
@@ -40,12 +40,12 @@ func lsetCmd(t *Tx, l list, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func lremCmd(t *Tx, args [][]byte) resp.Value {
+func lremCmd(t *txn, args [][]byte) resp.Value {
 	count, ok := parseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	l, ok := get[list](&t.View, args[1])
+	l, ok := get[list](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -90,12 +90,12 @@ func (l list) rebuild(f func(i int, element string, put func(string))) list {
 	return r
 }
 
-func linsertCmd(t *Tx, args [][]byte) resp.Value {
+func linsertCmd(t *txn, args [][]byte) resp.Value {
 	after := is(args[2], "AFTER")
 	if !after && !is(args[2], "BEFORE") {
 		return resp.ErrSyntax
 	}
-	l, ok := get[list](&t.View, args[1])
+	l, ok := get[list](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -124,12 +124,12 @@ func linsertCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(r.len())
 }
 
-func ltrimCmd(t *Tx, args [][]byte) resp.Value {
+func ltrimCmd(t *txn, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	l, ok := get[list](&t.View, args[1])
+	l, ok := get[list](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -159,7 +159,7 @@ func ltrimCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func lposCmd(v *View, args [][]byte) resp.Value {
+func lposCmd(v *view, args [][]byte) resp.Value {
 	rank, count, maxLen := int64(1), int64(-1), int64(0)
 	for i := 3; i < len(args); i += 2 {
 		if i+1 == len(args) {
@@ -229,7 +229,7 @@ func (l list) positions(element string, rank, count, maxLen int64) (found []resp
 	return found
 }
 
-func lmoveCmd(t *Tx, args [][]byte) resp.Value {
+func lmoveCmd(t *txn, args [][]byte) resp.Value {
 	from, ok1 := parseEnd(args[3])
 	to, ok2 := parseEnd(args[4])
 	if !ok1 || !ok2 {
@@ -238,7 +238,7 @@ func lmoveCmd(t *Tx, args [][]byte) resp.Value {
 	return t.moveElement(args[1], args[2], from, to)
 }
 
-func rpoplpushCmd(t *Tx, args [][]byte) resp.Value {
+func rpoplpushCmd(t *txn, args [][]byte) resp.Value {
 	return t.moveElement(args[1], args[2], right, left)
 }
 
@@ -252,15 +252,15 @@ func parseEnd(arg []byte) (e end, ok bool) {
 	return left, false
 }
 
-func (t *Tx) moveElement(source, destination []byte, from, to end) resp.Value {
-	src, ok := get[list](&t.View, source)
+func (t *txn) moveElement(source, destination []byte, from, to end) resp.Value {
+	src, ok := get[list](&t.view, source)
 	switch {
 	case !ok:
 		return resp.ErrWrongType
 	case src.len() == 0:
 		return resp.Null
 	}
-	dst, ok := get[list](&t.View, destination)
+	dst, ok := get[list](&t.view, destination)
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -279,12 +279,12 @@ func (t *Tx) moveElement(source, destination []byte, from, to end) resp.Value {
 	return resp.Str(element)
 }
 
-func lmpopCmd(t *Tx, args [][]byte) resp.Value {
+func lmpopCmd(t *txn, args [][]byte) resp.Value {
 	p, errReply := parseMultiPop(args[1:], "LEFT", "RIGHT")
 	if errReply.IsError() {
 		return errReply
 	}
-	key, l, none := firstExisting[list](&t.View, p.keys)
+	key, l, none := firstExisting[list](&t.view, p.keys)
 	if key == nil {
 		return none
 	}

@@ -16,7 +16,7 @@ var objectCommands = group("generic",
 	).since("2.2.3"),
 )
 
-func objectEncodingCmd(v *View, args [][]byte) resp.Value {
+func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	e := v.find(args[2])
 	if e == nil {
 		return resp.Null
@@ -31,24 +31,24 @@ func objectEncodingCmd(v *View, args [][]byte) resp.Value {
 	return resp.Str(stringEncoding(e.str(), how))
 }
 
-func objectRefcountCmd(v *View, args [][]byte) resp.Value { return v.objectNumber(args[2], 1) }
-func objectIdletimeCmd(v *View, args [][]byte) resp.Value { return v.objectNumber(args[2], 0) }
+func objectRefcountCmd(v *view, args [][]byte) resp.Value { return v.objectNumber(args[2], 1) }
+func objectIdletimeCmd(v *view, args [][]byte) resp.Value { return v.objectNumber(args[2], 0) }
 
-func (v *View) objectNumber(key []byte, n int) resp.Value {
+func (v *view) objectNumber(key []byte, n int) resp.Value {
 	if v.find(key) == nil {
 		return resp.Null
 	}
 	return resp.Int(n)
 }
 
-func objectFreqCmd(v *View, args [][]byte) resp.Value {
+func objectFreqCmd(v *view, args [][]byte) resp.Value {
 	if v.find(args[2]) == nil {
 		return resp.Null
 	}
 	return resp.Err("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
 }
 
-func objectHelpCmd(*View, [][]byte) resp.Value {
+func objectHelpCmd(*view, [][]byte) resp.Value {
 	return helpReply("OBJECT",
 		"ENCODING <key>",
 		"    Return the encoding that Redis would use for the value.",
@@ -93,7 +93,7 @@ var FixedEncodingLimits = []struct {
 }
 
 // encodingLimits returns the thresholds that OBJECT ENCODING uses.
-func (v *View) encodingLimits() *EncodingLimits {
+func (v *view) encodingLimits() *EncodingLimits {
 	if v.untracked.cfg.EncodingLimits == nil {
 		return &DefaultEncodingLimits
 	}

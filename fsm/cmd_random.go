@@ -14,7 +14,7 @@ type random struct{ state uint64 }
 // random returns a generator. For a logged call the seed derives from the state, so that all replicas make the
 // same choices. Other calls get a fresh seed, because no replica repeats them: a read is answered once, and a
 // speculative SPOP logs only the chosen members.
-func (v *View) random() *random {
+func (v *view) random() *random {
 	if v.tx == nil || v.untracked.speculative {
 		return &random{rand.Uint64()}
 	}

@@ -28,7 +28,7 @@ func scanPatterns(args [][]byte) (pattern [][]byte) {
 	return pattern
 }
 
-func keysCmd(v *View, args [][]byte) resp.Value {
+func keysCmd(v *view, args [][]byte) resp.Value {
 	pattern := string(args[1])
 	all := glob.All(pattern)
 	var names []resp.Value
@@ -43,7 +43,7 @@ func keysCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(names...)
 }
 
-func scanCmd(v *View, args [][]byte) resp.Value {
+func scanCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {
 		return resp.ErrInvalidCursor

@@ -53,7 +53,7 @@ func (set) kind() kind { return kindSet }
 func newSet(h hasher) set { return set{newElements(h, memberWeight)} }
 
 // edit returns a writable copy of the set: see [collection].
-func (s set) edit(t *Tx) set {
+func (s set) edit(t *txn) set {
 	if s.dict == nil {
 		return editing(t, newSet(t.hasher()))
 	}
@@ -67,7 +67,7 @@ func (s set) each(f func(member string) bool) {
 	s.dict.each(func(member string, _ struct{}) bool { return f(member) })
 }
 
-func saddCmd(t *Tx, s set, args [][]byte) resp.Value {
+func saddCmd(t *txn, s set, args [][]byte) resp.Value {
 	s = s.edit(t)
 	n := 0
 	for _, member := range args[2:] {
@@ -139,7 +139,7 @@ func spopEffect(args [][]byte, reply resp.Value) [][]byte {
 	return effect
 }
 
-func spopCmd(t *Tx, args [][]byte) resp.Value {
+func spopCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
@@ -147,7 +147,7 @@ func spopCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	s, ok := get[set](&t.View, args[1])
+	s, ok := get[set](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -170,7 +170,7 @@ func spopCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Value{Kind: resp.Set, Elems: elems}
 }
 
-func srandmemberCmd(v *View, args [][]byte) resp.Value {
+func srandmemberCmd(v *view, args [][]byte) resp.Value {
 	options, errReply := parseRandomOptions(args, "")
 	if errReply.IsError() {
 		return errReply
@@ -182,12 +182,12 @@ func srandmemberCmd(v *View, args [][]byte) resp.Value {
 	return randomElements(v, s.dict, options, func(struct{}) resp.Value { return resp.Null })
 }
 
-func smoveCmd(t *Tx, args [][]byte) resp.Value {
-	from, ok := get[set](&t.View, args[1])
+func smoveCmd(t *txn, args [][]byte) resp.Value {
+	from, ok := get[set](&t.view, args[1])
 	if ok && from.dict == nil {
 		return resp.Int(0)
 	}
-	to, ok2 := get[set](&t.View, args[2])
+	to, ok2 := get[set](&t.view, args[2])
 	switch member := args[3]; {
 	case !ok || !ok2:
 		return resp.ErrWrongType
@@ -208,7 +208,7 @@ func smoveCmd(t *Tx, args [][]byte) resp.Value {
 	}
 }
 
-func sscanCmd(v *View, args [][]byte) resp.Value {
+func sscanCmd(v *view, args [][]byte) resp.Value {
 	s, ok := get[set](v, args[1])
 	if !ok {
 		return scanWrongType(args)

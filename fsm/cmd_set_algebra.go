@@ -9,11 +9,11 @@ import (
 // setOp computes a set from several sets. The dict of a set is nil if its key does not exist.
 type setOp func(sets []set) set
 
-func sunionCmd(v *View, args [][]byte) resp.Value { return v.combine(union, args[1:]) }
-func sinterCmd(v *View, args [][]byte) resp.Value { return v.combine(intersect, args[1:]) }
-func sdiffCmd(v *View, args [][]byte) resp.Value  { return v.combine(subtract, args[1:]) }
+func sunionCmd(v *view, args [][]byte) resp.Value { return v.combine(union, args[1:]) }
+func sinterCmd(v *view, args [][]byte) resp.Value { return v.combine(intersect, args[1:]) }
+func sdiffCmd(v *view, args [][]byte) resp.Value  { return v.combine(subtract, args[1:]) }
 
-func (v *View) combine(op setOp, keys [][]byte) resp.Value {
+func (v *view) combine(op setOp, keys [][]byte) resp.Value {
 	sets, ok := v.sets(keys)
 	if !ok {
 		return resp.ErrWrongType
@@ -21,17 +21,17 @@ func (v *View) combine(op setOp, keys [][]byte) resp.Value {
 	return op(sets).reply()
 }
 
-func sunionstoreCmd(t *Tx, args [][]byte) resp.Value {
+func sunionstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.combineStore(union, args, "sunionstore")
 }
-func sinterstoreCmd(t *Tx, args [][]byte) resp.Value {
+func sinterstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.combineStore(intersect, args, "sinterstore")
 }
-func sdiffstoreCmd(t *Tx, args [][]byte) resp.Value {
+func sdiffstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.combineStore(subtract, args, "sdiffstore")
 }
 
-func (t *Tx) combineStore(op setOp, args [][]byte, event string) resp.Value {
+func (t *txn) combineStore(op setOp, args [][]byte, event string) resp.Value {
 	sets, ok := t.sets(args[2:])
 	if !ok {
 		return resp.ErrWrongType
@@ -42,7 +42,7 @@ func (t *Tx) combineStore(op setOp, args [][]byte, event string) resp.Value {
 }
 
 // sets returns the sets under the keys. ok is false if a key holds another type.
-func (v *View) sets(keys [][]byte) (sets []set, ok bool) {
+func (v *view) sets(keys [][]byte) (sets []set, ok bool) {
 	sets = make([]set, len(keys))
 	for i, key := range keys {
 		if sets[i], ok = get[set](v, key); !ok {
@@ -142,7 +142,7 @@ func eachCommon(sets []set, f func(member string) bool) {
 	}
 }
 
-func sintercardCmd(v *View, args [][]byte) resp.Value {
+func sintercardCmd(v *view, args [][]byte) resp.Value {
 	keys, rest, errReply := parseNumKeys(args[1:])
 	if errReply.IsError() {
 		return errReply

@@ -121,7 +121,7 @@ func splitSortPattern(p []byte) (key, field []byte) {
 	return p, nil
 }
 
-func sortCmd(t *Tx, args [][]byte) resp.Value {
+func sortCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseSortOptions(args[2:], false)
 	if errReply.IsError() {
 		return errReply
@@ -138,7 +138,7 @@ func sortCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(l.len())
 }
 
-func sortROCmd(v *View, args [][]byte) resp.Value {
+func sortROCmd(v *view, args [][]byte) resp.Value {
 	o, errReply := parseSortOptions(args[2:], true)
 	if errReply.IsError() {
 		return errReply
@@ -146,7 +146,7 @@ func sortROCmd(v *View, args [][]byte) resp.Value {
 	return v.sortAndGet(args[1], &o)
 }
 
-func (v *View) sortAndGet(key []byte, o *sortOptions) resp.Value {
+func (v *view) sortAndGet(key []byte, o *sortOptions) resp.Value {
 	elems, errReply := v.sort(key, o)
 	if errReply.IsError() {
 		return errReply
@@ -155,7 +155,7 @@ func (v *View) sortAndGet(key []byte, o *sortOptions) resp.Value {
 }
 
 // sort returns the elements under key, in the order and within the limits of the options.
-func (v *View) sort(key []byte, o *sortOptions) (elems []string, errReply resp.Value) {
+func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.Value) {
 	sorted := !o.unsorted()
 	switch e := v.find(key); {
 	case e == nil:
@@ -200,7 +200,7 @@ type sortItem struct {
 }
 
 // sortElements sorts elements by their own values, or by the values that the pattern of BY finds.
-func (v *View) sortElements(elems []string, o *sortOptions) ([]string, resp.Value) {
+func (v *view) sortElements(elems []string, o *sortOptions) ([]string, resp.Value) {
 	items := make([]sortItem, len(elems))
 	for i, element := range elems {
 		item := sortItem{element: element, weight: element, found: true}
@@ -256,7 +256,7 @@ func parseSortScore(s string) (float64, bool) {
 
 // sortReply returns the values of the GET patterns for each element, or the elements if there are
 // no patterns.
-func (v *View) sortReply(elems []string, o *sortOptions) []resp.Value {
+func (v *view) sortReply(elems []string, o *sortOptions) []resp.Value {
 	replies := make([]resp.Value, 0, len(elems)*max(len(o.get), 1))
 	for _, element := range elems {
 		if len(o.get) == 0 {
@@ -275,7 +275,7 @@ func (v *View) sortReply(elems []string, o *sortOptions) []resp.Value {
 
 // lookupPattern returns the value for a pattern of BY or GET after its '*' was replaced by an
 // element: a string, a field of a hash, or the element itself for the pattern "#".
-func (v *View) lookupPattern(pattern []byte, element string) (s string, ok bool) {
+func (v *view) lookupPattern(pattern []byte, element string) (s string, ok bool) {
 	if string(pattern) == "#" {
 		return element, true
 	}

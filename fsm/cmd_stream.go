@@ -58,7 +58,7 @@ var streamCommands = versionGated(group("stream",
 ))
 
 // blockingRead declares a read command that may block. Its keys follow the keyword STREAMS.
-func blockingRead(name string, arity int, f func(*View, [][]byte) resp.Value, syntax, summary string) Command {
+func blockingRead(name string, arity int, f func(*view, [][]byte) resp.Value, syntax, summary string) commandDef {
 	return read(name, arity, 0, f, syntax, summary).flags(command.Blocking).keyword("STREAMS", 1)
 }
 
@@ -241,6 +241,6 @@ func (s stream) eachBack(from, to streamID, f func(e streamEntry) bool) {
 }
 
 // setStream stores a stream under a key and keeps the key's deadline.
-func (t *Tx) setStream(key []byte, s stream) {
+func (t *txn) setStream(key []byte, s stream) {
 	t.replace(key, record{value: objectValue(s)})
 }

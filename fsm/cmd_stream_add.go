@@ -188,12 +188,12 @@ func (a *streamAdd) choose(last streamID, now int64) (id streamID, ok bool) {
 	return a.id, last.before(a.id)
 }
 
-func xaddCmd(t *Tx, args [][]byte) resp.Value {
+func xaddCmd(t *txn, args [][]byte) resp.Value {
 	a, errReply := parseStreamAdd(args)
 	if errReply.IsError() {
 		return errReply
 	}
-	s, ok := get[stream](&t.View, args[1])
+	s, ok := get[stream](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -219,7 +219,7 @@ func xaddCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // xaddNoOp replies to an XADD on a missing key, if the call is invalid or has NOMKSTREAM.
-func xaddNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func xaddNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	if v.find(args[1]) != nil {
 		return reply, false
 	}
@@ -242,7 +242,7 @@ func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
 	return call
 }
 
-func xtrimCmd(t *Tx, args [][]byte) resp.Value {
+func xtrimCmd(t *txn, args [][]byte) resp.Value {
 	var o streamTrim
 	limited := false
 	for i := 2; i < len(args); {
@@ -262,7 +262,7 @@ func xtrimCmd(t *Tx, args [][]byte) resp.Value {
 	if o.by == trimNothing {
 		return resp.Err("ERR syntax error, XTRIM must be called with MAXLEN or MINID")
 	}
-	s, ok := get[stream](&t.View, args[1])
+	s, ok := get[stream](&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType

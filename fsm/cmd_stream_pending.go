@@ -69,7 +69,7 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 	return c, errReply
 }
 
-func xclaimCmd(t *Tx, args [][]byte) resp.Value {
+func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.pendingGroup(args)
 	if errReply.IsError() {
 		return errReply
@@ -122,7 +122,7 @@ func (s stream) claimed(id streamID, justID bool) resp.Value {
 // autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
 const autoclaimScanFactor = 10
 
-func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
+func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 	minIdle, ok := parseInt(args[4])
 	if !ok {
 		return resp.Err("ERR Invalid min-idle-time argument for XAUTOCLAIM")
@@ -155,7 +155,7 @@ func xautoclaimCmd(t *Tx, args [][]byte) resp.Value {
 
 // autoclaim transfers idle pending entries to the consumer in args. It returns their replies, the ids of
 // pending entries that were deleted from the stream, and the next cursor.
-func (t *Tx) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
+func (t *txn) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, minIdle, count int64, justID bool) (claimed, deleted []resp.Value, next streamID) {
 	var to *streamConsumer
 	more := true // false once the scan has passed the maximum stream id
 	for looks := count * autoclaimScanFactor; more && looks > 0 && count > 0; looks-- {
@@ -206,11 +206,11 @@ func firstFrom[T any](tree *btree.BTreeG[T], pivot T) (first T, found bool) {
 // idle returns the ms since the entry's last delivery, or 0 if the wall time has stepped back past it.
 func (p pendingEntry) idle(now int64) int64 { return max(now-p.at, 0) }
 
-func xackCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := xackNoOp(&t.View, args); ok {
+func xackCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := xackNoOp(&t.view, args); ok {
 		return reply
 	}
-	s, _ := get[stream](&t.View, args[1])
+	s, _ := get[stream](&t.view, args[1])
 	ids, _ := parseStreamIDs(args[3:])
 	g, n := s.group(string(args[2])).edit(), 0
 	for _, id := range ids {
@@ -223,7 +223,7 @@ func xackCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // xackNoOp replies to an XACK of entries that are not pending.
-func xackNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	s, ok := get[stream](v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true
@@ -245,7 +245,7 @@ func xackNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 // pendingGroup returns the stream and consumer group named by XPENDING, XCLAIM or XAUTOCLAIM.
-func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
+func (v *view) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
 	s, ok := get[stream](v, args[1])
 	if !ok {
 		return s, nil, resp.ErrWrongType
@@ -256,7 +256,7 @@ func (v *View) pendingGroup(args [][]byte) (s stream, g *streamGroup, errReply r
 	return s, g, errReply
 }
 
-func xpendingCmd(v *View, args [][]byte) resp.Value {
+func xpendingCmd(v *view, args [][]byte) resp.Value {
 	if len(args) != 3 {
 		return v.listPending(args)
 	}
@@ -279,7 +279,7 @@ func xpendingCmd(v *View, args [][]byte) resp.Value {
 }
 
 // listPending answers XPENDING key group [IDLE min-idle-time] start end count [consumer].
-func (v *View) listPending(args [][]byte) resp.Value {
+func (v *view) listPending(args [][]byte) resp.Value {
 	if len(args) < 6 || len(args) > 9 {
 		return resp.ErrSyntax
 	}

@@ -29,15 +29,15 @@ func (s stream) entries(from, to streamID, count int64, back bool) []resp.Value 
 
 func xlenCmd(s stream, _ [][]byte) resp.Value { return resp.Int(s.len()) }
 
-func xrangeCmd(v *View, args [][]byte) resp.Value {
+func xrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.streamRange(args, args[2], args[3], false)
 }
 
-func xrevrangeCmd(v *View, args [][]byte) resp.Value {
+func xrevrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.streamRange(args, args[3], args[2], true)
 }
 
-func (v *View) streamRange(args [][]byte, start, end []byte, back bool) resp.Value {
+func (v *view) streamRange(args [][]byte, start, end []byte, back bool) resp.Value {
 	from, to, errReply := parseStreamRange(start, end)
 	if errReply.IsError() {
 		return errReply
@@ -75,7 +75,7 @@ func parseStreamIDs(args [][]byte) (ids []streamID, ok bool) {
 	return ids, true
 }
 
-func xdelCmd(t *Tx, s stream, args [][]byte) resp.Value {
+func xdelCmd(t *txn, s stream, args [][]byte) resp.Value {
 	if s.streamData == nil {
 		return resp.Int(0)
 	}
@@ -97,7 +97,7 @@ func xdelCmd(t *Tx, s stream, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-func xsetidCmd(t *Tx, args [][]byte) resp.Value {
+func xsetidCmd(t *txn, args [][]byte) resp.Value {
 	id, ok := parseStreamID(args[2], 0)
 	if !ok {
 		return errStreamID

@@ -125,7 +125,7 @@ func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 }
 
 // streamLastCmd replies with the last id of each stream, or 0-0 for a missing key.
-func streamLastCmd(v *View, args [][]byte) resp.Value {
+func streamLastCmd(v *view, args [][]byte) resp.Value {
 	ids := make([]resp.Value, 0, len(args)-1)
 	for _, key := range args[1:] {
 		s, ok := get[stream](v, key)
@@ -138,7 +138,7 @@ func streamLastCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(ids...)
 }
 
-func xreadCmd(v *View, args [][]byte) resp.Value {
+func xreadCmd(v *view, args [][]byte) resp.Value {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply
@@ -191,7 +191,7 @@ func (g *groupRead) ready() bool {
 }
 
 // groupReads looks up the stream and consumer group for each key of an XREADGROUP call.
-func (v *View) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
+func (v *view) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
 	list = make([]groupRead, len(r.keys))
 	for i, key := range r.keys {
 		s, ok := get[stream](v, key)
@@ -216,7 +216,7 @@ func (v *View) groupReads(r *streamRead) (list []groupRead, errReply resp.Value)
 }
 
 // xreadgroupNoOp replies to an XREADGROUP that fails, or finds nothing new.
-func xreadgroupNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func xreadgroupNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply, true
@@ -228,7 +228,7 @@ func xreadgroupNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.NullArray, !slices.ContainsFunc(reads, func(g groupRead) bool { return g.ready() })
 }
 
-func xreadgroupCmd(t *Tx, args [][]byte) resp.Value {
+func xreadgroupCmd(t *txn, args [][]byte) resp.Value {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply
@@ -251,7 +251,7 @@ func xreadgroupCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // readGroup reads entries for a consumer, and makes them pending for it.
-func (t *Tx) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.Value) {
+func (t *txn) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.Value) {
 	s, g := read.stream, read.group.edit()
 	c := t.useConsumer(key, g, r.consumer)
 	if !read.fresh {
@@ -272,7 +272,7 @@ func (t *Tx) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.
 
 // history redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
 // its fields.
-func (t *Tx) history(s stream, g *streamGroup, c *streamConsumer, after streamID, count int64) (list []resp.Value) {
+func (t *txn) history(s stream, g *streamGroup, c *streamConsumer, after streamID, count int64) (list []resp.Value) {
 	from, _ := after.next()
 	c.ids.Ascend(from, func(id streamID) bool {
 		entry := s.entries(id, id, 1, false)

@@ -63,7 +63,7 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
 // existingStream returns the stream under a key. If the key does not exist, it returns missing as errReply.
-func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
+func (v *view) existingStream(key []byte, missing resp.Value) (s stream, errReply resp.Value) {
 	s, ok := get[stream](v, key)
 	switch {
 	case !ok:
@@ -75,7 +75,7 @@ func (v *View) existingStream(key []byte, missing resp.Value) (s stream, errRepl
 }
 
 // streamGroupOf returns, read-only, the stream and the consumer group that an XGROUP call names.
-func (v *View) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
+func (v *view) streamGroupOf(args [][]byte) (s stream, g *streamGroup, errReply resp.Value) {
 	if s, errReply = v.existingStream(args[2], errXGroupNoKey); errReply.IsError() {
 		return s, nil, errReply
 	}
@@ -96,7 +96,7 @@ func (s stream) parseGroupID(arg []byte) (id streamID, ok bool) {
 	return id, true
 }
 
-func xgroupCreateCmd(t *Tx, args [][]byte) resp.Value {
+func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, true)
 	if errReply.IsError() {
 		return errReply
@@ -122,7 +122,7 @@ func xgroupCreateCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func xgroupSetidCmd(t *Tx, args [][]byte) resp.Value {
+func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, false)
 	if errReply.IsError() {
 		return errReply
@@ -151,7 +151,7 @@ func xgroupSetidCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // setGroup stores a modified consumer group, and emits a keyspace event unless event is "".
-func (t *Tx) setGroup(key []byte, s stream, g *streamGroup, event string) {
+func (t *txn) setGroup(key []byte, s stream, g *streamGroup, event string) {
 	s = s.edit()
 	s.setGroup(g)
 	t.setStream(key, s)
@@ -160,7 +160,7 @@ func (t *Tx) setGroup(key []byte, s stream, g *streamGroup, event string) {
 	}
 }
 
-func xgroupDestroyCmd(t *Tx, args [][]byte) resp.Value {
+func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
 	s, errReply := t.existingStream(args[2], errXGroupNoKey)
 	if errReply.IsError() {
 		return errReply
@@ -175,7 +175,7 @@ func xgroupDestroyCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func xgroupCreateconsumerCmd(t *Tx, args [][]byte) resp.Value {
+func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.streamGroupOf(args)
 	if errReply.IsError() {
 		return errReply
@@ -189,7 +189,7 @@ func xgroupCreateconsumerCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func xgroupDelconsumerCmd(t *Tx, args [][]byte) resp.Value {
+func xgroupDelconsumerCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.streamGroupOf(args)
 	if errReply.IsError() {
 		return errReply
@@ -204,7 +204,7 @@ func xgroupDelconsumerCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // useConsumer returns a writable consumer, creating it if necessary, and updates its seen time.
-func (t *Tx) useConsumer(key []byte, g *streamGroup, name []byte) *streamConsumer {
+func (t *txn) useConsumer(key []byte, g *streamGroup, name []byte) *streamConsumer {
 	if c := g.editConsumer(string(name)); c != nil {
 		c.seen = t.wallNow()
 		return c

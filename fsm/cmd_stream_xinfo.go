@@ -9,7 +9,7 @@ import (
 // streamInfoEntries is how many entries XINFO STREAM key FULL shows without COUNT.
 const streamInfoEntries = 10
 
-func xinfoStreamCmd(v *View, args [][]byte) resp.Value {
+func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
@@ -93,7 +93,7 @@ func (s stream) progress(g *streamGroup) (read, lag resp.Value) {
 	return read, lag
 }
 
-func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
+func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
@@ -108,7 +108,7 @@ func xinfoGroupsCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(groups...)
 }
 
-func xinfoConsumersCmd(v *View, args [][]byte) resp.Value {
+func xinfoConsumersCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply

@@ -52,7 +52,7 @@ var stringCommands = group("string",
 
 // getString returns the string under a key. found is false if the key does not exist, ok is false
 // if it holds another type.
-func getString(v *View, key []byte) (s string, found, ok bool) {
+func getString(v *view, key []byte) (s string, found, ok bool) {
 	switch e := v.find(key); {
 	case e == nil:
 		return "", false, true
@@ -64,17 +64,17 @@ func getString(v *View, key []byte) (s string, found, ok bool) {
 }
 
 // replaceString changes the string under a key, keeps the key's deadline, and emits a keyspace event.
-func (t *Tx) replaceString(key []byte, s string, how revision, event string) {
+func (t *txn) replaceString(key []byte, s string, how revision, event string) {
 	t.growString(key, s, how)
 	t.notify(EventString, event, key)
 }
 
 // growString is like replaceString, but emits no keyspace event.
-func (t *Tx) growString(key []byte, s string, how revision) {
+func (t *txn) growString(key []byte, s string, how revision) {
 	t.replace(key, record{value: textValue(s), revision: how})
 }
 
-func getCmd(v *View, args [][]byte) resp.Value {
+func getCmd(v *view, args [][]byte) resp.Value {
 	switch s, found, ok := getString(v, args[1]); {
 	case !ok:
 		return resp.ErrWrongType
@@ -93,7 +93,7 @@ func setAccess(args [][]byte) string {
 	return "OW update"
 }
 
-func setCmd(t *Tx, args [][]byte) resp.Value {
+func setCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) == 3 {
 		t.setString(args[1], string(args[2]), 0)
 		return resp.OK
@@ -102,13 +102,13 @@ func setCmd(t *Tx, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrSyntax
 	}
-	at, passed, errReply := o.deadline(&t.View, "set")
+	at, passed, errReply := o.deadline(&t.view, "set")
 	if errReply.IsError() {
 		return errReply
 	}
 	reply := resp.OK
 	if o.get {
-		if reply = getCmd(&t.View, args); reply.IsError() {
+		if reply = getCmd(&t.view, args); reply.IsError() {
 			return reply
 		}
 	}
@@ -140,7 +140,7 @@ func setCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // setNoOp replies to a SET NX on an existing key, and to a SET IFEQ on a key with another value.
-func setNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	if len(args) == 3 {
 		return reply, false
 	}
@@ -157,22 +157,22 @@ func setNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Null, true
 }
 
-func setnxCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := setnxNoOp(&t.View, args); ok {
+func setnxCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := setnxNoOp(&t.view, args); ok {
 		return reply
 	}
 	t.setPlainLock(args[1], string(args[2]), 0)
 	return resp.Int(1)
 }
 
-func setnxNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func setnxNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), v.find(args[1]) != nil
 }
 
-func setexCmd(t *Tx, args [][]byte) resp.Value  { return t.setWithTTL("setex", 1000, args) }
-func psetexCmd(t *Tx, args [][]byte) resp.Value { return t.setWithTTL("psetex", 1, args) }
+func setexCmd(t *txn, args [][]byte) resp.Value  { return t.setWithTTL("setex", 1000, args) }
+func psetexCmd(t *txn, args [][]byte) resp.Value { return t.setWithTTL("psetex", 1, args) }
 
-func (t *Tx) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
+func (t *txn) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 	at, errReply := t.parseTTL(name, args[2], unit)
 	if errReply.IsError() {
 		return errReply
@@ -182,32 +182,32 @@ func (t *Tx) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func getsetCmd(t *Tx, args [][]byte) resp.Value {
-	old := getCmd(&t.View, args)
+func getsetCmd(t *txn, args [][]byte) resp.Value {
+	old := getCmd(&t.view, args)
 	if !old.IsError() {
 		t.setString(args[1], string(args[2]), 0)
 	}
 	return old
 }
 
-func getdelCmd(t *Tx, args [][]byte) resp.Value {
-	old := getCmd(&t.View, args)
+func getdelCmd(t *txn, args [][]byte) resp.Value {
+	old := getCmd(&t.view, args)
 	if !old.IsError() {
 		t.delete(args[1])
 	}
 	return old
 }
 
-func getexCmd(t *Tx, args [][]byte) resp.Value {
+func getexCmd(t *txn, args [][]byte) resp.Value {
 	o, ok := parseSetOptions(false, args[2:])
 	if !ok {
 		return resp.ErrSyntax
 	}
-	old := getCmd(&t.View, args)
+	old := getCmd(&t.view, args)
 	if old.IsError() || old.Kind == resp.Nil {
 		return old
 	}
-	at, passed, errReply := o.deadline(&t.View, "getex")
+	at, passed, errReply := o.deadline(&t.view, "getex")
 	switch {
 	case errReply.IsError():
 		return errReply
@@ -219,7 +219,7 @@ func getexCmd(t *Tx, args [][]byte) resp.Value {
 	return old
 }
 
-func mgetCmd(v *View, args [][]byte) resp.Value {
+func mgetCmd(v *view, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
 		elems[i] = resp.Null
@@ -230,7 +230,7 @@ func mgetCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
-func msetCmd(t *Tx, args [][]byte) resp.Value {
+func msetCmd(t *txn, args [][]byte) resp.Value {
 	if len(args)%2 == 0 {
 		return resp.ErrArity("mset")
 	}
@@ -240,7 +240,7 @@ func msetCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func msetnxCmd(t *Tx, args [][]byte) resp.Value {
+func msetnxCmd(t *txn, args [][]byte) resp.Value {
 	if len(args)%2 == 0 {
 		return resp.ErrArity("msetnx")
 	}

@@ -14,14 +14,14 @@ var compareCommands = group("string",
 )
 
 // delexCmd implements DELEX. delexNoOp evaluates the condition.
-func delexCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := delexNoOp(&t.View, args); ok {
+func delexCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := delexNoOp(&t.view, args); ok {
 		return reply
 	}
 	return resp.Flag(t.delete(args[1]))
 }
 
-func delexNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	if len(args) != 2 && len(args) != 4 {
 		return resp.ErrArity("delex"), true
 	}
@@ -49,14 +49,14 @@ func delexNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Int(0), (e.str() == string(args[3])) != equal
 }
 
-func delifeqCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := delifeqNoOp(&t.View, args); ok {
+func delifeqCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := delifeqNoOp(&t.view, args); ok {
 		return reply
 	}
 	return resp.Flag(t.delete(args[1]))
 }
 
-func delifeqNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func delifeqNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s, found, ok := getString(v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true

@@ -8,10 +8,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func incrCmd(t *Tx, args [][]byte) resp.Value { return t.increment(args[1], 1) }
-func decrCmd(t *Tx, args [][]byte) resp.Value { return t.increment(args[1], -1) }
+func incrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], 1) }
+func decrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], -1) }
 
-func incrbyCmd(t *Tx, args [][]byte) resp.Value {
+func incrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := parseInt(args[2])
 	if !ok {
 		return resp.ErrNotInteger
@@ -19,7 +19,7 @@ func incrbyCmd(t *Tx, args [][]byte) resp.Value {
 	return t.increment(args[1], by)
 }
 
-func decrbyCmd(t *Tx, args [][]byte) resp.Value {
+func decrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := parseInt(args[2])
 	switch {
 	case !ok:
@@ -30,8 +30,8 @@ func decrbyCmd(t *Tx, args [][]byte) resp.Value {
 	return t.increment(args[1], -by)
 }
 
-func (t *Tx) increment(key []byte, by int64) resp.Value {
-	s, found, ok := getString(&t.View, key)
+func (t *txn) increment(key []byte, by int64) resp.Value {
+	s, found, ok := getString(&t.view, key)
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -53,8 +53,8 @@ func overflows(n, by int64) bool {
 	return by > 0 && n > math.MaxInt64-by || by < 0 && n < math.MinInt64-by
 }
 
-func incrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
-	s, found, ok := getString(&t.View, args[1])
+func incrbyfloatCmd(t *txn, args [][]byte) resp.Value {
+	s, found, ok := getString(&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -75,8 +75,8 @@ func incrbyfloatCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Str(s)
 }
 
-func appendCmd(t *Tx, args [][]byte) resp.Value {
-	s, found, ok := getString(&t.View, args[1])
+func appendCmd(t *txn, args [][]byte) resp.Value {
+	s, found, ok := getString(&t.view, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -91,7 +91,7 @@ func appendCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(len(s) + len(args[2]))
 }
 
-func strlenCmd(v *View, args [][]byte) resp.Value {
+func strlenCmd(v *view, args [][]byte) resp.Value {
 	s, _, ok := getString(v, args[1])
 	if !ok {
 		return resp.ErrWrongType
@@ -99,7 +99,7 @@ func strlenCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int(len(s))
 }
 
-func setrangeCmd(t *Tx, args [][]byte) resp.Value {
+func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	offset, ok := parseInt(args[2])
 	switch {
 	case !ok:
@@ -107,7 +107,7 @@ func setrangeCmd(t *Tx, args [][]byte) resp.Value {
 	case offset < 0:
 		return resp.ErrOffsetRange
 	}
-	s, _, ok := getString(&t.View, args[1])
+	s, _, ok := getString(&t.view, args[1])
 	part := args[3]
 	switch {
 	case !ok:
@@ -123,7 +123,7 @@ func setrangeCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(len(b))
 }
 
-func getrangeCmd(v *View, args [][]byte) resp.Value {
+func getrangeCmd(v *view, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {
 		return resp.ErrNotInteger

@@ -42,7 +42,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	return o, errReply
 }
 
-func lcsCmd(v *View, args [][]byte) resp.Value {
+func lcsCmd(v *view, args [][]byte) resp.Value {
 	a, _, ok1 := getString(v, args[1])
 	b, _, ok2 := getString(v, args[2])
 	if !ok1 || !ok2 {

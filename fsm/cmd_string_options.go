@@ -72,7 +72,7 @@ func findExpiryOption(arg []byte) *expiryOption {
 
 // deadline returns the deadline that the options set, 0 for none, and whether it has already
 // passed.
-func (o *setOptions) deadline(v *View, name string) (at int64, passed bool, errReply resp.Value) {
+func (o *setOptions) deadline(v *view, name string) (at int64, passed bool, errReply resp.Value) {
 	switch {
 	case o.expiry == nil:
 		return 0, false, resp.Value{}
@@ -84,7 +84,7 @@ func (o *setOptions) deadline(v *View, name string) (at int64, passed bool, errR
 }
 
 // parseTTL parses a positive TTL in units of unit ms, and returns the deadline.
-func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, errReply resp.Value) {
+func (v *view) parseTTL(name string, arg []byte, unit int64) (at int64, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -97,7 +97,7 @@ func (v *View) parseTTL(name string, arg []byte, unit int64) (at int64, errReply
 
 // parseUnixTime parses a positive Unix time in units of unit ms. It returns the deadline, and whether it has
 // already passed.
-func (v *View) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, errReply resp.Value) {
+func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, passed bool, errReply resp.Value) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:
@@ -111,7 +111,7 @@ func (v *View) parseUnixTime(name string, arg []byte, unit int64) (at int64, pas
 
 // deadlineOf converts a Unix time in ms to a deadline of the cluster clock, which is never 0. It
 // also reports whether the deadline has already passed.
-func (v *View) deadlineOf(unix int64) (at int64, passed bool) {
+func (v *view) deadlineOf(unix int64) (at int64, passed bool) {
 	if unix <= v.wallNow() {
 		return v.now(), true
 	}
@@ -123,7 +123,7 @@ func (v *View) deadlineOf(unix int64) (at int64, passed bool) {
 }
 
 // unixTimeOf converts a deadline to a Unix time in ms.
-func (v *View) unixTimeOf(at int64) int64 {
+func (v *view) unixTimeOf(at int64) int64 {
 	left := at - v.now()
 	if left > math.MaxInt64-v.wallNow() {
 		return math.MaxInt64

@@ -9,26 +9,26 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Command is an entry of the command table: a spec and its handler. Exactly one of Read and Write is set,
+// commandDef is an entry of the command table: a spec and its handler. Exactly one of Read and Write is set,
 // unless the command is a container with Subs. Handlers are called only with arguments that satisfy the arity.
-type Command struct {
+type commandDef struct {
 	command.Spec
 	// Read computes the reply from the state. It changes nothing.
-	Read func(v *View, args [][]byte) resp.Value
+	Read func(v *view, args [][]byte) resp.Value
 	// Write stages its changes in t. If it returns an error, they are dropped.
-	Write func(t *Tx, args [][]byte) resp.Value
+	Write func(t *txn, args [][]byte) resp.Value
 	// NoOp, if not nil, is the fast path for a write that would change nothing, such as SET NX on an existing
 	// key. The leader sends its reply without a log entry. ok is false if the command would change the state.
-	NoOp func(v *View, args [][]byte) (reply resp.Value, ok bool)
+	NoOp func(v *view, args [][]byte) (reply resp.Value, ok bool)
 	// Grows, if not nil, reports whether a call would enlarge the state. It is for writes without the DenyOOM
 	// flag.
-	Grows func(v *View, args [][]byte) bool
+	Grows func(v *view, args [][]byte) bool
 	// Effect, if not nil, rewrites a script's call into a deterministic one for the log, given the reply that
 	// the script got. It returns nil if the call had no effect. Without Effect, the call is logged as it is.
 	Effect func(args [][]byte, reply resp.Value) [][]byte
 	// Subs are the subcommands of a container such as SCRIPT. Their names are
 	// "script|load".
-	Subs []Command
+	Subs []commandDef
 }
 
 // Table is the set of commands of a machine. It is immutable.
@@ -56,14 +56,14 @@ type Table interface {
 }
 
 type table struct {
-	byName map[string]*Command
+	byName map[string]*commandDef
 	specs  []*command.Spec
 }
 
 // newTable builds a table from lists of commands. It panics on a duplicate or overlong name, or if a command
 // does not have exactly one handler.
-func newTable(lists ...[]Command) *table {
-	t := &table{byName: map[string]*Command{}}
+func newTable(lists ...[]commandDef) *table {
+	t := &table{byName: map[string]*commandDef{}}
 	cmds := slices.Concat(lists...)
 	for i := range cmds {
 		t.add(&cmds[i])
@@ -72,7 +72,7 @@ func newTable(lists ...[]Command) *table {
 	return t
 }
 
-func (t *table) add(c *Command) {
+func (t *table) add(c *commandDef) {
 	if t.byName[c.Name] != nil {
 		panic("fsm: command " + c.Name + " is declared twice")
 	}
@@ -102,7 +102,7 @@ func (t *table) Lookup(args [][]byte) *command.Spec {
 	return nil
 }
 
-func (t *table) lookup(args [][]byte) *Command {
+func (t *table) lookup(args [][]byte) *commandDef {
 	if len(args) == 0 || len(args[0]) > maxName {
 		return nil
 	}
@@ -165,17 +165,17 @@ func Call(args ...string) []command.Call { return []command.Call{DataCommands().
 
 // read and write declare a read command and a write command.
 
-func read(name string, arity, firstKey int, f func(*View, [][]byte) resp.Value, syntax, summary string) Command {
-	return Command{Read: f, Spec: spec(name, arity, firstKey, command.ReadOnly, syntax, summary)}
+func read(name string, arity, firstKey int, f func(*view, [][]byte) resp.Value, syntax, summary string) commandDef {
+	return commandDef{Read: f, Spec: spec(name, arity, firstKey, command.ReadOnly, syntax, summary)}
 }
 
-func write(name string, arity, firstKey int, f func(*Tx, [][]byte) resp.Value, syntax, summary string) Command {
-	return Command{Write: f, Spec: spec(name, arity, firstKey, command.Write, syntax, summary)}
+func write(name string, arity, firstKey int, f func(*txn, [][]byte) resp.Value, syntax, summary string) commandDef {
+	return commandDef{Write: f, Spec: spec(name, arity, firstKey, command.Write, syntax, summary)}
 }
 
 // container declares a command that has only subcommands.
-func container(name, summary string, subs ...Command) Command {
-	return Command{Subs: subs, Spec: spec(name, -2, 0, 0, "", summary)}
+func container(name, summary string, subs ...commandDef) commandDef {
+	return commandDef{Subs: subs, Spec: spec(name, -2, 0, 0, "", summary)}
 }
 
 func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary string) command.Spec {
@@ -187,23 +187,23 @@ func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary
 
 // The following methods set the options of a command. They are chained after read or write.
 
-func (c Command) flags(f command.Flags) Command { c.Flags |= f; return c }
+func (c commandDef) flags(f command.Flags) commandDef { c.Flags |= f; return c }
 
-func (c Command) lastKey(last, step int) Command { c.LastKey, c.KeyStep = last, step; return c }
+func (c commandDef) lastKey(last, step int) commandDef { c.LastKey, c.KeyStep = last, step; return c }
 
-func (c Command) numKeys(at int) Command { c.NumKeys = at; return c }
+func (c commandDef) numKeys(at int) commandDef { c.NumKeys = at; return c }
 
 // keyword declares that the command's keys follow the keyword word. The search for it starts at args[from].
-func (c Command) keyword(word string, from int) Command {
+func (c commandDef) keyword(word string, from int) commandDef {
 	c.Keyword, c.KeywordFrom, c.KeywordKeys = word, from, streamKeys
 	return c
 }
 
-func (c Command) moreKeys(f func(args [][]byte) [][]byte) Command { c.MoreKeys = f; return c }
+func (c commandDef) moreKeys(f func(args [][]byte) [][]byte) commandDef { c.MoreKeys = f; return c }
 
 // keyOptions declares the options whose argument is a key, such as STORE. If one is repeated, the command uses
 // its last key, but key extraction reports all of them, because it does not validate the arguments.
-func (c Command) keyOptions(names ...string) Command {
+func (c commandDef) keyOptions(names ...string) commandDef {
 	c.KeyOptions = names
 	return c.moreKeys(func(args [][]byte) (keys [][]byte) {
 		for _, name := range names {
@@ -217,61 +217,61 @@ func (c Command) keyOptions(names ...string) Command {
 	})
 }
 
-func (c Command) readingForm(name string) Command { c.ReadOnlyVariant = name; return c }
+func (c commandDef) readingForm(name string) commandDef { c.ReadOnlyVariant = name; return c }
 
-func (c Command) signed(f func(args [][]byte) bool) Command { c.Signed = f; return c }
+func (c commandDef) signed(f func(args [][]byte) bool) commandDef { c.Signed = f; return c }
 
-func (c Command) calls(f func(args [][]byte) []string) Command { c.Calls = f; return c }
+func (c commandDef) calls(f func(args [][]byte) []string) commandDef { c.Calls = f; return c }
 
-func (c Command) scatter(s command.Scatter) Command { c.Scatter = s; return c }
+func (c commandDef) scatter(s command.Scatter) commandDef { c.Scatter = s; return c }
 
-func (c Command) join(j command.Join) Command { c.Join = j; return c }
+func (c commandDef) join(j command.Join) commandDef { c.Join = j; return c }
 
-func (c Command) wakes(w command.Wakes) Command { c.Wakes = w; return c }
+func (c commandDef) wakes(w command.Wakes) commandDef { c.Wakes = w; return c }
 
-func (c Command) scripting(s command.Scripting) Command { c.Scripting = s; return c }
+func (c commandDef) scripting(s command.Scripting) commandDef { c.Scripting = s; return c }
 
-func (c Command) patterns(f func(args [][]byte) [][]byte) Command { c.Patterns = f; return c }
+func (c commandDef) patterns(f func(args [][]byte) [][]byte) commandDef { c.Patterns = f; return c }
 
 // access overrides the key flags (such as RW): one value for the first key, and optionally one for the rest.
-func (c Command) access(first string, others ...string) Command {
+func (c commandDef) access(first string, others ...string) commandDef {
 	c.Access, c.OtherAccess = first, strings.Join(others, "")
 	return c
 }
 
-func (c Command) accessBy(f func(args [][]byte) string) Command { c.AccessBy = f; return c }
+func (c commandDef) accessBy(f func(args [][]byte) string) commandDef { c.AccessBy = f; return c }
 
-func (c Command) unknownKeys(access ...string) Command { c.UnknownKeys = access; return c }
+func (c commandDef) unknownKeys(access ...string) commandDef { c.UnknownKeys = access; return c }
 
-func (c Command) categories(names ...string) Command { c.Categories = names; return c }
+func (c commandDef) categories(names ...string) commandDef { c.Categories = names; return c }
 
-func (c Command) complexity(text string) Command { c.Complexity = text; return c }
+func (c commandDef) complexity(text string) commandDef { c.Complexity = text; return c }
 
-func (c Command) level(f func(args [][]byte) int) Command { c.CallLevel = f; return c }
+func (c commandDef) level(f func(args [][]byte) int) commandDef { c.CallLevel = f; return c }
 
-func (c Command) rewrite(f func(args [][]byte) [][]byte) Command { c.Rewrite = f; return c }
+func (c commandDef) rewrite(f func(args [][]byte) [][]byte) commandDef { c.Rewrite = f; return c }
 
-func (c Command) audit(policy command.AuditPolicy) Command { c.Audit.Policy = policy; return c }
+func (c commandDef) audit(policy command.AuditPolicy) commandDef { c.Audit.Policy = policy; return c }
 
 // showArgs declares that no argument contains a secret or a value, so that the audit log shows them.
-func (c Command) showArgs() Command { c.Audit.Show = command.ShowAll; return c }
+func (c commandDef) showArgs() commandDef { c.Audit.Show = command.ShowAll; return c }
 
-func (c Command) strict(f func(mayRead bool) string) Command { c.Strict = f; return c }
+func (c commandDef) strict(f func(mayRead bool) string) commandDef { c.Strict = f; return c }
 
-func (c Command) tooLong(f func(args [][]byte) string) Command { c.TooLong = f; return c }
+func (c commandDef) tooLong(f func(args [][]byte) string) commandDef { c.TooLong = f; return c }
 
-func (c Command) showsOwners() Command { c.ShowsOwners = true; return c }
+func (c commandDef) showsOwners() commandDef { c.ShowsOwners = true; return c }
 
-func (c Command) since(version string) Command { c.Since = version; return c }
+func (c commandDef) since(version string) commandDef { c.Since = version; return c }
 
-func (c Command) noOp(f func(*View, [][]byte) (resp.Value, bool)) Command { c.NoOp = f; return c }
+func (c commandDef) noOp(f func(*view, [][]byte) (resp.Value, bool)) commandDef { c.NoOp = f; return c }
 
-func (c Command) effect(f func([][]byte, resp.Value) [][]byte) Command { c.Effect = f; return c }
+func (c commandDef) effect(f func([][]byte, resp.Value) [][]byte) commandDef { c.Effect = f; return c }
 
-func (c Command) grows(f func(*View, [][]byte) bool) Command { c.Grows = f; return c }
+func (c commandDef) grows(f func(*view, [][]byte) bool) commandDef { c.Grows = f; return c }
 
 // group sets the group that COMMAND DOCS shows for cmds.
-func group(name string, cmds ...Command) []Command {
+func group(name string, cmds ...commandDef) []commandDef {
 	for i := range cmds {
 		cmds[i].Group = name
 		group(name, cmds[i].Subs...)
@@ -280,7 +280,7 @@ func group(name string, cmds ...Command) []Command {
 }
 
 // versionGated marks commands that the first release does not support.
-func versionGated(cmds []Command) []Command {
+func versionGated(cmds []commandDef) []commandDef {
 	for i := range cmds {
 		cmds[i].Flags |= command.VersionGated
 		versionGated(cmds[i].Subs)

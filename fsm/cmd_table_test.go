@@ -53,7 +53,7 @@ func TestNewTablePanicsOnInvalidCommand(t *testing.T) {
 	row := read("x", 1, 0, timeCmd, "", "")
 	neither := row
 	neither.Read = nil
-	for what, list := range map[string][]Command{
+	for what, list := range map[string][]commandDef{
 		"declared twice": {row, row},
 		"no function":    {neither},
 		"a long name":    {read(strings.Repeat("x", maxName+1), 1, 0, timeCmd, "", "")},

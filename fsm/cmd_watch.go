@@ -13,7 +13,7 @@ var versionCommands = group("transactions",
 		lastKey(-1, 1).flags(command.Internal),
 )
 
-func keyversionCmd(v *View, args [][]byte) resp.Value {
+func keyversionCmd(v *view, args [][]byte) resp.Value {
 	versions := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
 		versions[i] = resp.Int64(int64(v.machine().watchedVersion(v.db, key)))
@@ -22,7 +22,7 @@ func keyversionCmd(v *View, args [][]byte) resp.Value {
 }
 
 func (m *machine) Version(db int, key []byte) uint64 {
-	if e := (&View{untracked: m}).findIn(db, key); e != nil {
+	if e := (&view{untracked: m}).findIn(db, key); e != nil {
 		return e.revision.version()
 	}
 	return 0
@@ -92,6 +92,6 @@ var positionCommands = group("transactions",
 	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").flags(command.Internal),
 )
 
-func positionCmd(v *View, _ [][]byte) resp.Value {
+func positionCmd(v *view, _ [][]byte) resp.Value {
 	return resp.List(resp.Int64(int64(v.machine().epoch)), resp.Int64(int64(v.machine().index)))
 }

@@ -142,7 +142,7 @@ func zsetOf(scores *dict[float64]) zset {
 }
 
 // edit returns a writable copy of the sorted set: see [collection].
-func (z zset) edit(t *Tx) zset {
+func (z zset) edit(t *txn) zset {
 	if z.zsetElems == nil {
 		return editing(t, newZSet(t.hasher()))
 	}

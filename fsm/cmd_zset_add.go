@@ -19,7 +19,7 @@ func (o *zaddOptions) parse(args [][]byte) (rest [][]byte) {
 	return nil
 }
 
-func zaddCmd(t *Tx, args [][]byte) resp.Value {
+func zaddCmd(t *txn, args [][]byte) resp.Value {
 	var o zaddOptions
 	elems := o.parse(args[2:])
 	switch {
@@ -35,7 +35,7 @@ func zaddCmd(t *Tx, args [][]byte) resp.Value {
 	return t.zadd(args[1], o, elems)
 }
 
-func zincrbyCmd(t *Tx, args [][]byte) resp.Value {
+func zincrbyCmd(t *txn, args [][]byte) resp.Value {
 	o := zaddOptions{incr: true}
 	elems := o.parse(args[2:]) // like Redis, parse ZADD's options here; any option then causes a syntax error
 	if len(elems) != 2 {
@@ -44,7 +44,7 @@ func zincrbyCmd(t *Tx, args [][]byte) resp.Value {
 	return t.zadd(args[1], zaddOptions{incr: true}, elems)
 }
 
-func (t *Tx) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
+func (t *txn) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 	scores := make([]float64, len(elems)/2)
 	for i := range scores {
 		var ok bool
@@ -57,9 +57,9 @@ func (t *Tx) zadd(key []byte, o zaddOptions, elems [][]byte) resp.Value {
 
 // addScores adds members or updates their scores. elems holds one equal-sized group of arguments per score, and
 // each group ends with the member.
-func (t *Tx) addScores(key []byte, o zaddOptions, scores []float64, elems [][]byte) resp.Value {
+func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]byte) resp.Value {
 	each := len(elems) / len(scores)
-	z, ok := get[zset](&t.View, key)
+	z, ok := get[zset](&t.view, key)
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -101,7 +101,7 @@ func (t *Tx) addScores(key []byte, o zaddOptions, scores []float64, elems [][]by
 }
 
 // storeScores stores a sorted set if any of its members have changed.
-func (t *Tx) storeScores(key []byte, z zset, changed int, event string) {
+func (t *txn) storeScores(key []byte, z zset, changed int, event string) {
 	if changed > 0 {
 		t.setObject(key, z, event)
 	}
@@ -141,7 +141,7 @@ func zrevrankCmd(z zset, args [][]byte) resp.Value {
 	return reply
 }
 
-func zscanCmd(v *View, args [][]byte) resp.Value {
+func zscanCmd(v *view, args [][]byte) resp.Value {
 	z, ok := get[zset](v, args[1])
 	if !ok {
 		return scanWrongType(args)
@@ -159,7 +159,7 @@ func zscanCmd(v *View, args [][]byte) resp.Value {
 	})
 }
 
-func zrandmemberCmd(v *View, args [][]byte) resp.Value {
+func zrandmemberCmd(v *view, args [][]byte) resp.Value {
 	options, errReply := parseRandomOptions(args, "WITHSCORES")
 	if errReply.IsError() {
 		return errReply

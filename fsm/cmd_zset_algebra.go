@@ -59,7 +59,7 @@ type zcombination struct {
 type zoptions struct{ weights, scores, limit bool }
 
 // zcombination parses the arguments of the named command, starting at numkeys.
-func (v *View) zcombination(name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
+func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
 	n, ok := parseInt(args[0])
 	switch {
 	case !ok:
@@ -180,19 +180,19 @@ func zsubtract(c *zcombination, h hasher) zset {
 	return z
 }
 
-func zunionCmd(v *View, args [][]byte) resp.Value {
+func zunionCmd(v *view, args [][]byte) resp.Value {
 	return v.zcombine("zunion", zunite, args, zoptions{weights: true, scores: true})
 }
 
-func zinterCmd(v *View, args [][]byte) resp.Value {
+func zinterCmd(v *view, args [][]byte) resp.Value {
 	return v.zcombine("zinter", zintersect, args, zoptions{weights: true, scores: true})
 }
 
-func zdiffCmd(v *View, args [][]byte) resp.Value {
+func zdiffCmd(v *view, args [][]byte) resp.Value {
 	return v.zcombine("zdiff", zsubtract, args, zoptions{scores: true})
 }
 
-func (v *View) zcombine(name string, op zop, args [][]byte, has zoptions) resp.Value {
+func (v *view) zcombine(name string, op zop, args [][]byte, has zoptions) resp.Value {
 	c, errReply := v.zcombination(name, args[1:], has)
 	if errReply.IsError() {
 		return errReply
@@ -201,19 +201,19 @@ func (v *View) zcombine(name string, op zop, args [][]byte, has zoptions) resp.V
 	return zmembersReply(z.members(ranks{0, z.len() - 1}, false), c.withScores)
 }
 
-func zunionstoreCmd(t *Tx, args [][]byte) resp.Value {
+func zunionstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.zcombineStore("zunionstore", zunite, args, zoptions{weights: true})
 }
 
-func zinterstoreCmd(t *Tx, args [][]byte) resp.Value {
+func zinterstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.zcombineStore("zinterstore", zintersect, args, zoptions{weights: true})
 }
 
-func zdiffstoreCmd(t *Tx, args [][]byte) resp.Value {
+func zdiffstoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.zcombineStore("zdiffstore", zsubtract, args, zoptions{})
 }
 
-func (t *Tx) zcombineStore(name string, op zop, args [][]byte, has zoptions) resp.Value {
+func (t *txn) zcombineStore(name string, op zop, args [][]byte, has zoptions) resp.Value {
 	c, errReply := t.zcombination(name, args[2:], has)
 	if errReply.IsError() {
 		return errReply
@@ -223,7 +223,7 @@ func (t *Tx) zcombineStore(name string, op zop, args [][]byte, has zoptions) res
 	return resp.Int(z.len())
 }
 
-func zintercardCmd(v *View, args [][]byte) resp.Value {
+func zintercardCmd(v *view, args [][]byte) resp.Value {
 	c, errReply := v.zcombination("zintercard", args[1:], zoptions{limit: true})
 	if errReply.IsError() {
 		return errReply

@@ -2,10 +2,10 @@ package fsm
 
 import "phonond/redisproto/resp"
 
-func zpopminCmd(t *Tx, args [][]byte) resp.Value { return t.zpop(args, left) }
-func zpopmaxCmd(t *Tx, args [][]byte) resp.Value { return t.zpop(args, right) }
+func zpopminCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, left) }
+func zpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, right) }
 
-func (t *Tx) zpop(args [][]byte, at end) resp.Value {
+func (t *txn) zpop(args [][]byte, at end) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
@@ -13,7 +13,7 @@ func (t *Tx) zpop(args [][]byte, at end) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	z, ok := get[zset](&t.View, args[1])
+	z, ok := get[zset](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -25,7 +25,7 @@ func (t *Tx) zpop(args [][]byte, at end) resp.Value {
 }
 
 // popMembers removes up to count members from an end of a sorted set.
-func (t *Tx) popMembers(key []byte, z zset, at end, count int64) []zmember {
+func (t *txn) popMembers(key []byte, z zset, at end, count int64) []zmember {
 	n := int(min(count, int64(z.len())))
 	within, event := ranks{0, n - 1}, "zpopmin"
 	if at == right {
@@ -36,12 +36,12 @@ func (t *Tx) popMembers(key []byte, z zset, at end, count int64) []zmember {
 	return list
 }
 
-func zmpopCmd(t *Tx, args [][]byte) resp.Value {
+func zmpopCmd(t *txn, args [][]byte) resp.Value {
 	p, errReply := parseMultiPop(args[1:], "MIN", "MAX")
 	if errReply.IsError() {
 		return errReply
 	}
-	key, z, none := firstExisting[zset](&t.View, p.keys)
+	key, z, none := firstExisting[zset](&t.view, p.keys)
 	if key == nil {
 		return none
 	}

@@ -24,24 +24,24 @@ type zrange struct {
 }
 
 // Each ZRANGE variant presets the options that its name implies.
-func zrangeCmd(v *View, args [][]byte) resp.Value { return v.zrange(zrange{}, args, "zrange") }
-func zrevrangeCmd(v *View, args [][]byte) resp.Value {
+func zrangeCmd(v *view, args [][]byte) resp.Value { return v.zrange(zrange{}, args, "zrange") }
+func zrevrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.zrange(zrange{reverse: true}, args, "")
 }
-func zrangebyscoreCmd(v *View, args [][]byte) resp.Value {
+func zrangebyscoreCmd(v *view, args [][]byte) resp.Value {
 	return v.zrange(zrange{by: byScore}, args, "")
 }
-func zrevrangebyscoreCmd(v *View, args [][]byte) resp.Value {
+func zrevrangebyscoreCmd(v *view, args [][]byte) resp.Value {
 	return v.zrange(zrange{by: byScore, reverse: true}, args, "")
 }
-func zrangebylexCmd(v *View, args [][]byte) resp.Value {
+func zrangebylexCmd(v *view, args [][]byte) resp.Value {
 	return v.zrange(zrange{by: byLex}, args, "")
 }
-func zrevrangebylexCmd(v *View, args [][]byte) resp.Value {
+func zrevrangebylexCmd(v *view, args [][]byte) resp.Value {
 	return v.zrange(zrange{by: byLex, reverse: true}, args, "")
 }
 
-func (v *View) zrange(r zrange, args [][]byte, name string) resp.Value {
+func (v *view) zrange(r zrange, args [][]byte, name string) resp.Value {
 	list, errReply := v.zrangeMembers(&r, args[1:], name)
 	if errReply.IsError() {
 		return errReply
@@ -49,7 +49,7 @@ func (v *View) zrange(r zrange, args [][]byte, name string) resp.Value {
 	return zmembersReply(list, r.withScores)
 }
 
-func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
+func zrangestoreCmd(t *txn, args [][]byte) resp.Value {
 	list, errReply := t.zrangeMembers(&zrange{}, args[2:], "zrangestore")
 	if errReply.IsError() {
 		return errReply
@@ -64,7 +64,7 @@ func zrangestoreCmd(t *Tx, args [][]byte) resp.Value {
 
 // zrangeMembers returns the members selected by args, which start at the key. name is "zrange" or "zrangestore"
 // for the two commands that accept BYSCORE, BYLEX and REV, and otherwise "".
-func (v *View) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, resp.Value) {
+func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]zmember, resp.Value) {
 	if errReply := r.parse(args, name); errReply.IsError() {
 		return nil, errReply
 	}
@@ -150,7 +150,7 @@ func (r *zrange) bounds() (find func(z zset) ranks, errReply resp.Value) {
 	}, errReply
 }
 
-func zcountCmd(v *View, args [][]byte) resp.Value {
+func zcountCmd(v *view, args [][]byte) resp.Value {
 	b, ok := parseScoreRange(args[2], args[3])
 	if !ok {
 		return resp.ErrMinMaxFloat
@@ -158,7 +158,7 @@ func zcountCmd(v *View, args [][]byte) resp.Value {
 	return v.countRange(args[1], b.ranks)
 }
 
-func zlexcountCmd(v *View, args [][]byte) resp.Value {
+func zlexcountCmd(v *view, args [][]byte) resp.Value {
 	b, ok := parseLexRange(args[2], args[3])
 	if !ok {
 		return errLexRange
@@ -166,7 +166,7 @@ func zlexcountCmd(v *View, args [][]byte) resp.Value {
 	return v.countRange(args[1], b.ranks)
 }
 
-func (v *View) countRange(key []byte, find func(z zset) ranks) resp.Value {
+func (v *view) countRange(key []byte, find func(z zset) ranks) resp.Value {
 	z, ok := get[zset](v, key)
 	if !ok {
 		return resp.ErrWrongType
@@ -174,23 +174,23 @@ func (v *View) countRange(key []byte, find func(z zset) ranks) resp.Value {
 	return resp.Int(find(z).len())
 }
 
-func zremrangebyrankCmd(t *Tx, args [][]byte) resp.Value {
+func zremrangebyrankCmd(t *txn, args [][]byte) resp.Value {
 	return t.removeRange(byRank, args, "zremrangebyrank")
 }
-func zremrangebyscoreCmd(t *Tx, args [][]byte) resp.Value {
+func zremrangebyscoreCmd(t *txn, args [][]byte) resp.Value {
 	return t.removeRange(byScore, args, "zremrangebyscore")
 }
-func zremrangebylexCmd(t *Tx, args [][]byte) resp.Value {
+func zremrangebylexCmd(t *txn, args [][]byte) resp.Value {
 	return t.removeRange(byLex, args, "zremrangebylex")
 }
 
-func (t *Tx) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
+func (t *txn) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
 	r := zrange{by: by, start: args[2], stop: args[3]}
 	find, errReply := r.bounds()
 	if errReply.IsError() {
 		return errReply
 	}
-	z, ok := get[zset](&t.View, args[1])
+	z, ok := get[zset](&t.view, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -200,7 +200,7 @@ func (t *Tx) removeRange(by rangeBy, args [][]byte, event string) resp.Value {
 }
 
 // removeMembers removes existing members from the sorted set under key, and emits a keyspace event.
-func (t *Tx) removeMembers(key []byte, z zset, list []zmember, event string) {
+func (t *txn) removeMembers(key []byte, z zset, list []zmember, event string) {
 	if len(list) == 0 {
 		return
 	}

@@ -85,7 +85,7 @@ func (j *journal) at(index uint64) *LockEvent { return &j.kept[(index-j.base-1)%
 func (e *LockEvent) bytes() int { return len(e.Key) + len(e.Owner) + len(e.Session) + len(e.Reason) }
 
 // addLockEvent stages an event about a holder of a key. It is added to the journal on commit.
-func (t *Tx) addLockEvent(event string, key []byte, h *holder, reason string) {
+func (t *txn) addLockEvent(event string, key []byte, h *holder, reason string) {
 	held := int64(-1)
 	if h.since != 0 {
 		held = t.now() - h.since
@@ -120,7 +120,7 @@ var journalCommands = group("lock",
 		flags(command.Internal),
 )
 
-func hottestCmd(v *View, args [][]byte) resp.Value {
+func hottestCmd(v *view, args [][]byte) resp.Value {
 	n, ok := parseCount(args[1])
 	if !ok || v.machine().cfg.Hottest == nil {
 		return resp.EmptyArray
@@ -134,7 +134,7 @@ const compacted = "COMPACTED "
 // lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
 // pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
 // of the latest event.
-func lockEventsCmd(v *View, args [][]byte) resp.Value {
+func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	j := v.machine().journal
 	if is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))

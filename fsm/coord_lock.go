@@ -75,7 +75,7 @@ func (l *lock) isSemaphore() bool { return l.mode == semaphore }
 // lockAt returns the lock or semaphore of a key, without expired holders. A string without a lock record, such
 // as one stored by SET NX, is treated as a lock whose owner is the string's value. found reports whether the
 // key exists; ok is false if it is not a string.
-func (v *View) lockAt(key []byte) (l lock, found, ok bool) {
+func (v *view) lockAt(key []byte) (l lock, found, ok bool) {
 	e := v.find(key)
 	if e == nil {
 		return l, false, true
@@ -85,7 +85,7 @@ func (v *View) lockAt(key []byte) (l lock, found, ok bool) {
 }
 
 // lockIn is like lockAt for a record that was already looked up.
-func (v *View) lockIn(e *record) (l lock, ok bool) {
+func (v *view) lockIn(e *record) (l lock, ok bool) {
 	switch {
 	case !e.isString():
 		return l, false
@@ -97,7 +97,7 @@ func (v *View) lockIn(e *record) (l lock, ok bool) {
 	return e.lock().withoutExpired(v), true
 }
 
-func (l lock) withoutExpired(v *View) lock {
+func (l lock) withoutExpired(v *view) lock {
 	if l.firstExpiry == 0 || l.firstExpiry >= v.now() {
 		return l
 	}
@@ -156,7 +156,7 @@ func (l *lock) endAt(at int64) *lock {
 }
 
 // putLock stores a lock or semaphore. The key expires when the last grant and the delay are over.
-func (t *Tx) putLock(key []byte, l lock) {
+func (t *txn) putLock(key []byte, l lock) {
 	old := t.find(key)
 	e := record{}
 	e.setExtras(extras{lock: l.seal(), deadline: l.freeAt()})
@@ -177,7 +177,7 @@ func (t *Tx) putLock(key []byte, l lock) {
 }
 
 // endGrant removes a holder. If its grant expired or was revoked (clean is false), the lock delay starts.
-func (t *Tx) endGrant(key []byte, l lock, h *holder, clean bool) {
+func (t *txn) endGrant(key []byte, l lock, h *holder, clean bool) {
 	l.holders.remove(h)
 	if !clean {
 		l.startDelay(t.now())

@@ -149,13 +149,13 @@ func strictRelease(mayRead bool) string {
 }
 
 // isOrdinaryString reports whether a key holds an ordinary string that is not used as a lock.
-func (v *View) isOrdinaryString(key []byte) bool {
+func (v *view) isOrdinaryString(key []byte) bool {
 	e := v.plainString(key)
 	return e != nil && !usedAsLock(string(key), e.str(), e.plain() != nil)
 }
 
 // plainString returns the record of a key if it is a string without a lock record, else nil.
-func (v *View) plainString(key []byte) *record {
+func (v *view) plainString(key []byte) *record {
 	if e := v.find(key); e != nil && e.isString() && e.lock() == nil {
 		return e
 	}
@@ -163,7 +163,7 @@ func (v *View) plainString(key []byte) *record {
 }
 
 // withoutValue returns a holder for EVENTS, with the owner blanked if it would reveal a plain string's value.
-func (v *View) withoutValue(key []byte, h *holder) *holder {
+func (v *view) withoutValue(key []byte, h *holder) *holder {
 	if v.plainString(key) == nil {
 		return h
 	}
@@ -172,28 +172,28 @@ func (v *View) withoutValue(key []byte, h *holder) *holder {
 	return &hidden
 }
 
-func revokeCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := revokeNoOp(&t.View, args); ok {
+func revokeCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := revokeNoOp(&t.view, args); ok {
 		return reply
 	}
 	return t.force(args, t.plainString(args[1]) == nil)
 }
 
-func revokeNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func revokeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if v.isOrdinaryString(args[1]) {
 		return errNoLock, true
 	}
 	return forceNoOp(v, args)
 }
 
-func extendCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := extendNoOp(&t.View, args); ok {
+func extendCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := extendNoOp(&t.view, args); ok {
 		return reply
 	}
 	return renewCmd(t, args)
 }
 
-func extendNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func extendNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if reply, ok := renewNoOp(v, args); ok {
 		return reply, true
 	}
@@ -201,11 +201,11 @@ func extendNoOp(v *View, args [][]byte) (resp.Value, bool) {
 }
 
 // withoutOrdinaryStrings returns the arguments of LOCK.RELEASE, minus any additional keys that hold ordinary strings.
-func (v *View) withoutOrdinaryStrings(args [][]byte) [][]byte {
+func (v *view) withoutOrdinaryStrings(args [][]byte) [][]byte {
 	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isOrdinaryString))
 }
 
-func unlockCmd(t *Tx, args [][]byte) resp.Value {
+func unlockCmd(t *txn, args [][]byte) resp.Value {
 	if args = t.withoutOrdinaryStrings(args); !t.isOrdinaryString(args[1]) {
 		return releaseCmd(t, args)
 	}
@@ -217,7 +217,7 @@ func unlockCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Null
 }
 
-func unlockNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func unlockNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if args = v.withoutOrdinaryStrings(args); v.isOrdinaryString(args[1]) {
 		return resp.Null, len(args) == 3
 	}

@@ -113,7 +113,7 @@ func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 const maxTTL = math.MaxInt64 / 2
 
 // longestTTL returns the longest TTL that a lock can have now, in ms.
-func longestTTL(v *View) int64 { return maxTTL - max(v.now(), v.wallNow()) }
+func longestTTL(v *view) int64 { return maxTTL - max(v.now(), v.wallNow()) }
 
 // parseLockTTL parses a lock's TTL in ms. 0 means no expiry, and is valid only if unlimited is true.
 func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply resp.Value) {
@@ -129,7 +129,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply
 	return ms, errReply
 }
 
-func (q *claim) holds(v *View) bool {
+func (q *claim) holds(v *view) bool {
 	for _, key := range q.keys {
 		if l, _, _ := v.lockAt(key); l.holders.byOwner(q.owner, q.session) == nil {
 			return false
@@ -139,7 +139,7 @@ func (q *claim) holds(v *View) bool {
 }
 
 // rejected reports whether the acquire request must be rejected in the current state, and returns the reply.
-func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
+func (q *claim) rejected(v *view) (rejection resp.Value, rejected bool) {
 	if q.session != "" && v.session(q.session) == nil {
 		return ErrNoSession, true
 	}
@@ -163,7 +163,7 @@ func (q *claim) rejected(v *View) (rejection resp.Value, rejected bool) {
 }
 
 // check tests whether the request can be granted on one key. own is the owner's existing grant there, or nil.
-func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
+func (q *claim) check(v *view, key []byte) (l lock, own *holder, rejection resp.Value, rejected bool) {
 	l, found, ok := v.lockAt(key)
 	own = l.holders.byOwner(q.owner, q.session)
 	switch {
@@ -197,17 +197,17 @@ func (q *claim) check(v *View, key []byte) (l lock, own *holder, rejection resp.
 
 // grant gives the owner the requested locks or permits. If the owner already holds them, it gets the same
 // fencing token again.
-func (q *claim) grant(t *Tx) resp.Value {
-	if rejection, rejected := q.rejected(&t.View); rejected {
+func (q *claim) grant(t *txn) resp.Value {
+	if rejection, rejected := q.rejected(&t.view); rejected {
 		return rejection
 	}
-	if !q.holds(&t.View) && t.isReserved(q.keys) {
+	if !q.holds(&t.view) && t.isReserved(q.keys) {
 		return resp.NullArray // older waiters have priority
 	}
 	var h *holder
 	token := uint64(0) // all keys of the call get the same fencing token
 	for _, key := range q.keys {
-		l, own, _, _ := q.check(&t.View, key)
+		l, own, _, _ := q.check(&t.view, key)
 		l.delay = max(l.delay, q.delay)
 		if own != nil {
 			h = q.regrant(t, key, l, own)
@@ -227,11 +227,11 @@ func (q *claim) grant(t *Tx) resp.Value {
 		t.putLock(key, l)
 		t.addLockEvent(lockGranted, key, h, "")
 	}
-	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.View, h.until)), resp.Int64(h.holds))
+	return resp.List(resp.Int64(int64(h.token)), resp.Int64(remaining(&t.view, h.until)), resp.Int64(h.holds))
 }
 
 // regrant refreshes the owner's existing grant on a key (own). Its fencing token is unchanged.
-func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
+func (q *claim) regrant(t *txn, key []byte, l lock, own *holder) *holder {
 	// SHARED downgrades the owner's exclusive lock. SHARED REENTRANT does not, because the earlier exclusive
 	// hold remains in effect.
 	if q.shared && !q.reentrant {
@@ -260,15 +260,15 @@ func (q *claim) regrant(t *Tx, key []byte, l lock, own *holder) *holder {
 }
 
 // remaining returns the ms left until a cluster clock time, or -1 if until is 0 (never).
-func remaining(v *View, until int64) int64 {
+func remaining(v *view, until int64) int64 {
 	if until == 0 {
 		return -1
 	}
 	return until - v.now()
 }
 
-func claimCmd(t *Tx, args [][]byte) resp.Value {
-	q, errReply := parseClaim(args, longestTTL(&t.View))
+func claimCmd(t *txn, args [][]byte) resp.Value {
+	q, errReply := parseClaim(args, longestTTL(&t.view))
 	if errReply.IsError() {
 		return errReply
 	}
@@ -276,7 +276,7 @@ func claimCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // claimNoOp replies to a lock or semaphore request that is invalid or cannot be granted.
-func claimNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	q, errReply := parseClaim(args, longestTTL(v))
 	if errReply.IsError() {
 		return errReply, true
@@ -313,7 +313,7 @@ func (q *claim) checkSemaphore(l lock, own *holder, found bool) (_ lock, _ *hold
 func (l *lock) inUse() int64 { return l.holders.totals().holds }
 
 // semLimitCmd implements SEM.LIMIT key limit.
-func semLimitCmd(t *Tx, args [][]byte) resp.Value {
+func semLimitCmd(t *txn, args [][]byte) resp.Value {
 	limit, ok := parseInt(args[2])
 	if !ok || limit < 0 || limit > math.MaxInt32 {
 		return errLimit

@@ -28,7 +28,7 @@ func (m *machine) audit(list []audit) {
 }
 
 // lockAuditCmd implements LOCK.AUDIT [COUNT n].
-func lockAuditCmd(v *View, args [][]byte) resp.Value {
+func lockAuditCmd(v *view, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
 		return errReply

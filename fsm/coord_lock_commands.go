@@ -73,7 +73,7 @@ func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 
 // findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
 // nil and the result none is the reply to send: an error for a bad token or key type, else the argument lost.
-func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
+func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder, none resp.Value) {
 	n, errReply := parseToken(token)
 	if errReply.IsError() {
 		return l, nil, errReply
@@ -85,20 +85,20 @@ func findHolder(v *View, key, token []byte, lost resp.Value) (l lock, h *holder,
 	return l, l.holders.byToken(n), lost
 }
 
-func renewCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := renewNoOp(&t.View, args); ok {
+func renewCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := renewNoOp(&t.view, args); ok {
 		return reply
 	}
 	key := args[1]
-	l, h, _ := findHolder(&t.View, key, args[2], resp.Null)
-	ttl, _ := parseLockTTL(args[3], longestTTL(&t.View), false)
+	l, h, _ := findHolder(&t.view, key, args[2], resp.Null)
+	ttl, _ := parseLockTTL(args[3], longestTTL(&t.view), false)
 	l.holders.edit(h, func(h *holder) { h.until, h.renewals = t.now()+ttl, h.renewals+1 })
 	t.putLock(key, l)
 	t.notify(EventGeneric, "expire", key)
 	return resp.Int(1)
 }
 
-func renewNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func renewNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := parseLockTTL(args[3], longestTTL(v), false); errReply.IsError() {
 		return errReply, true
 	}
@@ -109,7 +109,7 @@ func renewNoOp(v *View, args [][]byte) (resp.Value, bool) {
 // releaseKeys returns the additional keys of LOCK.RELEASE, which follow the token.
 func releaseKeys(args [][]byte) [][]byte { return args[min(len(args), 3):] }
 
-func releaseCmd(t *Tx, args [][]byte) resp.Value {
+func releaseCmd(t *txn, args [][]byte) resp.Value {
 	first := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
 		reply := t.release(key, args[2])
@@ -123,9 +123,9 @@ func releaseCmd(t *Tx, args [][]byte) resp.Value {
 	return first
 }
 
-func undoCmd(t *Tx, args [][]byte) resp.Value {
+func undoCmd(t *txn, args [][]byte) resp.Value {
 	for _, key := range slices.Concat(args[1:2], releaseKeys(args)) {
-		l, h, none := findHolder(&t.View, key, args[2], resp.Null)
+		l, h, none := findHolder(&t.view, key, args[2], resp.Null)
 		if h == nil {
 			return none
 		}
@@ -145,8 +145,8 @@ func undoCmd(t *Tx, args [][]byte) resp.Value {
 
 // release releases one hold of the grant with the given token. A reentrant lock must be released as many times
 // as it was acquired.
-func (t *Tx) release(key, token []byte) resp.Value {
-	l, h, none := findHolder(&t.View, key, token, resp.Null)
+func (t *txn) release(key, token []byte) resp.Value {
+	l, h, none := findHolder(&t.view, key, token, resp.Null)
 	if h == nil {
 		return none
 	}
@@ -161,7 +161,7 @@ func (t *Tx) release(key, token []byte) resp.Value {
 	return resp.Int(0)
 }
 
-func releaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func releaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	none := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
 		_, h, reply := findHolder(v, key, args[2], resp.Null)
@@ -175,7 +175,7 @@ func releaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return none, true
 }
 
-func checkCmd(v *View, args [][]byte) resp.Value {
+func checkCmd(v *view, args [][]byte) resp.Value {
 	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
 	if h == nil {
 		return none
@@ -194,8 +194,8 @@ func forceReason(args [][]byte) (reason string, errReply resp.Value) {
 	return string(args[4]), errReply
 }
 
-func forceCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := forceNoOp(&t.View, args); ok {
+func forceCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := forceNoOp(&t.view, args); ok {
 		return reply
 	}
 	return t.force(args, true)
@@ -203,9 +203,9 @@ func forceCmd(t *Tx, args [][]byte) resp.Value {
 
 // force revokes the grant named by a validated LOCK.FORCE call. The audit record includes the owner only if
 // withOwner is true.
-func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
+func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	reason, _ := forceReason(args)
-	l, h, _ := findHolder(&t.View, args[1], args[2], resp.Int(0))
+	l, h, _ := findHolder(&t.view, args[1], args[2], resp.Int(0))
 	a := audit{wall: t.wallNow(), db: t.db, key: string(args[1]), holder: h.client, token: h.token, reason: reason, client: t.client}
 	if withOwner {
 		a.owner = h.owner[:min(len(h.owner), maxMeta)]
@@ -218,7 +218,7 @@ func (t *Tx) force(args [][]byte, withOwner bool) resp.Value {
 	return resp.Int(1)
 }
 
-func forceNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func forceNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := forceReason(args); errReply.IsError() {
 		return errReply, true
 	}

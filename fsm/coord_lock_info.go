@@ -32,7 +32,7 @@ func (w QueuedCall) wants() (owner, session, what string) {
 }
 
 // lockPairs returns the reply fields common to LOCK.INFO and LOCK.LIST. e is the record of the lock's key.
-func (v *View) lockPairs(e *record, l lock) []resp.Value {
+func (v *view) lockPairs(e *record, l lock) []resp.Value {
 	holders := make([]resp.Value, 0, l.holders.len())
 	for h := range l.holders.all {
 		holders = append(holders, v.holderPairs(h))
@@ -40,14 +40,14 @@ func (v *View) lockPairs(e *record, l lock) []resp.Value {
 	return v.lockPairsWith(e, l, holders)
 }
 
-func (v *View) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Value {
+func (v *view) lockPairsWith(e *record, l lock, holders []resp.Value) []resp.Value {
 	return []resp.Value{
 		resp.Str("mode"), resp.Str(l.mode.String()), resp.Str("native"), resp.Flag(e.lock() != nil), resp.Str("delay-ms"), resp.Int64(l.delay),
 		resp.Str("limit"), resp.Int64(l.limit), resp.Str("free-in-ms"), resp.Int64(remaining(v, e.deadline())), resp.Str("holders"), resp.List(holders...),
 	}
 }
 
-func (v *View) holderPairs(h *holder) resp.Value {
+func (v *view) holderPairs(h *holder) resp.Value {
 	return resp.Pairs(
 		resp.Str("owner"), resp.Str(h.owner), resp.Str("token"), resp.Int64(int64(h.token)), resp.Str("holds"), resp.Int64(h.holds),
 		resp.Str("session"), resp.Str(h.session), resp.Str("client"), resp.Str(h.client), resp.Str("meta"), resp.Str(h.meta),
@@ -56,7 +56,7 @@ func (v *View) holderPairs(h *holder) resp.Value {
 }
 
 // heldFor returns the age of a grant in ms, or -1 if unknown.
-func (v *View) heldFor(h *holder) int64 {
+func (v *view) heldFor(h *holder) int64 {
 	if h.since == 0 {
 		return -1
 	}
@@ -64,7 +64,7 @@ func (v *View) heldFor(h *holder) int64 {
 }
 
 // infoCmd implements LOCK.INFO and SEM.INFO.
-func infoCmd(v *View, args [][]byte) resp.Value {
+func infoCmd(v *view, args [][]byte) resp.Value {
 	l, found, ok := v.lockAt(args[1])
 	switch {
 	case !ok:
@@ -78,7 +78,7 @@ func infoCmd(v *View, args [][]byte) resp.Value {
 
 // queue describes the waiters of a key. Inside a log entry it returns nil, because logged replies must be
 // deterministic and only the leader tracks waiters.
-func (v *View) queue(key []byte) resp.Value {
+func (v *view) queue(key []byte) resp.Value {
 	if v.tx != nil || v.machine().cfg.Queue == nil {
 		return resp.NullArray
 	}
@@ -131,8 +131,8 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 	return f, errReply
 }
 
-// listed reports whether LOCK.LIST shows a key that was found by [View.eachLock].
-func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
+// listed reports whether LOCK.LIST shows a key that was found by [view.eachLock].
+func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 	switch {
 	case !e.isString(),
 		e.lock() == nil && len(e.str()) > maxMeta, // a string this long is data, not a lock owner's name
@@ -151,7 +151,7 @@ func (f *lockFilter) listed(v *View, e *record, l *lock) bool {
 
 // eachLock calls f for a page of about count locks, starting at cursor, and returns the next cursor, or 0 at
 // the end. If any == true it visits all keys, because clients may use every string as a lock.
-func (v *View) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
+func (v *view) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
 	d := &v.machine().ks[v.db]
 	visit := func(name string, e record) {
 		if !v.expired(&e) {
@@ -165,7 +165,7 @@ func (v *View) eachLock(cursor uint64, count int, any bool, f func(name string, 
 }
 
 // lockListCmd implements LOCK.LIST. The cursor works like that of SCAN.
-func lockListCmd(v *View, args [][]byte) resp.Value {
+func lockListCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {
 		return resp.ErrInvalidCursor

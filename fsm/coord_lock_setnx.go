@@ -29,7 +29,7 @@ func alwaysLogsClient([][]byte) bool { return true }
 
 // setPlainLock stores a string under a key that does not exist, and records which client has sent
 // the call.
-func (t *Tx) setPlainLock(key []byte, s string, deadline int64) {
+func (t *txn) setPlainLock(key []byte, s string, deadline int64) {
 	t.setString(key, s, deadline)
 	e := *t.find(key)
 	e.setPlain(&plainLock{client: unique.Make(t.client), since: t.now()})

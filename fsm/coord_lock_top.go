@@ -64,7 +64,7 @@ func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
 // topLocksCmd implements the internal command FOREMOST, which returns the top n locks by hold time (HELD),
 // longest wait (WAITED) or number of waiters (WANTED). Each lock includes its rank, so that results from
 // several groups can be merged.
-func topLocksCmd(v *View, args [][]byte) resp.Value {
+func topLocksCmd(v *view, args [][]byte) resp.Value {
 	q, ok := parseTopQuery(args)
 	if !ok {
 		return resp.ErrNotInteger
@@ -87,7 +87,7 @@ func topLocksCmd(v *View, args [][]byte) resp.Value {
 }
 
 // onlyLock returns a ranking of one key, or an empty one if the key is neither a ranked lock nor free and awaited.
-func (v *View) onlyLock(key string) []ranked {
+func (v *view) onlyLock(key string) []ranked {
 	e := v.find([]byte(key))
 	if lockRank(key, e) != 0 || e == nil && v.machine().cfg.Queue != nil && len(v.machine().cfg.Queue(v.db, key)) > 0 {
 		return []ranked{{name: key}}
@@ -96,7 +96,7 @@ func (v *View) onlyLock(key string) []ranked {
 }
 
 // longestHeld ranks the locks by their negated age.
-func (v *View) longestHeld(q topQuery) (top []ranked) {
+func (v *view) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
 	for _, k := range v.machine().contendedLocks() {
 		if k.DB == v.db && q.client.Text != "" && slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
@@ -119,7 +119,7 @@ func (v *View) longestHeld(q topQuery) (top []ranked) {
 	return top
 }
 
-func (v *View) heldBy(e *record, f ClientFilter) bool {
+func (v *view) heldBy(e *record, f ClientFilter) bool {
 	if e == nil {
 		return false
 	}
@@ -136,7 +136,7 @@ func (v *View) heldBy(e *record, f ClientFilter) bool {
 }
 
 // mostContended ranks the locks that have waiters, by the longest wait or else by the number of waiters.
-func (v *View) mostContended(q topQuery, byAge bool) (top []ranked) {
+func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 	for _, k := range v.machine().contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
 		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 { // a free key has a queue behind LOCK.MULTI
@@ -157,7 +157,7 @@ func (v *View) mostContended(q topQuery, byAge bool) (top []ranked) {
 }
 
 // describeTop describes a lock as LOCK.LIST does, but with only the clients that q selects, and with the totals.
-func (v *View) describeTop(r ranked, q topQuery) resp.Value {
+func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 	key := []byte(r.name)
 	l, _, _ := v.lockAt(key)
 	var holders []resp.Value

@@ -70,7 +70,7 @@ func resourceOfNodelist(key string) (r resource, ok bool) {
 }
 
 // lockOfMode returns the lock record of a key if it has mode m, and otherwise an empty record of that mode.
-func (v *View) lockOfMode(key []byte, m mode) lock {
+func (v *view) lockOfMode(key []byte, m mode) lock {
 	if e := v.find(key); e != nil && e.lock() != nil && e.lock().mode == m {
 		return e.lock().withoutExpired(v)
 	}
@@ -78,7 +78,7 @@ func (v *View) lockOfMode(key []byte, m mode) lock {
 }
 
 // putLockedHash stores a hash and its lock record.
-func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
+func (t *txn) putLockedHash(key []byte, h hash, l lock, event string) {
 	// Remove the lock record first. Otherwise setObject, which deletes an empty hash as DEL does, would report
 	// every holder's grant as forcibly lost.
 	if e := t.find(key); h.len() == 0 && e != nil {
@@ -100,7 +100,7 @@ func (t *Tx) putLockedHash(key []byte, h hash, l lock, event string) {
 }
 
 // addToCounter adds n to a counter key such as phonon_R.refcount, unless the key holds a non-integer.
-func (t *Tx) addToCounter(key []byte, n int64) {
+func (t *txn) addToCounter(key []byte, n int64) {
 	e := t.find(key)
 	if e == nil {
 		t.setString(key, strconv.FormatInt(n, 10), 0)
@@ -112,7 +112,7 @@ func (t *Tx) addToCounter(key []byte, n int64) {
 }
 
 // counter returns the value of a counter key such as phonon_R.refcount, or 0 if the key does not exist.
-func (v *View) counter(key []byte) int64 {
+func (v *view) counter(key []byte) int64 {
 	e := v.find(key)
 	if e == nil || !e.isString() {
 		return 0
@@ -122,12 +122,12 @@ func (v *View) counter(key []byte) int64 {
 }
 
 // reference implements REF.ACQUIRE: it registers a process as a user of a resource. session may be "".
-func (t *Tx) reference(r resource, process, session string) (count int, generation uint64, errReply resp.Value) {
+func (t *txn) reference(r resource, process, session string) (count int, generation uint64, errReply resp.Value) {
 	if session != "" {
 		t.resume(r)
 	}
 	key := r.nodelist()
-	h, ok := get[hash](&t.View, key)
+	h, ok := get[hash](&t.view, key)
 	if !ok {
 		return 0, 0, resp.ErrWrongType
 	}
@@ -179,9 +179,9 @@ const (
 // belong to the next generation.
 //
 // If the reference that ends the generation belongs to a session, a completion is created.
-func (t *Tx) dereference(r resource, process, reason string, how releaseMode) (d releaseResult, held bool) {
+func (t *txn) dereference(r resource, process, reason string, how releaseMode) (d releaseResult, held bool) {
 	key := r.nodelist()
-	h, ok := get[hash](&t.View, key)
+	h, ok := get[hash](&t.view, key)
 	if !ok {
 		return d, false
 	}

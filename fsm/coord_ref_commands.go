@@ -64,8 +64,8 @@ func refSession(args [][]byte) (id string, errReply resp.Value) {
 	return string(args[4]), errReply
 }
 
-func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refAcquireNoOp(&t.View, args); ok {
+func refAcquireCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refAcquireNoOp(&t.view, args); ok {
 		return reply
 	}
 	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
@@ -81,7 +81,7 @@ func refAcquireCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int(count), resp.Int64(int64(generation)))
 }
 
-func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	session, errReply := refSession(args)
 	switch {
 	case errReply.IsError():
@@ -99,7 +99,7 @@ func refAcquireNoOp(v *View, args [][]byte) (resp.Value, bool) {
 
 // references returns the hash of a resource's reference holders, its generation id, and whether the given
 // process is among the holders.
-func (v *View) references(r resource, process []byte) (h hash, generation uint64, has bool, errReply resp.Value) {
+func (v *view) references(r resource, process []byte) (h hash, generation uint64, has bool, errReply resp.Value) {
 	h, ok := get[hash](v, r.nodelist())
 	if !ok {
 		return h, 0, false, resp.ErrWrongType
@@ -111,8 +111,8 @@ func (v *View) references(r resource, process []byte) (h hash, generation uint64
 	return h, generation, has, errReply
 }
 
-func refTouchCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refTouchNoOp(&t.View, args); ok {
+func refTouchCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refTouchNoOp(&t.view, args); ok {
 		return reply
 	}
 	r := resource(args[1])
@@ -126,7 +126,7 @@ func refTouchCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int(h.len()), resp.Int64(t.counter(r.timesModified())), resp.Int64(int64(generation)))
 }
 
-func refTouchNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
 	}
@@ -162,16 +162,16 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 	return args
 }
 
-func refDeferCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refReleaseNoOp(&t.View, args); ok {
+func refDeferCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refReleaseNoOp(&t.view, args); ok {
 		return reply
 	}
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer)
 	return reply
 }
 
-func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refReleaseNoOp(&t.View, args); ok {
+func refReleaseCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refReleaseNoOp(&t.view, args); ok {
 		return reply
 	}
 	how, _ := parseReleaseMode(args)
@@ -181,8 +181,8 @@ func refReleaseCmd(t *Tx, args [][]byte) resp.Value {
 
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
 // payload and no older one is pending, the process also gets the right to store it.
-func (t *Tx) releaseReference(r resource, process string, how releaseMode) (releaseResult, resp.Value) {
-	if waiting, _ := get[hash](&t.View, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
+func (t *txn) releaseReference(r resource, process string, how releaseMode) (releaseResult, resp.Value) {
+	if waiting, _ := get[hash](&t.view, r.completions()); how == releaseComplete && waiting.len() >= maxCompletions {
 		how = releasePlain
 	}
 	d, _ := t.dereference(r, process, "", how)
@@ -207,7 +207,7 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 
 // refReleaseNoOp answers REF.RELEASE from a process without a reference, usually with nil. If the process
 // released the last reference and the payload is still pending, its possibly lost reply is repeated.
-func refReleaseNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
 	}
@@ -267,12 +267,12 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 	return q, errReply
 }
 
-func (q *completionClaim) holds(v *View) bool {
+func (q *completionClaim) holds(v *view) bool {
 	l := v.lockOfMode(q.resource.completions(), completions)
 	return l.holders.byOwner(q.process, q.session) != nil
 }
 
-func (q *completionClaim) rejected(v *View) (resp.Value, bool) {
+func (q *completionClaim) rejected(v *view) (resp.Value, bool) {
 	if v.session(q.session) == nil {
 		return ErrNoSession, true
 	}
@@ -284,18 +284,18 @@ func (q *completionClaim) rejected(v *View) (resp.Value, bool) {
 	return resp.NullArray, !free && !q.holds(v)
 }
 
-func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
+func refWaitLastCmd(t *txn, args [][]byte) resp.Value {
 	q, errReply := parseCompletionClaim(args)
 	if errReply.IsError() {
 		return errReply
 	}
-	if rejection, rejected := q.rejected(&t.View); rejected {
+	if rejection, rejected := q.rejected(&t.view); rejected {
 		return rejection
 	}
 	var c completion
 	var token uint64
 	switch {
-	case q.holds(&t.View):
+	case q.holds(&t.view):
 		c, _ = t.oldestCompletion(q.resource)
 		token = t.addRepeats(q.resource, 1)
 	case t.isReserved([][]byte{q.resource.completions()}):
@@ -306,7 +306,7 @@ func refWaitLastCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int64(c.modifications), resp.Int64(int64(c.generation)), resp.Int64(int64(token)), c.payload)
 }
 
-func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refWaitLastNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	q, errReply := parseCompletionClaim(args)
 	if errReply.IsError() {
 		return errReply, true
@@ -314,8 +314,8 @@ func refWaitLastNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return q.rejected(v)
 }
 
-func refDoneCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refDoneNoOp(&t.View, args); ok {
+func refDoneCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refDoneNoOp(&t.view, args); ok {
 		return reply
 	}
 	r := resource(args[1])
@@ -327,7 +327,7 @@ func refDoneCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
-func refDoneNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refDoneNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
 		return errReply, true
@@ -336,7 +336,7 @@ func refDoneNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), l.holders.byToken(token) == nil
 }
 
-func refYieldCmd(t *Tx, args [][]byte) resp.Value {
+func refYieldCmd(t *txn, args [][]byte) resp.Value {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
 		return errReply
@@ -345,16 +345,16 @@ func refYieldCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // addRepeats adds n to holder.repeats of the process that is storing r's oldest payload, and returns its token.
-func (t *Tx) addRepeats(r resource, n int64) uint64 {
+func (t *txn) addRepeats(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	h, _ := get[hash](&t.View, key)
+	h, _ := get[hash](&t.view, key)
 	l.holders.edit(l.holders.first(), func(h *holder) { h.repeats += n })
 	t.putLockedHash(key, h, l, "hset")
 	return l.holders.first().token
 }
 
-func refUndoCmd(t *Tx, args [][]byte) resp.Value {
+func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
 		return errReply
@@ -371,7 +371,7 @@ func refUndoCmd(t *Tx, args [][]byte) resp.Value {
 	return refYieldCmd(t, args)
 }
 
-func refCountCmd(v *View, args [][]byte) resp.Value {
+func refCountCmd(v *view, args [][]byte) resp.Value {
 	h, _, _, errReply := v.references(resource(args[1]), nil)
 	if errReply.IsError() {
 		return errReply
@@ -379,7 +379,7 @@ func refCountCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int(h.len())
 }
 
-func refInfoCmd(v *View, args [][]byte) resp.Value {
+func refInfoCmd(v *view, args [][]byte) resp.Value {
 	r := resource(args[1])
 	h, generation, _, errReply := v.references(r, nil)
 	if errReply.IsError() {
@@ -415,7 +415,7 @@ func refInfoCmd(v *View, args [][]byte) resp.Value {
 	)
 }
 
-func refPendingCmd(v *View, args [][]byte) resp.Value {
+func refPendingCmd(v *view, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
 		return errReply
@@ -431,7 +431,7 @@ func refPendingCmd(v *View, args [][]byte) resp.Value {
 }
 
 // refListCmd implements REF.LIST.
-func refListCmd(v *View, args [][]byte) resp.Value {
+func refListCmd(v *view, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
 		return errReply
@@ -449,7 +449,7 @@ func refListCmd(v *View, args [][]byte) resp.Value {
 }
 
 // refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD.
-func refHoldingsCmd(v *View, args [][]byte) resp.Value {
+func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	client := ClientFilter{string(args[1]), true}
 	count, ok := parseCount(args[2])
 	if !ok {

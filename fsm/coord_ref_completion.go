@@ -29,10 +29,10 @@ const deferredTTL = 10 * 60 * 1000
 
 // complete queues a resource's final payload for storing, as a [completion] that no process has claimed yet. A
 // string payload is moved out of the resource's key.
-func (t *Tx) complete(r resource, process string, d releaseResult) {
+func (t *txn) complete(r resource, process string, d releaseResult) {
 	t.undefer(r) // an earlier REF.RELEASE DEFER no longer applies, and its TTL on the hash must go
 	key := r.completions()
-	h, ok := get[hash](&t.View, key)
+	h, ok := get[hash](&t.view, key)
 	if !ok {
 		return // the key phonon_R.completions is not a hash, so nothing can be queued
 	}
@@ -92,7 +92,7 @@ func readCompletion(h hash, generation uint64, prefix string) completion {
 	return c
 }
 
-func (v *View) hasCompletion(r resource) (found bool) {
+func (v *view) hasCompletion(r resource) (found bool) {
 	h, _ := get[hash](v, r.completions())
 	eachGeneration(h, func(uint64, string) bool {
 		found = true
@@ -102,7 +102,7 @@ func (v *View) hasCompletion(r resource) (found bool) {
 }
 
 // oldestCompletion returns the oldest pending payload of a resource, without decoding the others.
-func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
+func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 	h, _ := get[hash](v, r.completions())
 	oldest, prefix, tie := uint64(0), "", false
 	eachGeneration(h, func(n uint64, p string) bool {
@@ -121,7 +121,7 @@ func (v *View) oldestCompletion(r resource) (c completion, ok bool) {
 }
 
 // completions returns the final payloads of a resource that wait to be stored, oldest first.
-func (v *View) completions(r resource) (list []completion) {
+func (v *view) completions(r resource) (list []completion) {
 	h, _ := get[hash](v, r.completions())
 	eachGeneration(h, func(generation uint64, prefix string) bool {
 		list = append(list, readCompletion(h, generation, prefix))
@@ -138,13 +138,13 @@ func (v *View) completions(r resource) (list []completion) {
 
 // elect grants a process the exclusive right to store a resource's oldest pending payload. It returns that
 // completion and the grant's fencing token.
-func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
+func (t *txn) elect(r resource, process, session string) (completion, uint64) {
 	key := r.completions()
 	first, _ := t.oldestCompletion(r)
-	h, _ := get[hash](&t.View, key)
+	h, _ := get[hash](&t.view, key)
 	if deferred, _ := h.field([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
 		t.undefer(r)
-		h, _ = get[hash](&t.View, key)
+		h, _ = get[hash](&t.view, key)
 	}
 	x := &holder{owner: process, token: t.newToken(), holds: 1, since: t.now(), session: session, client: t.client}
 	t.putLockedHash(key, h, lock{mode: completions, holders: holdersOf(x)}, "hset")
@@ -154,19 +154,19 @@ func (t *Tx) elect(r resource, process, session string) (completion, uint64) {
 
 // yieldCompletion implements REF.YIELD: the holder of token gives up the right to store the oldest pending
 // payload, so that another process can claim it.
-func (t *Tx) yieldCompletion(key []byte, token uint64) bool {
+func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 	l := t.lockOfMode(key, completions)
 	if l.holders.byToken(token) == nil {
 		return false
 	}
-	h, _ := get[hash](&t.View, key)
+	h, _ := get[hash](&t.view, key)
 	t.addLockEvent(lockReleased, key, l.holders.first(), "not done")
 	t.putLockedHash(key, h, lock{mode: completions}, "hset")
 	return true
 }
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
-func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
+func (t *txn) putCompletions(r resource, h hash, l lock, event string) {
 	if h.len() == 1 && h.has([]byte(typeField)) {
 		l = lock{mode: references} // nothing is pending: an empty lock of this mode makes putLockedHash drop the lock record
 	}
@@ -174,8 +174,8 @@ func (t *Tx) putCompletions(r resource, h hash, l lock, event string) {
 }
 
 // setRecordType records the TYPE that REF.MERGE gave to a resource's payload; "" clears it.
-func (t *Tx) setRecordType(r resource, recordType string) {
-	h, ok := get[hash](&t.View, r.completions())
+func (t *txn) setRecordType(r resource, recordType string) {
+	h, ok := get[hash](&t.view, r.completions())
 	if old, _ := h.field([]byte(typeField)); !ok || old == recordType {
 		return
 	}
@@ -189,8 +189,8 @@ func (t *Tx) setRecordType(r resource, recordType string) {
 }
 
 // dropCompletion deletes the pending payload of one generation. l becomes the lock record of the hash.
-func (t *Tx) dropCompletion(r resource, generation string, l lock) {
-	h, _ := get[hash](&t.View, r.completions())
+func (t *txn) dropCompletion(r resource, generation string, l lock) {
+	h, _ := get[hash](&t.view, r.completions())
 	h = h.edit(t)
 	for _, field := range []string{".times_modified", ".last", ".payload", ".type"} {
 		h.delete([]byte(generation + field))
@@ -199,9 +199,9 @@ func (t *Tx) dropCompletion(r resource, generation string, l lock) {
 }
 
 // deferCompletion marks the newest pending payload as left by REF.RELEASE DEFER: see [deferredField].
-func (t *Tx) deferCompletion(r resource, generation uint64) {
+func (t *txn) deferCompletion(r resource, generation uint64) {
 	key, g := r.completions(), strconv.FormatUint(generation, 10)
-	h, ok := get[hash](&t.View, key)
+	h, ok := get[hash](&t.view, key)
 	if !ok {
 		return
 	}
@@ -217,9 +217,9 @@ func (t *Tx) deferCompletion(r resource, generation uint64) {
 
 // undefer removes the mark and the TTL that REF.RELEASE DEFER left on a resource's pending payload. It returns
 // that payload's generation, or "" if there was no mark.
-func (t *Tx) undefer(r resource) (generation string) {
+func (t *txn) undefer(r resource) (generation string) {
 	key := r.completions()
-	h, _ := get[hash](&t.View, key)
+	h, _ := get[hash](&t.view, key)
 	if generation, _ = h.field([]byte(deferredField)); generation == "" {
 		return ""
 	}
@@ -233,12 +233,12 @@ func (t *Tx) undefer(r resource) (generation string) {
 
 // resume undoes REF.RELEASE DEFER when the resource gets a new reference: the pending payload and its
 // modification count move back to the resource. They stay pending if a client has written a new payload since.
-func (t *Tx) resume(r resource) {
+func (t *txn) resume(r resource) {
 	g := t.undefer(r)
 	if g == "" {
 		return
 	}
-	h, _ := get[hash](&t.View, r.completions())
+	h, _ := get[hash](&t.view, r.completions())
 	payload, hasPayload := h.field([]byte(g + ".payload"))
 	if hasPayload && t.find([]byte(r)) != nil {
 		return
@@ -287,7 +287,7 @@ func (m *machine) withoutMergeFields(key string, e *record) *record {
 
 // executedBy returns a generation's pending payload and a fencing token, if the given process currently has the
 // right to store that payload. Otherwise token is 0.
-func (v *View) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
+func (v *view) executedBy(r resource, process string, generation uint64) (c completion, token uint64) {
 	l := v.lockOfMode(r.completions(), completions)
 	if l.holders.len() == 0 || l.holders.first().owner != process {
 		return c, 0

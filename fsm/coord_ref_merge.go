@@ -57,7 +57,7 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 
 // noOp returns the reply to a REF.MERGE that would change nothing. It first checks whether the call was already
 // applied, so that a retry never applies twice, whatever has happened to the resource since.
-func (q *merge) noOp(v *View) (resp.Value, bool) {
+func (q *merge) noOp(v *view) (resp.Value, bool) {
 	if r := v.receipt(q.resource, q.owner); r != nil {
 		c, token := v.executedBy(q.resource, q.owner, r.generation)
 		c.modifications, c.generation = r.modifications, r.generation
@@ -91,7 +91,7 @@ func changedReply(payload resp.Value, recordType string) resp.Value {
 	return resp.List(resp.Str("changed"), payload, resp.Str(recordType))
 }
 
-func refMergeNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func refMergeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	q, errReply := parseMerge(args)
 	if errReply.IsError() {
 		return errReply, true
@@ -99,8 +99,8 @@ func refMergeNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return q.noOp(v)
 }
 
-func refMergeCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := refMergeNoOp(&t.View, args); ok {
+func refMergeCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refMergeNoOp(&t.view, args); ok {
 		return reply
 	}
 	q, _ := parseMerge(args)

@@ -137,7 +137,7 @@ func (s *receipts) from(first *receipt) iter.Seq[*receipt] {
 }
 
 // receipt returns the record of an owner's applied REF.MERGE on a resource, or nil.
-func (v *View) receipt(r resource, owner string) *receipt {
+func (v *view) receipt(r resource, owner string) *receipt {
 	s := &v.machine().receipts
 	if s.byName == nil {
 		return nil
@@ -148,7 +148,7 @@ func (v *View) receipt(r resource, owner string) *receipt {
 	return nil
 }
 
-func (t *Tx) commitReceipts() {
+func (t *txn) commitReceipts() {
 	if t.evicted != 0 {
 		t.machine().receipts.evictUpTo(t.evicted)
 	}
@@ -248,7 +248,7 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 }
 
 // moveReceiptsCmd loads the REF.MERGE receipts of migrated keys. It is idempotent: receipts never change.
-func moveReceiptsCmd(t *Tx, args [][]byte) resp.Value {
+func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errMigration
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // sessionState is a session: a client's lease on the locks, permits and references that it holds. When the
-// session ends in a group, all its grants there are released: see [Tx.stopSession]. A stored sessionState is
+// session ends in a group, all its grants there are released: see [txn.stopSession]. A stored sessionState is
 // immutable.
 //
 // Keep-alives are not replicated. The leader tracks them in memory, and proposes the end of a session that has
@@ -80,7 +80,7 @@ func (m *machine) Sessions(f func(Session) bool) {
 func (m *machine) SessionCount() int { return m.sessions.len() }
 
 // session returns the open session with the given id, or nil.
-func (v *View) session(id string) *sessionState {
+func (v *view) session(id string) *sessionState {
 	if v.tx != nil {
 		if c := v.tx.sessions.latest(id); c != nil {
 			if c.ended {
@@ -139,10 +139,10 @@ func (s *stagedSessions) latest(id string) *stagedSession {
 	return nil
 }
 
-func (t *Tx) putSession(s sessionState) { t.sessions.add(stagedSession{sessionState: s}) }
+func (t *txn) putSession(s sessionState) { t.sessions.add(stagedSession{sessionState: s}) }
 
 // countLoss increments the lost-grant counter of a session, if it is open.
-func (t *Tx) countLoss(id string) {
+func (t *txn) countLoss(id string) {
 	if s := t.session(id); s != nil {
 		changed := *s
 		changed.losses++
@@ -151,7 +151,7 @@ func (t *Tx) countLoss(id string) {
 	}
 }
 
-func (t *Tx) commitSessions() {
+func (t *txn) commitSessions() {
 	m := t.machine()
 	for i := range t.sessions.list {
 		c := &t.sessions.list[i]

@@ -37,7 +37,7 @@ var sessionCommands = group("session",
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
-func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
+func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	ttl, _ := parseInt(args[2])
 	grace, ok := parseInt(args[7])
 	id := string(args[1])
@@ -86,7 +86,7 @@ func sessionPutCmd(t *Tx, args [][]byte) resp.Value {
 
 // sessionPutGrows exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
 // session's grants here, because their keys are unavailable until the session is open.
-func sessionPutGrows(v *View, args [][]byte) bool {
+func sessionPutGrows(v *view, args [][]byte) bool {
 	for g := range v.machine().grantsOf(string(args[1])) {
 		if !v.machine().migration.has(v.machine().cfg.Group, []byte(g.key)) {
 			return false
@@ -101,8 +101,8 @@ const subSessionOpenTimeout = 30_000
 // sessionPartCmd coordinates opening a sub-session in another group. It replies 1 if the sub-session is already
 // open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
 // node confirms by calling again with the session's incarnation as a third argument.
-func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionPartNoOp(&t.View, args); ok {
+func sessionPartCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := sessionPartNoOp(&t.view, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -120,7 +120,7 @@ func sessionPartCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.incarnation))
 }
 
-func sessionPartNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func sessionPartNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.incarnation, 10) {
 		return ErrNoSession, true
@@ -140,8 +140,8 @@ func (s *sessionState) subSessionIndex(group string) int {
 	return slices.IndexFunc(s.subSessions, func(p subSession) bool { return p.group == group })
 }
 
-func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionBindNoOp(&t.View, args); ok {
+func sessionBindCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := sessionBindNoOp(&t.view, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -151,7 +151,7 @@ func sessionBindCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // sessionBindNoOp replies if the session is unknown, or already bound to the connection.
-func sessionBindNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil {
 		return ErrNoSession, true
@@ -159,8 +159,8 @@ func sessionBindNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.Int64(s.grace), s.bound == string(args[2])
 }
 
-func sessionEndCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionEndNoOp(&t.View, args); ok {
+func sessionEndCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := sessionEndNoOp(&t.view, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -175,13 +175,13 @@ func (s *sessionState) appendSubSessionGroups(list []resp.Value) []resp.Value {
 	return list
 }
 
-func sessionEndNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
 }
 
-func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
-	if reply, ok := sessionStopNoOp(&t.View, args); ok {
+func sessionStopCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := sessionStopNoOp(&t.view, args); ok {
 		return reply
 	}
 	s := *t.session(string(args[1]))
@@ -190,7 +190,7 @@ func sessionStopCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
 }
 
-func sessionStopNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func sessionStopNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseCount(args[3]); !ok {
 		return resp.ErrSyntax, true
 	}
@@ -199,7 +199,7 @@ func sessionStopNoOp(v *View, args [][]byte) (resp.Value, bool) {
 	return resp.List(resp.Int(0), resp.Flag(v.draining(id))), s == nil || len(args) > 4 && s.bound != string(args[4])
 }
 
-func sessionDrainCmd(t *Tx, args [][]byte) resp.Value {
+func sessionDrainCmd(t *txn, args [][]byte) resp.Value {
 	limit, ok := parseCount(args[2])
 	if !ok {
 		return resp.ErrSyntax
@@ -215,11 +215,11 @@ func sessionDrainCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Flag(left)
 }
 
-func sessionDrainingCmd(v *View, args [][]byte) resp.Value {
+func sessionDrainingCmd(v *view, args [][]byte) resp.Value {
 	return resp.Flag(v.draining(string(args[1])))
 }
 
-func sessionAliveCmd(v *View, args [][]byte) resp.Value {
+func sessionAliveCmd(v *view, args [][]byte) resp.Value {
 	s := v.session(string(args[1]))
 	if s == nil {
 		return ErrNoSession
@@ -231,14 +231,14 @@ func sessionAliveCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(reply...)
 }
 
-func sessionShowCmd(v *View, args [][]byte) resp.Value {
+func sessionShowCmd(v *view, args [][]byte) resp.Value {
 	if s := v.session(string(args[1])); s != nil {
 		return v.sessionPairs(s)
 	}
 	return ErrNoSession
 }
 
-func (v *View) sessionPairs(s *sessionState) resp.Value {
+func (v *view) sessionPairs(s *sessionState) resp.Value {
 	groups := s.appendSubSessionGroups([]resp.Value{resp.Str(SessionGroup(s.id))})
 	return resp.Pairs(
 		resp.Str("id"), resp.Str(s.id), resp.Str("name"), resp.Str(s.name), resp.Str("meta"), resp.Str(s.meta), resp.Str("ttl-ms"), resp.Int64(s.ttl),
@@ -249,7 +249,7 @@ func (v *View) sessionPairs(s *sessionState) resp.Value {
 
 const sessionOwns = "session.owns"
 
-func sessionOwnsCmd(v *View, args [][]byte) resp.Value {
+func sessionOwnsCmd(v *view, args [][]byte) resp.Value {
 	var list []resp.Value
 	for g := range v.machine().grantsOf(string(args[1])) {
 		e := v.findIn(g.db, []byte(g.key))
@@ -270,7 +270,7 @@ const sessionPageSize = 1000
 
 // sessionAllCmd implements SESSION.ALL. It lists a page of this group's sessions, including those of other
 // groups that have lost a grant here.
-func sessionAllCmd(v *View, args [][]byte) resp.Value {
+func sessionAllCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {
 		return resp.ErrInvalidCursor
@@ -288,7 +288,7 @@ func sessionAllCmd(v *View, args [][]byte) resp.Value {
 const sessionOldest = "session.oldest"
 
 // sessionOldestCmd implements SESSION.OLDEST.
-func sessionOldestCmd(v *View, args [][]byte) resp.Value {
+func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 	count, ok := parseCount(args[1])
 	if !ok {
 		return resp.ErrNotInteger

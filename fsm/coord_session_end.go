@@ -64,7 +64,7 @@ func (m *machine) SessionKeys(id string, limit int, f func(db int, key string)) 
 //
 // If grants remain, the session is draining: it can no longer be kept alive or acquire anything. Its grants
 // stay valid, and its id cannot be reused, until the leader has released them with [SessionDrain].
-func (t *Tx) stopSession(s sessionState, reason string, limit int64) (left bool) {
+func (t *txn) stopSession(s sessionState, reason string, limit int64) (left bool) {
 	if left = t.drain(s.id, reason, limit); left {
 		t.drained = &drainChange{id: s.id, reason: reason}
 	}
@@ -74,7 +74,7 @@ func (t *Tx) stopSession(s sessionState, reason string, limit int64) (left bool)
 
 // drain releases grants of an ended session until the entry has released limit grants in total, and reports
 // whether any remain. The limit is per entry, because one entry may end thousands of sessions.
-func (t *Tx) drain(id, reason string, limit int64) (left bool) {
+func (t *txn) drain(id, reason string, limit int64) (left bool) {
 	how := releasePlain
 	if reason == "" {
 		how = releaseDeferEmpty
@@ -92,12 +92,12 @@ func (t *Tx) drain(id, reason string, limit int64) (left bool) {
 }
 
 // endSession ends a session and releases all its grants in one log entry, the only way below feature level 5.
-func (t *Tx) endSession(s sessionState, reason string) {
+func (t *txn) endSession(s sessionState, reason string) {
 	t.releaseAll(t.machine().releasable(t.machine().migration, s.id), reason)
 	t.removeSession(s, reason)
 }
 
-func (t *Tx) removeSession(s sessionState, reason string) {
+func (t *txn) removeSession(s sessionState, reason string) {
 	t.sessions.add(stagedSession{sessionState: s, ended: true})
 	t.notify(EventSession, "ended", []byte(s.id))
 	t.addLockEvent(sessionEnded, nil, &holder{owner: s.name, session: s.id, client: s.client}, reason)
@@ -105,7 +105,7 @@ func (t *Tx) removeSession(s sessionState, reason string) {
 
 // endOrphans releases the grants whose session no longer exists in this group. Such grants arrive when a
 // session ends while its keys are migrating here.
-func (t *Tx) endOrphans() {
+func (t *txn) endOrphans() {
 	for db := range Databases {
 		index := t.machine().ks[db].sessionKeys
 		index.sessions(func(id string) {
@@ -122,7 +122,7 @@ func (t *Tx) endOrphans() {
 }
 
 // releaseAll releases grants of one session, which are in the order of their keys.
-func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
+func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 	defer func(db int) { t.db = db }(t.db)
 	last := grant{db: -1}
 	var nodelist lock // lock record of last.key before any release
@@ -141,12 +141,12 @@ func (t *Tx) releaseAll(grants iter.Seq[grant], reason string) {
 }
 
 // releaseGrant ends a grant of an ended session, unless the grant has expired.
-func (t *Tx) releaseGrant(key []byte, token uint64, reason string, how releaseMode) {
+func (t *txn) releaseGrant(key []byte, token uint64, reason string, how releaseMode) {
 	e := t.find(key)
 	if e == nil || e.lock() == nil {
 		return
 	}
-	l := e.lock().withoutExpired(&t.View)
+	l := e.lock().withoutExpired(&t.view)
 	switch h := l.holders.byToken(token); {
 	case h == nil:
 	case l.mode == references:
@@ -160,19 +160,19 @@ func (t *Tx) releaseGrant(key []byte, token uint64, reason string, how releaseMo
 }
 
 // dropReference releases the reference of holder h. key is the hash phonon_R.nodelist, and l its lock record.
-func (t *Tx) dropReference(key []byte, l lock, h *holder, reason string, how releaseMode) {
+func (t *txn) dropReference(key []byte, l lock, h *holder, reason string, how releaseMode) {
 	if _, held := t.dereference(resourceOf(string(key), nodelistSuffix), h.owner, reason, how); held {
 		return
 	}
 	// A client has deleted the process's field. Remove the holder too, or the next process with this name would
 	// appear to belong to the ended session.
-	nodes, _ := get[hash](&t.View, key)
+	nodes, _ := get[hash](&t.view, key)
 	l.holders.remove(h)
 	t.putLockedHash(key, nodes, l, "hset")
 }
 
 // draining reports whether a session has ended and has grants left. It does not see staged changes.
-func (v *View) draining(id string) bool {
+func (v *view) draining(id string) bool {
 	return v.machine().draining.len() > 0 && v.machine().draining.has([]byte(id))
 }
 
@@ -195,7 +195,7 @@ type drainChange struct {
 	done       bool
 }
 
-func (t *Tx) commitDrained() {
+func (t *txn) commitDrained() {
 	m, c := t.machine(), t.drained
 	if c.done {
 		m.draining.delete([]byte(c.id))

@@ -64,7 +64,7 @@ func (m *machine) contendedLocks() (list []ContendedKey) {
 }
 
 // lockCountsCmd implements the internal command LOCK.COUNTS, a group's part of LOCK.STATS.
-func lockCountsCmd(v *View, _ [][]byte) resp.Value {
+func lockCountsCmd(v *view, _ [][]byte) resp.Value {
 	var databases []resp.Value
 	for db, s := range v.machine().databaseStats() {
 		if s != (Stats{}) {

@@ -73,12 +73,12 @@ func (m *machine) advanceTokens(token uint64) {
 }
 
 // newToken returns a fencing token that is higher than all earlier ones.
-func (t *Tx) newToken() uint64 {
+func (t *txn) newToken() uint64 {
 	t.readsUnversioned()
 	return t.keyToken()
 }
 
-func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
+func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return errToken
@@ -89,7 +89,7 @@ func raiseTokensCmd(t *Tx, args [][]byte) resp.Value {
 
 // raiseInEpochCmd implements the legacy TOKEN.RAISE. Its behaviour must not change, because replicas of
 // different releases may apply the same call.
-func raiseInEpochCmd(t *Tx, args [][]byte) resp.Value {
+func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	last := t.machine().token(t.tokens)
 	switch {
@@ -140,7 +140,7 @@ func (m *machine) BeginEpoch(known uint64) {
 // Each grant still excludes other clients until its holder must have noticed the loss: until its TTL runs out,
 // or its session would have expired without a keep-alive. A SET NX lock stays with its holder, which does not
 // use the token.
-func (t *Tx) reissueTokens(key []byte) {
+func (t *txn) reissueTokens(key []byte) {
 	e := t.find(key)
 	switch {
 	case e == nil: // the key has expired
@@ -151,7 +151,7 @@ func (t *Tx) reissueTokens(key []byte) {
 		t.stage(t.db, key, false, changed)
 		return
 	}
-	l := e.lock().withoutExpired(&t.View)
+	l := e.lock().withoutExpired(&t.view)
 	l.holders.editAll(func(h *holder) {
 		h.token = t.newToken()
 		if h.session != "" {

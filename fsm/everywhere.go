@@ -32,7 +32,7 @@ var everywhereCommands = group("server",
 	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]", "Sets the read-everywhere prefixes without write intents, as release b77a793 does.").flags(command.Internal),
 )
 
-func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
+func everywhereGuardCmd(t *txn, args [][]byte) resp.Value {
 	t.everywhere = &everywhere{guarded: len(args) > 1}
 	for _, prefix := range args[1:] {
 		t.everywhere.prefixes = append(t.everywhere.prefixes, everywherePrefix{prefix: string(prefix)})
@@ -42,7 +42,7 @@ func everywhereGuardCmd(t *Tx, args [][]byte) resp.Value {
 
 // everywhereSetCmd sets the prefixes in logs below feature level 5. A removed prefix is kept until all
 // leaseholders have applied its removal; the first argument is the index that they have all applied.
-func everywhereSetCmd(t *Tx, args [][]byte) resp.Value {
+func everywhereSetCmd(t *txn, args [][]byte) resp.Value {
 	appliedIndex, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
 		return resp.ErrSyntax

@@ -9,7 +9,7 @@ import (
 )
 
 // An everywhere key is one that all replicas read locally. A log entry may write one only after declaring a
-// write intent for the key's hash bucket. [Tx.missingIntents] enforces this on each commit, so commands need
+// write intent for the key's hash bucket. [txn.missingIntents] enforces this on each commit, so commands need
 // not be aware of it. A request that fails the check changes nothing, and gets the status [NoIntent].
 
 // DeclareIntents is the command with which a log entry announces which read-everywhere keys it may write.
@@ -19,7 +19,7 @@ const DeclareIntents = "everywhere.intents"
 // request has already written.
 var errNoIntent = resp.Err("TRYAGAIN the command changes a key that is read in every region, and was not applied")
 
-func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
+func declareIntentsCmd(t *txn, args [][]byte) resp.Value {
 	buckets, ok := ParseBuckets(args[1])
 	if !ok {
 		return resp.ErrSyntax
@@ -33,7 +33,7 @@ func declareIntentsCmd(t *Tx, args [][]byte) resp.Value {
 func (m *machine) checksIntents() bool { return m.everywhere.guarded && !m.speculative }
 
 // missingIntents returns the buckets of read-everywhere keys that the command writes without a declared intent.
-func (t *Tx) missingIntents() (missing Buckets) {
+func (t *txn) missingIntents() (missing Buckets) {
 	m := t.untracked
 	switch {
 	case m.intents.Covers(AllKeys):

@@ -30,7 +30,7 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 		if keys, _ := c.Spec.Keys(buf[:0], c.Args); len(keys) == 0 || c.Spec.Has(command.EveryKey) || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
-		if replies[i] = m.read(&View{untracked: m, db: c.DB, local: r}, c); r.ineligible {
+		if replies[i] = m.read(&view{untracked: m, db: c.DB, local: r}, c); r.ineligible {
 			return nil, f, false
 		}
 	}

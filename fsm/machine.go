@@ -7,7 +7,7 @@
 //
 // No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
 // would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [Image]
-// are interfaces, and their constructors are not inlined. "make lint" detects a leak.
+// are interfaces, and their constructors are not inlined.
 //
 // Files are grouped by prefix:
 //
@@ -87,7 +87,7 @@ type machine struct {
 	scripts         *scripts // the script cache of EVALSHA
 	sessions        *dict[sessionState]
 	sessionRankings sessionRankings
-	draining        *dict[string] // end reason by id of each ended session that still has grants: see [Tx.stopSession]
+	draining        *dict[string] // end reason by id of each ended session that still has grants: see [txn.stopSession]
 	receipts        receipts      // records of applied REF.MERGE calls, which make retries idempotent
 	journal         *journal
 	audits          []audit        // records of LOCK.FORCE, oldest first
@@ -127,7 +127,7 @@ type machine struct {
 	reads         *ReadSet     // on a fork: records what the current request reads; may be nil
 	scripted      bool         // on a fork: the current call comes from a script
 	reserved      reservedKeys // keys that older blocked lock requests in this entry are waiting for
-	tx            Tx
+	tx            txn
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
 	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [collection]
 
@@ -207,9 +207,9 @@ func (m *machine) check(e *Entry) error {
 	return nil
 }
 
-func (m *machine) Read(c command.Call) resp.Value { return m.read(&View{untracked: m, db: c.DB}, c) }
+func (m *machine) Read(c command.Call) resp.Value { return m.read(&view{untracked: m, db: c.DB}, c) }
 
-func (m *machine) read(v *View, c command.Call) (reply resp.Value) {
+func (m *machine) read(v *view, c command.Call) (reply resp.Value) {
 	cmd := m.table.lookup(c.Args)
 	switch {
 	case cmd == nil || cmd.Read == nil:
@@ -232,7 +232,7 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	}
 	ok = true
 	defer m.recovered(cmd, &reply)
-	v := &View{untracked: m, db: c.DB}
+	v := &view{untracked: m, db: c.DB}
 	switch {
 	case m.fenced(cmd, &c):
 		return ErrRestoring, true
@@ -245,7 +245,7 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 }
 
 // recovered is deferred to turn a panic in a read command into an error reply.
-func (m *machine) recovered(cmd *Command, reply *resp.Value) {
+func (m *machine) recovered(cmd *commandDef, reply *resp.Value) {
 	if p := recover(); p != nil {
 		m.onPanic(cmd.Name, p)
 		*reply = resp.ErrInternal

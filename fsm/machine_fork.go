@@ -83,7 +83,7 @@ func (m *machine) isLongRead(c *command.Call) bool {
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
 		return m.ks[c.DB].keys.len() > longReadElements
 	}
-	n, v := 0, View{untracked: m, db: c.DB}
+	n, v := 0, view{untracked: m, db: c.DB}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
 	for _, key := range keys {

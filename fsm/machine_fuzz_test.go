@@ -123,7 +123,7 @@ func (w *logWriter) waitCall() command.Call {
 // read returns an element of a transaction's read set: a key with its current version or a wrong one.
 func (w *logWriter) read() command.KeyVersion {
 	r := command.KeyVersion{DB: w.IntN(3), Key: []byte(pick(w, sample["key"]...))}
-	if e := (&View{untracked: w.m}).findIn(r.DB, r.Key); e != nil {
+	if e := (&view{untracked: w.m}).findIn(r.DB, r.Key); e != nil {
 		r.Version = e.revision.version()
 	}
 	if w.oneIn(4) {

@@ -28,8 +28,7 @@ type Machine interface {
 	// lost, so all later fencing tokens exceed every earlier one, and each session counts a loss, which makes its
 	// client re-check its grants.
 	//
-	// The lost replicas may have granted any lock to another client, so every existing grant is invalidated: see
-	// [Tx.reissueTokens].
+	// The lost replicas may have granted any lock to another client, so every existing grant is invalidated.
 	//
 	// known is the highest token that any group is known to have issued. It matters because this replica may have
 	// missed a migration that brought keys with tokens of a later epoch.

@@ -8,7 +8,7 @@ import (
 
 // ReadSet records what one request reads on a fork. The log can validate only keys, by their versions. Everything
 // else is unversioned: the token counter, sessions, receipts, the journal, and any state that is added later. A
-// command can reach it only through [View.machine], which makes the request exclusive.
+// command can reach it only through [view.machine], which makes the request exclusive.
 //
 // The replies of an exclusive request hold only for the exact state of its fork. Its effects must therefore go into
 // the entry for which the fork was made.
@@ -64,7 +64,7 @@ func (r *ReadSet) noteCommand(spec *command.Spec, args [][]byte) {
 }
 
 // readsKey records that a command has looked up a key, and found n. A write looks its key up too.
-func (v *View) readsKey(db int, key []byte, n *item[record]) {
+func (v *view) readsKey(db int, key []byte, n *item[record]) {
 	r := v.untracked.reads
 	if r == nil || r.everyKey {
 		return
@@ -84,20 +84,20 @@ func (v *View) readsKey(db int, key []byte, n *item[record]) {
 }
 
 // readsUnversioned records that a command depends on unversioned state.
-func (v *View) readsUnversioned() {
+func (v *view) readsUnversioned() {
 	if r := v.untracked.reads; r != nil {
 		r.exclusive, r.everyKey = true, true
 	}
 }
 
 // machine returns the whole state. On a fork, it makes the request exclusive.
-func (v *View) machine() *machine {
+func (v *view) machine() *machine {
 	v.readsUnversioned()
 	return v.untracked
 }
 
 // database returns all keys of a database. On a fork, any write then conflicts with the request.
-func (v *View) database(db int) *database {
+func (v *view) database(db int) *database {
 	if r := v.untracked.reads; r != nil {
 		r.everyKey = true
 	}
@@ -107,28 +107,28 @@ func (v *View) database(db int) *database {
 // The following methods reach the machine without a record. Each states why that is safe.
 
 // hasher is constant.
-func (v *View) hasher() hasher { return v.untracked.hasher() }
+func (v *view) hasher() hasher { return v.untracked.hasher() }
 
 // expired depends on the clock. A key that expires before the request's entry changes its version.
-func (v *View) expired(e *record) bool { return v.untracked.expired(e) }
+func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 
 // inScript describes the call, not the state.
-func (v *View) inScript() bool { return v.untracked.scripted }
+func (v *view) inScript() bool { return v.untracked.scripted }
 
 // extend uses only spare buffers.
-func (t *Tx) extend(s string, more []byte) string { return t.untracked.extend(s, more) }
+func (t *txn) extend(s string, more []byte) string { return t.untracked.extend(s, more) }
 
 // owns reports whether the group serves a key. A key that it ceases to serve stays listed until it is deleted, and a
-// caller that gets false must consult [View.machine].
-func (v *View) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
+// caller that gets false must consult [view.machine].
+func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
 
 // cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
 // cannot change its result.
-func (v *View) cachedScripts() *scripts { return v.untracked.scripts }
+func (v *view) cachedScripts() *scripts { return v.untracked.scripts }
 
 // keyToken returns a new fencing token to store with a key. The entry issues its own when it applies the effect, and
 // only exclusive commands reveal it: see [IsExclusive].
-func (t *Tx) keyToken() uint64 {
+func (t *txn) keyToken() uint64 {
 	t.tokens++
 	return t.untracked.token(t.tokens)
 }

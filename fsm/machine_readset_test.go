@@ -42,7 +42,7 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 	}
 }
 
-// A command that used View.untracked could read state that no entry validates.
+// A command that used view.untracked could read state that no entry validates.
 func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 	reviewed := []string{
 		"apply_tx.go", "machine_readset.go", // record the keys, and commit
@@ -61,6 +61,6 @@ func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 		}
 	}
 	if slices.Sort(reviewed); !slices.Equal(found, reviewed) {
-		t.Errorf("View.untracked is used in %q, want %q; use View.machine", found, reviewed)
+		t.Errorf("view.untracked is used in %q, want %q; use view.machine", found, reviewed)
 	}
 }

@@ -242,7 +242,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 	take := func(what string) {
 		t.Helper()
 		r.do("SET", "lock", "owner", "NX", "PX", "100")
-		e := (&View{untracked: r.m}).find([]byte("lock"))
+		e := (&view{untracked: r.m}).find([]byte("lock"))
 		if e.token <= last {
 			t.Fatalf("%s: token %d is not above %d", what, e.token, last)
 		}
@@ -251,7 +251,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 		}
 		last = e.token
 		r.do("SET", "lock", "same", "KEEPTTL")
-		if e = (&View{untracked: r.m}).find([]byte("lock")); e.token != last {
+		if e = (&view{untracked: r.m}).find([]byte("lock")); e.token != last {
 			t.Fatalf("%s: overwriting the value changed its token", what)
 		}
 	}
@@ -274,19 +274,19 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 }
 
 // failingCommands are commands that fail after they have staged changes.
-var failingCommands = []Command{
-	write("panics", 2, 1, func(t *Tx, args [][]byte) resp.Value {
+var failingCommands = []commandDef{
+	write("panics", 2, 1, func(t *txn, args [][]byte) resp.Value {
 		t.setString(args[1], "half done", 0)
 		t.flush(3)
 		t.loadScript("sha", []byte("text"))
 		panic("a defect")
 	}, "", ""),
-	write("fails", 2, 1, func(t *Tx, args [][]byte) resp.Value {
+	write("fails", 2, 1, func(t *txn, args [][]byte) resp.Value {
 		t.setString(args[1], "half done", 0)
 		t.flushScripts()
 		return resp.Err("ERR it failed")
 	}, "", ""),
-	read("readpanics", 2, 1, func(*View, [][]byte) resp.Value { panic("a defect") }, "", ""),
+	read("readpanics", 2, 1, func(*view, [][]byte) resp.Value { panic("a defect") }, "", ""),
 }
 
 func TestFailedCommandAppliesNothing(t *testing.T) {

@@ -102,13 +102,13 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 
 // isListed reports whether KEYS and SCAN show a key. An outgoing key is shown until it is deleted here, because
 // its destination may not show it yet.
-func (v *View) isListed(key string) bool {
+func (v *view) isListed(key string) bool {
 	return v.owns([]byte(key)) || v.machine().migratedOut([]byte(key))
 }
 
 // misrouted reports whether a call needs a key that this group does not own. Whole-database writes count as
 // misrouted while any keys are in transit.
-func (m *machine) misrouted(cmd *Command, args [][]byte) bool {
+func (m *machine) misrouted(cmd *commandDef, args [][]byte) bool {
 	s := m.migration
 	if s == nil {
 		return false
@@ -243,7 +243,7 @@ var migrationCommands = group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").flags(command.Internal),
 	write("move.close", 3, 0, moveCloseCmd, "number slot", "Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
 		flags(command.Internal),
-	write("move.room", 1, 0, func(*Tx, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
+	write("move.room", 1, 0, func(*txn, [][]byte) resp.Value { return resp.OK }, "", "Fails if the group has no capacity for more keys.").
 		flags(command.Internal|command.DenyOOM),
 	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys migrated from another group.").flags(command.Internal),
 	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk", "Stores REF.MERGE receipts migrated from another group.").flags(command.Internal),
@@ -260,7 +260,7 @@ var migrationCommands = group("server",
 var errMigration = resp.Err("ERR another move of keys is under way, or the arguments are wrong")
 
 // currentMigration returns the current migration, if its number matches the call's first argument.
-func (t *Tx) currentMigration(args [][]byte) (s migration, ok bool) {
+func (t *txn) currentMigration(args [][]byte) (s migration, ok bool) {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if t.machine().migration == nil || err != nil || t.machine().migration.number != n {
 		return s, false
@@ -283,7 +283,7 @@ func parseSlot(arg []byte) (slot int, ok bool) {
 // AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
 const AllSlots = 1 << 14
 
-func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
+func moveBeginCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if old := t.machine().migration; old != nil && old.number >= n {
 		return resp.OK // this migration has already started
@@ -301,7 +301,7 @@ func moveBeginCmd(t *Tx, args [][]byte) resp.Value {
 
 // moveSettleCmd sets a group's key ownership after a migration that it did not complete, because the migration
 // was halted or the group was recovered from an earlier state. The plan in the argument moves no keys.
-func moveSettleCmd(t *Tx, args [][]byte) resp.Value {
+func moveSettleCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := migration{number: n, text: string(args[2]), closed: AllSlots}
 	if err == nil {
@@ -323,7 +323,7 @@ const MoveHalt = "move.halt"
 
 // moveHaltCmd increments the migration's number and changes nothing else. This fences leaders that are still
 // working on the migration: the group rejects their commands, so the progress that it reports here is final.
-func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
+func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s, old := migration{text: string(args[2])}, t.machine().migration
 	switch {
@@ -347,7 +347,7 @@ func moveHaltCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func moveCloseCmd(t *Tx, args [][]byte) resp.Value {
+func moveCloseCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
 	if !ok || !valid {
@@ -360,7 +360,7 @@ func moveCloseCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.Int64(int64(t.machine().LastToken()))
 }
 
-func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
+func moveOpenCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[3])
 	if !ok || !valid {
@@ -379,7 +379,7 @@ func moveOpenCmd(t *Tx, args [][]byte) resp.Value {
 
 // moveLoadCmd skips keys that this group already serves. They are sent again if the source group changes its
 // leader, and may have been written here meanwhile.
-func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
+func moveLoadCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	if !ok {
 		return errMigration
@@ -393,7 +393,7 @@ func moveLoadCmd(t *Tx, args [][]byte) resp.Value {
 
 // moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
 // group.
-func moveClearCmd(t *Tx, args [][]byte) resp.Value {
+func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
 	db, known := parseInt(args[3])
@@ -414,7 +414,7 @@ func moveClearCmd(t *Tx, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-func moveStateCmd(v *View, _ [][]byte) resp.Value {
+func moveStateCmd(v *view, _ [][]byte) resp.Value {
 	s := v.machine().Migration()
 	return resp.List(resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared))
 }
@@ -432,7 +432,7 @@ func (s *migration) closes(before *migration) bool {
 func (s *migration) fences(before *migration) bool { return s.begins(before) || s.closes(before) }
 
 // commitMigration applies the staged migration state.
-func (t *Tx) commitMigration() {
+func (t *txn) commitMigration() {
 	m, s := t.machine(), t.migration
 	closes := s.closes(m.migration)
 	m.migration = s

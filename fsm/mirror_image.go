@@ -60,7 +60,7 @@ func (m *machine) Image(db int, key string) (i Image, ok bool) {
 func (m *machine) imageOf(e *record) *image {
 	i := &image{record: *e, clock: m.clock, offset: m.Offset()}
 	if e.deadline() != 0 {
-		i.expireAt = (&View{untracked: m}).unixTimeOf(e.deadline())
+		i.expireAt = (&view{untracked: m}).unixTimeOf(e.deadline())
 	}
 	return i
 }

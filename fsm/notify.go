@@ -104,10 +104,10 @@ func (m *machine) beginEvents() {
 }
 
 // notify emits a keyspace event in the selected database. It is published if the command is committed.
-func (t *Tx) notify(class EventClass, name string, key []byte) { t.notifyIn(t.db, class, name, key) }
+func (t *txn) notify(class EventClass, name string, key []byte) { t.notifyIn(t.db, class, name, key) }
 
 // notifyIn is like notify for database db.
-func (t *Tx) notifyIn(db int, class EventClass, name string, key []byte) {
+func (t *txn) notifyIn(db int, class EventClass, name string, key []byte) {
 	if t.untracked.eventClasses&class != 0 {
 		t.events = append(t.events, Event{class, name, db, string(key)})
 	}
@@ -115,7 +115,7 @@ func (t *Tx) notifyIn(db int, class EventClass, name string, key []byte) {
 
 // notifyNew emits the "new" event for a key. If an expired key of that name has not been deleted yet, its
 // expiry events come first, as with Redis's lazy expiry.
-func (t *Tx) notifyNew(db int, key []byte) {
+func (t *txn) notifyNew(db int, key []byte) {
 	if old := t.lookup(db, key); old != nil && t.expired(&old.val) && t.staged(db, key) == nil {
 		t.notifyIn(db, EventExpired, "expired", key)
 		if old.val.lock() != nil {

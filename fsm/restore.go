@@ -85,7 +85,7 @@ var restoreCommands = group("server",
 // the start of its text.
 var ErrRestoreEnded = resp.Err("ERR this restore has ended: it was cancelled, or another one has begun since")
 
-func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
+func restoreBeginCmd(t *txn, args [][]byte) resp.Value {
 	number, err := strconv.ParseUint(string(args[2]), 10, 64)
 	switch old := t.machine().restoring; {
 	case err != nil || len(args[1]) == 0:
@@ -104,8 +104,8 @@ func restoreBeginCmd(t *Tx, args [][]byte) resp.Value {
 
 // restoreStepCmd wraps f as a command that updates the restore named by its first argument. f gets a copy of
 // the restore state, which is stored unless f fails.
-func restoreStepCmd(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) func(*Tx, [][]byte) resp.Value {
-	return func(t *Tx, args [][]byte) resp.Value {
+func restoreStepCmd(f func(t *txn, s *stagedRestore, args [][]byte) resp.Value) func(*txn, [][]byte) resp.Value {
+	return func(t *txn, args [][]byte) resp.Value {
 		if t.machine().restoring == nil || t.machine().restoring.ID != string(args[1]) {
 			return ErrRestoreEnded
 		}
@@ -118,8 +118,8 @@ func restoreStepCmd(f func(t *Tx, s *stagedRestore, args [][]byte) resp.Value) f
 	}
 }
 
-func restoreTo(phase RestorePhase) func(*Tx, *stagedRestore, [][]byte) resp.Value {
-	return func(_ *Tx, s *stagedRestore, _ [][]byte) resp.Value {
+func restoreTo(phase RestorePhase) func(*txn, *stagedRestore, [][]byte) resp.Value {
+	return func(_ *txn, s *stagedRestore, _ [][]byte) resp.Value {
 		s.Phase = max(s.Phase, phase)
 		return resp.OK
 	}
@@ -127,7 +127,7 @@ func restoreTo(phase RestorePhase) func(*Tx, *stagedRestore, [][]byte) resp.Valu
 
 // restoreStageCmd stages the items of a block, and replies with the number of keys. It decodes them first, so
 // that applying them cannot fail.
-func restoreStageCmd(t *Tx, s *stagedRestore, args [][]byte) resp.Value {
+func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	block, err := strconv.ParseUint(string(args[2]), 10, 64)
 	items, damaged := splitItems(args[3])
 	if err != nil || damaged != nil {
@@ -163,17 +163,17 @@ func withChunk(chunks []string, chunk []byte) []string {
 	return append(slices.Clip(chunks), string(chunk)) // Clip, because earlier states share the array
 }
 
-func restoreAbortCmd(t *Tx, args [][]byte) resp.Value {
+func restoreAbortCmd(t *txn, args [][]byte) resp.Value {
 	if s := t.machine().restoring; s != nil && s.ID == string(args[1]) && s.Phase != RestoreApplying {
 		t.restoring = &stagedRestore{}
 	}
 	return resp.OK
 }
 
-func restoreIDCmd(v *View, _ [][]byte) resp.Value { return resp.Str(v.machine().Restoring().ID) }
+func restoreIDCmd(v *view, _ [][]byte) resp.Value { return resp.Str(v.machine().Restoring().ID) }
 
 // commitRestore applies the staged restore state.
-func (t *Tx) commitRestore() {
+func (t *txn) commitRestore() {
 	m, fences := t.machine(), t.restoring.fences(t.machine().restoring)
 	if m.restoring = t.restoring; m.restoring.Phase == RestoreNone {
 		m.restoring = nil
@@ -272,7 +272,7 @@ func (m *machine) Fenced(calls ...command.Call) bool {
 	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool { return m.fenced(m.table.lookup(c.Args), &c) })
 }
 
-func (m *machine) fenced(cmd *Command, c *command.Call) bool {
+func (m *machine) fenced(cmd *commandDef, c *command.Call) bool {
 	s := m.restoring
 	switch {
 	case s == nil || s.Phase < RestoreFenced || !cmd.ArityOK(len(c.Args)):
@@ -297,6 +297,6 @@ func (m *machine) fencedKey(db int, key []byte) bool {
 	if s == nil || s.Phase < RestoreFenced || !s.covers(key) {
 		return false
 	}
-	e := (&View{untracked: m}).findIn(db, key)
+	e := (&view{untracked: m}).findIn(db, key)
 	return e == nil || !e.isString() || !e.held() || s.stores(db, string(key))
 }

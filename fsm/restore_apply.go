@@ -37,7 +37,7 @@ func (m *machine) scanKeys(at keyCursor, f func(db int, key string, e *record)) 
 
 // restoreKeeps reports whether an in-place restore leaves a key untouched: it is a held lock or semaphore, or
 // belongs to a resource that a session has a reference to. e is the key's record, or nil.
-func (v *View) restoreKeeps(db int, key string, e *record) bool {
+func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && e.held() {
 		return true
 	}
@@ -53,7 +53,7 @@ func (v *View) restoreKeeps(db int, key string, e *record) bool {
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
 // start and the end), the database, the number and memory of the keys that would be deleted, and the held keys.
-func restoreCompareCmd(v *View, args [][]byte) resp.Value {
+func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 	var at keyCursor
 	if len(args[2]) > 0 {
 		if _, err := fmt.Sscan(string(args[2]), &at.db, &at.hash); err != nil || at.db < 0 || at.db >= Databases {
@@ -82,7 +82,7 @@ var errUnprepared = resp.Err("ERR the group has not staged the whole backup")
 
 // restoreApplyCmd performs one step of a prepared restore. It deletes the live keys first, so that they and the
 // decoded items are never in memory together.
-func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
+func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	if s.Phase < RestorePrepared {
 		return errUnprepared
 	}
@@ -106,7 +106,7 @@ func restoreApplyCmd(t *Tx, s *stagedRestore, _ [][]byte) resp.Value {
 }
 
 // applyChunks applies about one block's worth of chunks, and returns the rest.
-func (t *Tx) applyChunks(s *stagedRestore, chunks []string) []string {
+func (t *txn) applyChunks(s *stagedRestore, chunks []string) []string {
 	items := []byte(chunks[0])
 	for chunks = chunks[1:]; len(chunks) > 0 && len(items)+len(chunks[0]) <= BackupBlock; chunks = chunks[1:] {
 		items = append(items, chunks[0]...)
@@ -135,7 +135,7 @@ func (s *stagedRestore) stores(db int, key string) bool {
 
 // restoreKey restores one key, and reports whether it stored the key's value. Grants are not restored, because
 // their holders have since released or lost them.
-func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
+func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 	if t.restoreKeeps(i.db, i.key, t.find([]byte(i.key))) {
 		return false
 	}
@@ -167,7 +167,7 @@ func (t *Tx) restoreKey(s *stagedRestore, i *backupItem) bool {
 // The payload may or may not have been processed since. It therefore becomes a completion of its old
 // generation, which an application skips if it has seen that generation. The next reference starts a new
 // generation.
-func (t *Tx) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
+func (t *txn) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
 	modifications := int64(0)
 	if s.covers(r.timesModified()) {
 		modifications = t.counter(r.timesModified())
@@ -188,7 +188,7 @@ func (t *Tx) restoreReferences(s *stagedRestore, r resource, nodelist *record) {
 	}
 }
 
-func (t *Tx) completeRestored(r resource, nodelist *record, modifications int64) {
+func (t *txn) completeRestored(r resource, nodelist *record, modifications int64) {
 	last := ""
 	if h := nodelist.lock().holders.first(); h != nil {
 		last = h.owner
@@ -197,8 +197,8 @@ func (t *Tx) completeRestored(r resource, nodelist *record, modifications int64)
 }
 
 // restoreReferencesCmd loads the hashes of reference holders (node lists) into an empty cluster. The references
-// stay valid under a new generation id, as after REF.RELEASE COMPLETE: see [Tx.restoreReferences] for why.
-func restoreReferencesCmd(t *Tx, args [][]byte) resp.Value {
+// stay valid under a new generation id, as after REF.RELEASE COMPLETE: see [txn.restoreReferences] for why.
+func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {
 		return errBackupItem

@@ -41,22 +41,22 @@ func scriptsBySHA(list ...lockScript) map[string]*lockScript {
 	return m
 }
 
-func (s *lockScript) run(t *Tx, keys, argv [][]byte) resp.Value {
-	return s.f(&scriptRun{View: &t.View, tx: t, script: s, keys: keys, argv: argv})
+func (s *lockScript) run(t *txn, keys, argv [][]byte) resp.Value {
+	return s.f(&scriptRun{view: &t.view, tx: t, script: s, keys: keys, argv: argv})
 }
 
 // noOp dry-runs the script, and returns its reply. ok is true if it would change nothing, so that the call
 // needs no log entry.
-func (s *lockScript) noOp(v *View, keys, argv [][]byte) (reply resp.Value, ok bool) {
-	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}
+func (s *lockScript) noOp(v *view, keys, argv [][]byte) (reply resp.Value, ok bool) {
+	r := &scriptRun{view: v, script: s, keys: keys, argv: argv}
 	reply = s.f(r)
 	return reply, !r.changes || reply.IsError()
 }
 
 // scriptRun is one execution of a script.
 type scriptRun struct {
-	*View
-	tx         *Tx // transaction that the script writes to; nil for a dry run
+	*view
+	tx         *txn // transaction that the script writes to; nil for a dry run
 	script     *lockScript
 	keys, argv [][]byte
 	changes    bool // the script has written, or in a dry run would write
@@ -86,7 +86,7 @@ func (s *scriptRun) get() (held, own bool, errReply resp.Value) {
 	if key == nil {
 		return false, false, s.fail(errScriptArgs, 2)
 	}
-	value, held, ok := getString(s.View, key)
+	value, held, ok := getString(s.view, key)
 	if !ok {
 		return false, false, s.fail(resp.ErrWrongType, 2)
 	}

@@ -71,7 +71,7 @@ func lockScriptCalls(args [][]byte) []string {
 
 // speculativeCmd is the placeholder handler of script commands that only the leader runs. Such calls never
 // appear in the log.
-func speculativeCmd(*Tx, [][]byte) resp.Value { return resp.ErrInternal }
+func speculativeCmd(*txn, [][]byte) resp.Value { return resp.ErrInternal }
 
 func (m *machine) Script(sha []byte) (text string, ok bool) {
 	return m.scripts.get(appendLower(nil, sha))
@@ -102,7 +102,7 @@ var lockSHAs = func() map[string]string {
 }()
 
 // hasScript reports whether a script is in the cache, including staged changes.
-func (v *View) hasScript(sha string) bool {
+func (v *view) hasScript(sha string) bool {
 	if v.tx != nil {
 		for _, s := range v.tx.scripts {
 			if s.sha == sha {
@@ -116,7 +116,7 @@ func (v *View) hasScript(sha string) bool {
 	return v.cachedScripts().bySHA.has([]byte(sha))
 }
 
-func evalCmd(t *Tx, args [][]byte) resp.Value {
+func evalCmd(t *txn, args [][]byte) resp.Value {
 	keys, argv, errReply := ScriptArgs(args)
 	if errReply.IsError() {
 		return errReply
@@ -131,7 +131,7 @@ func evalCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // evalNoOp is like [evalshaNoOp], but applies only if the script is already cached.
-func evalNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
+func evalNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	sha := shaOf(args[1])
 	if lockScripts[sha] == nil || !v.hasScript(sha) {
 		return reply, false
@@ -139,7 +139,7 @@ func evalNoOp(v *View, args [][]byte) (reply resp.Value, ok bool) {
 	return scriptNoOp(v, sha, args)
 }
 
-func evalshaCmd(t *Tx, args [][]byte) resp.Value {
+func evalshaCmd(t *txn, args [][]byte) resp.Value {
 	s, keys, argv, errReply := t.evalsha(args)
 	if errReply.IsError() {
 		return errReply
@@ -148,7 +148,7 @@ func evalshaCmd(t *Tx, args [][]byte) resp.Value {
 }
 
 // evalsha returns the lock script that a call of EVALSHA names, with its arguments.
-func (v *View) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errReply resp.Value) {
+func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errReply resp.Value) {
 	if len(args[1]) != sha1Hex {
 		return nil, nil, nil, resp.ErrNoScript
 	}
@@ -164,14 +164,14 @@ func (v *View) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 
 // evalshaNoOp replies to an EVALSHA that fails, or whose script would change nothing, for
 // instance because the lock is held or the token does not match.
-func evalshaNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func evalshaNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, _, _, errReply := v.evalsha(args); errReply.IsError() {
 		return errReply, true
 	}
 	return scriptNoOp(v, string(appendLower(nil, args[1])), args)
 }
 
-func scriptNoOp(v *View, sha string, args [][]byte) (reply resp.Value, ok bool) {
+func scriptNoOp(v *view, sha string, args [][]byte) (reply resp.Value, ok bool) {
 	keys, argv, errReply := ScriptArgs(args)
 	if errReply.IsError() {
 		return errReply, true
@@ -194,19 +194,19 @@ func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 	}
 }
 
-func scriptLoadCmd(t *Tx, args [][]byte) resp.Value {
+func scriptLoadCmd(t *txn, args [][]byte) resp.Value {
 	sha := shaOf(args[2])
 	t.loadScript(sha, args[2])
 	return resp.Str(sha)
 }
 
 // scriptLoadNoOp replies to SCRIPT LOAD if the script is already cached.
-func scriptLoadNoOp(v *View, args [][]byte) (resp.Value, bool) {
+func scriptLoadNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	sha := shaOf(args[2])
 	return resp.Str(sha), v.hasScript(sha)
 }
 
-func scriptExistsCmd(v *View, args [][]byte) resp.Value {
+func scriptExistsCmd(v *view, args [][]byte) resp.Value {
 	v.readsUnversioned()
 	elems := make([]resp.Value, len(args)-2)
 	for i, sha := range args[2:] {
@@ -215,7 +215,7 @@ func scriptExistsCmd(v *View, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
-func scriptFlushCmd(t *Tx, args [][]byte) resp.Value {
+func scriptFlushCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[2:]) {
 		return resp.Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	}
@@ -225,4 +225,4 @@ func scriptFlushCmd(t *Tx, args [][]byte) resp.Value {
 
 // scriptKillCmd replies NOTBUSY, because no script is ever running inside the state machine. Nodes kill running
 // scripts themselves, before the call gets here.
-func scriptKillCmd(*View, [][]byte) resp.Value { return resp.ErrNotBusy }
+func scriptKillCmd(*view, [][]byte) resp.Value { return resp.ErrNotBusy }

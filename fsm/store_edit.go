@@ -128,19 +128,19 @@ func (m *machine) owns(e *record) bool { return e.revision.version() > m.sharedV
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
 // looked-up key, and returns false for all others.
-func (t *Tx) canEditInPlace(c collection) bool {
+func (t *txn) canEditInPlace(c collection) bool {
 	n := t.seen.item
 	return t.seen.valid && n != nil && n.val.obj() == c && t.untracked.owns(&n.val)
 }
 
 // editing registers c as being edited by the command, and returns it.
-func editing[T collection](t *Tx, c T) T {
+func editing[T collection](t *txn, c T) T {
 	t.edits = append(t.edits, c)
 	return c
 }
 
 // finishEdit commits or rolls back all of the command's edits.
-func (t *Tx) finishEdit(keep bool) {
+func (t *txn) finishEdit(keep bool) {
 	for _, c := range t.edits {
 		c.finishEdit(keep)
 	}
@@ -148,7 +148,7 @@ func (t *Tx) finishEdit(keep bool) {
 
 // edited reports whether c is the result of an edit by this command. It must not be called before the last
 // edit.
-func (t *Tx) edited(c collection) bool {
+func (t *txn) edited(c collection) bool {
 	if len(t.edits) <= fewKeys {
 		return slices.Contains(t.edits, c)
 	}
@@ -162,7 +162,7 @@ func (t *Tx) edited(c collection) bool {
 }
 
 // shares reports whether another key or a clone may share tree nodes with the collection staged in k.
-func (t *Tx) shares(k *stagedKey) bool {
+func (t *txn) shares(k *stagedKey) bool {
 	c, ok := k.record.obj().(collection)
 	if !ok {
 		return false

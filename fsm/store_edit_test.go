@@ -12,7 +12,7 @@ import (
 )
 
 // editWithoutStoring edits many elements of a collection, and then fails, panics or returns without storing it.
-func editWithoutStoring(t *Tx, args [][]byte) resp.Value {
+func editWithoutStoring(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
 		return resp.Null
@@ -147,7 +147,7 @@ type editHarness struct {
 func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg := testConfig()
 	cfg.Table = newTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
-		[]Command{write("spoil", 3, 1, editWithoutStoring, "", "")})
+		[]commandDef{write("spoil", 3, 1, editWithoutStoring, "", "")})
 	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: newMachine(cfg)}
 	r.m = newMachine(cfg)
 	for _, m := range []*machine{r.m, r.copies} {

@@ -117,7 +117,7 @@ var memoryCommands = group("server",
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
-func memoryUsageCmd(v *View, args [][]byte) resp.Value {
+func memoryUsageCmd(v *view, args [][]byte) resp.Value {
 	// MEMORY USAGE accepts the SAMPLES option, but the result does not depend on it.
 	for i := 3; i < len(args); i += 2 {
 		if !is(args[i], "SAMPLES") || i+1 == len(args) {
@@ -138,7 +138,7 @@ func memoryUsageCmd(v *View, args [][]byte) resp.Value {
 	return resp.Int64(e.bytes(string(args[2])))
 }
 
-func keyspaceCmd(v *View, _ [][]byte) resp.Value {
+func keyspaceCmd(v *view, _ [][]byte) resp.Value {
 	dbs := resp.EmptyArray
 	for i := range v.machine().ks {
 		if keys, expires := v.machine().DBSize(i); keys > 0 {
@@ -165,24 +165,24 @@ func (m *machine) Grows(c command.Call) (grows bool) {
 			grows = true
 		}
 	}()
-	return cmd.Grows(&View{untracked: m, db: c.DB}, c.Args)
+	return cmd.Grows(&view{untracked: m, db: c.DB}, c.Args)
 }
 
 // evalGrows and evalshaGrows report whether a script would create a key. EVAL also stores the
 // script, but scripts are few and small.
-func evalGrows(v *View, args [][]byte) bool { return scriptGrows(v, shaOf(args[1]), args) }
+func evalGrows(v *view, args [][]byte) bool { return scriptGrows(v, shaOf(args[1]), args) }
 
-func evalshaGrows(v *View, args [][]byte) bool {
+func evalshaGrows(v *view, args [][]byte) bool {
 	return scriptGrows(v, string(appendLower(nil, args[1])), args)
 }
 
-func scriptGrows(v *View, sha string, args [][]byte) bool {
+func scriptGrows(v *view, sha string, args [][]byte) bool {
 	s := lockScripts[sha]
 	keys, argv, errReply := ScriptArgs(args)
 	if s == nil || errReply.IsError() {
 		return false
 	}
-	r := &scriptRun{View: v, script: s, keys: keys, argv: argv}
+	r := &scriptRun{view: v, script: s, keys: keys, argv: argv}
 	reply := s.f(r)
 	return r.grows && !reply.IsError()
 }

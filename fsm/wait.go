@@ -78,12 +78,12 @@ func (m *machine) Poppable(db int, key string) bool {
 	if !m.migration.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
-	e := (&View{untracked: m}).findIn(db, []byte(key))
+	e := (&view{untracked: m}).findIn(db, []byte(key))
 	return e != nil && (e.kind() == kindList || e.kind() == kindZSet)
 }
 
 // hasNewEntries reports whether XREAD with these arguments would return entries.
-func (v *View) hasNewEntries(args [][]byte) bool {
+func (v *view) hasNewEntries(args [][]byte) bool {
 	reply := xreadCmd(v, args)
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }
@@ -112,7 +112,7 @@ func (m *machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok b
 
 // groupGone returns the error for a blocked XREADGROUP whose stream or consumer group was deleted.
 func (m *machine) groupGone(c *BlockingCall) (reply resp.Value, gone bool) {
-	v := &View{untracked: m, db: c.DB}
+	v := &view{untracked: m, db: c.DB}
 	for _, key := range c.Keys {
 		switch s, ok := get[stream](v, key); {
 		case !ok, s.streamData == nil:

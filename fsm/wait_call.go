@@ -41,9 +41,9 @@ type BlockingCall struct {
 // claimArgs holds the parsed arguments of a lock, semaphore or REF.WAITLAST call.
 type claimArgs interface {
 	// holds reports whether the client already holds the requested grant.
-	holds(v *View) bool
+	holds(v *view) bool
 	// rejected reports whether the call cannot be granted in the current state, and if so returns its reply.
-	rejected(v *View) (rejection resp.Value, rejected bool)
+	rejected(v *view) (rejection resp.Value, rejected bool)
 }
 
 const (
@@ -135,12 +135,12 @@ func (m *machine) Ready(c *BlockingCall) bool {
 }
 
 func (m *machine) Holds(c *BlockingCall) bool {
-	return (&View{untracked: m, db: c.DB}).holdsClaim(c)
+	return (&view{untracked: m, db: c.DB}).holdsClaim(c)
 }
 
 func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
-	v := &View{untracked: m, db: c.DB}
+	v := &view{untracked: m, db: c.DB}
 	if claim := v.validClaim(c); claim != nil {
 		reply, _ = claim.rejected(v)
 	} else {
@@ -154,7 +154,7 @@ func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 
 // validClaim returns the arguments of a lock, semaphore or REF.WAITLAST call, or nil if they are invalid. A TTL can
 // become invalid while the call waits, because [longestTTL] shrinks over time.
-func (v *View) validClaim(c *BlockingCall) claimArgs {
+func (v *view) validClaim(c *BlockingCall) claimArgs {
 	if c.claim == nil || c.ttl > longestTTL(v) {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (v *View) validClaim(c *BlockingCall) claimArgs {
 }
 
 // holdsClaim reports whether the client of a queued call already holds the requested grant.
-func (v *View) holdsClaim(c *BlockingCall) bool {
+func (v *view) holdsClaim(c *BlockingCall) bool {
 	claim := v.validClaim(c)
 	return claim != nil && claim.holds(v)
 }
@@ -174,7 +174,7 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 	if m.Misrouted([]command.Call{c.Call}) != nil || m.Fenced(c.Call) {
 		return c.Call, true
 	}
-	v := &View{untracked: m, db: c.DB}
+	v := &view{untracked: m, db: c.DB}
 	if c.Queued {
 		return c.Call, v.grantable(c, reserved)
 	}
@@ -191,7 +191,7 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 }
 
 // grantable reports whether a blocked lock, semaphore or REF.WAITLAST call can now succeed or fail.
-func (v *View) grantable(c *BlockingCall, reserved reservedKeys) bool {
+func (v *view) grantable(c *BlockingCall, reserved reservedKeys) bool {
 	claim := v.validClaim(c)
 	if claim == nil {
 		return true // an invalid call completes immediately, with an error
@@ -243,7 +243,7 @@ func (r reservedKeys) any(db int, keys [][]byte) bool {
 // isReserved reports whether an older call waits for any of the keys. An entry carries such waiters ahead of its
 // requests, but behind the effects of forks. So a fork consults the leader's queues, and a call that they turn away
 // leaves no effect.
-func (t *Tx) isReserved(keys [][]byte) bool {
+func (t *txn) isReserved(keys [][]byte) bool {
 	m := t.machine()
 	if !m.speculative || m.cfg.Queue == nil {
 		return m.reserved.any(t.db, keys)
