@@ -218,7 +218,7 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 				now, there := payload(m, s.db, s.key)
 				changed = !m.Serves([]byte(s.key)) || there != toCopy || there && now.Version() != i.Version()
 			})
-			if changed || i.ExpireAt() != 0 && differs == missing && v.expires(i) {
+			if changed || differs == missing && i.ExpireAt() != 0 && v.expires(i) { // i may be nil for an extra key
 				if !last {
 					remain = append(remain, s)
 				}
