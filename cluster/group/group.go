@@ -353,9 +353,7 @@ func (g *Group) KnowsMigration(number uint64) (knows bool) {
 // View calls f with the current state. f blocks Apply, so it must be fast. It must not retain references into
 // the state, except to parts documented as immutable.
 func (g *Group) View(f func(m fsm.State)) {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	f(g.machine)
+	g.withMachine(func(m fsm.Machine) { f(m) })
 }
 
 // withMachine is View for this package, which may use all of the machine's read methods.
