@@ -7,7 +7,7 @@
 //
 // No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
 // would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup], [Snapshot] and [Image]
-// are interfaces, and their constructors are not inlined.
+// are interfaces.
 //
 // Files are grouped by prefix:
 //

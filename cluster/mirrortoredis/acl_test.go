@@ -63,7 +63,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 
 	ctx, end := context.WithTimeout(t.Context(), testTimeout)
 	defer end()
-	conn, err := target.dial(ctx, "live:other")
+	conn, err := dial(ctx, &target, "live:other")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,9 @@ type connection struct {
 
 // dial connects to the address that responds as a master. If several do, it picks the one with the newest
 // cursor, or the first on a tie: after a failover, the old master may come back as a master with stale data.
-func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
+//
+// It is not a method of Target, because importers would reach the Redis client through its result.
+func dial(ctx context.Context, t *Target, key string) (*connection, error) {
 	type answer struct {
 		at   int
 		conn *connection
@@ -73,7 +75,7 @@ func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
 	answers := make(chan answer, len(t.Addresses))
 	for i, addr := range t.Addresses {
 		go func() {
-			conn, err := t.dialTo(ctx, addr, key)
+			conn, err := dialTo(ctx, t, addr, key)
 			answers <- answer{i, conn, err}
 		}()
 	}
@@ -113,7 +115,7 @@ func (t *Target) dial(ctx context.Context, key string) (*connection, error) {
 	return nil, errors.Join(errs...)
 }
 
-func (t *Target) dialTo(ctx context.Context, addr, key string) (*connection, error) {
+func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
 	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB()}
 	o := &redis.Options{
 		Addr: addr, Username: t.Username, Password: t.Password, TLSConfig: t.TLS, DB: conn.cursorDB,

@@ -32,7 +32,7 @@ func TestErrorInsideTransactionKeepsRepliesInSync(t *testing.T) {
 func dialFake(t *testing.T, errReply string) *connection {
 	addr := closingServer(t, func(c net.Conn) { serveFake(c, errReply) })
 	target := Target{Addresses: []string{addr}}
-	conn, err := target.dialTo(t.Context(), addr, "cursor")
+	conn, err := dialTo(t.Context(), &target, addr, "cursor")
 	if err != nil {
 		t.Fatal(err)
 	}

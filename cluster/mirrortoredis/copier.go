@@ -98,7 +98,7 @@ func (c *copier) run(ctx context.Context) {
 
 // serve connects to the target, then copies or stands by until an error.
 func (c *copier) serve(ctx context.Context) error {
-	conn, err := c.mirror.target().dial(ctx, c.cursorKey())
+	conn, err := dial(ctx, c.mirror.target(), c.cursorKey())
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 	conn, last := c.conn, c.conn.cursor
 	// The writer may only seem dead: after a Redis failover, it may be writing to the new master.
 	if last.writer != "" && len(c.mirror.cfg.Target.Addresses) > 1 {
-		now, err := c.mirror.target().dial(ctx, c.cursorKey())
+		now, err := dial(ctx, c.mirror.target(), c.cursorKey())
 		if err != nil {
 			return err
 		}

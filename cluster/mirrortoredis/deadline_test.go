@@ -15,7 +15,7 @@ func TestMirrorTransactionExecutedTooLateForcesFullResync(t *testing.T) {
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	conn, err := target.dial(ctx, cursorKey+"east")
+	conn, err := dial(ctx, &target, cursorKey+"east")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 		{[]string{silent.Addr().String(), before}, before},
 	} {
 		target, pace, began := Target{Addresses: tt.addresses}, proctest.NewSlowdown(), time.Now()
-		conn, err := target.dial(t.Context(), "k")
+		conn, err := dial(t.Context(), &target, "k")
 		if err != nil {
 			t.Fatal(err)
 		}

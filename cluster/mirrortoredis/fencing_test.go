@@ -17,7 +17,7 @@ func TestMirrorWriterNoticesBeingReplacedBetweenExecAndWatch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)
-	conn, err := (&Target{Addresses: []string{gate.addr()}}).dial(t.Context(), "cursor")
+	conn, err := dial(t.Context(), &Target{Addresses: []string{gate.addr()}}, "cursor")
 	if err != nil {
 		t.Fatal(err)
 	}

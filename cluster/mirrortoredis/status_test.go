@@ -93,7 +93,7 @@ func TestDialErrorHintsAtTLSMisconfiguration(t *testing.T) {
 		{plain, &tls.Config{InsecureSkipVerify: true}, "if this port does not use TLS, unset tls.enabled of the mirror"},
 	} {
 		target := Target{Addresses: []string{tt.addr}, TLS: tt.tls}
-		if _, err := target.dial(context.Background(), "k"); err == nil || !strings.HasSuffix(err.Error(), tt.want) {
+		if _, err := dial(context.Background(), &target, "k"); err == nil || !strings.HasSuffix(err.Error(), tt.want) {
 			t.Errorf("dial error = %v, want suffix %q", err, tt.want)
 		}
 	}
@@ -107,7 +107,7 @@ func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Write([]byte("-" + says + "\r\n")) })
 	target := Target{Addresses: []string{closing}}
 	for range 50 { // repeat, because the dial races with the server's close
-		if _, err := target.dial(context.Background(), "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
+		if _, err := dial(context.Background(), &target, "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
 			t.Fatalf("dial error = %v, want suffix %q", err, says)
 		}
 	}

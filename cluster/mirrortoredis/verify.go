@@ -77,7 +77,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	if age, reason := c.replicaAge(); age >= staleAfter { // matching a stale replica would prove nothing
 		return errors.New(reason)
 	}
-	conn, err := c.mirror.target().dial(ctx, c.cursorKey())
+	conn, err := dial(ctx, c.mirror.target(), c.cursorKey())
 	if err != nil {
 		return err
 	}
