@@ -30,9 +30,10 @@ type Pipe struct {
 	readErr  error     // set when the reader's end was closed or aborted
 	writeErr error     // set when the writer's end was closed or aborted
 
-	arrival       *time.Timer // wakes the reader when the next bytes arrive
-	readDeadline  deadline
-	writeDeadline deadline
+	readDeadline  time.Time
+	writeDeadline time.Time
+	alarm         *time.Timer // wakes blocked calls; see waitUntil
+	alarmAt       time.Time
 }
 
 // chunk holds all or part of the bytes of one Write.
@@ -58,7 +59,7 @@ func (p *Pipe) Read(b []byte) (int, error) {
 		switch {
 		case p.readErr != nil:
 			return 0, p.readErr
-		case p.readDeadline.passed(now):
+		case passed(p.readDeadline, now):
 			return 0, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
@@ -84,7 +85,7 @@ func (p *Pipe) Write(b []byte, delay time.Duration) (int, error) {
 		switch {
 		case p.writeErr != nil:
 			return written, p.writeErr
-		case p.writeDeadline.passed(now):
+		case passed(p.writeDeadline, now):
 			return written, os.ErrDeadlineExceeded
 		case written == len(b):
 			return written, nil
@@ -96,7 +97,7 @@ func (p *Pipe) Write(b []byte, delay time.Duration) (int, error) {
 			written += n
 			continue
 		}
-		p.wake.Wait()
+		p.waitUntil(p.writeDeadline, now)
 	}
 }
 
@@ -178,14 +179,14 @@ func (p *Pipe) SetReadDeadline(t time.Time) { p.setDeadline(&p.readDeadline, t) 
 // SetWriteDeadline sets the deadline of current and later writes. The zero time means none.
 func (p *Pipe) SetWriteDeadline(t time.Time) { p.setDeadline(&p.writeDeadline, t) }
 
-func (p *Pipe) setDeadline(d *deadline, t time.Time) {
+func (p *Pipe) setDeadline(d *time.Time, t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d.set(t, p.broadcast)
+	*d = t
 	p.wake.Broadcast()
 }
 
-// broadcast is called by timers. It takes the lock so that it cannot run between a waiter's check of the time
+// broadcast is called by the alarm. It takes the lock so that it cannot run between a waiter's check of the time
 // and its Wait.
 func (p *Pipe) broadcast() {
 	p.mu.Lock()
@@ -230,7 +231,7 @@ func (p *Pipe) dropUnread() {
 	}
 }
 
-// awaitArrival waits for a change, or until the next bytes or the end arrive.
+// awaitArrival waits for a change, the read deadline, or the arrival of the next bytes or the end.
 func (p *Pipe) awaitArrival(now time.Time) {
 	var next time.Time
 	if len(p.chunks) > 0 {
@@ -239,33 +240,27 @@ func (p *Pipe) awaitArrival(now time.Time) {
 	if p.end != nil && (next.IsZero() || p.endAt.Before(next)) {
 		next = p.endAt
 	}
-	if !p.held && next.After(now) {
-		if p.arrival == nil {
-			p.arrival = time.AfterFunc(next.Sub(now), p.broadcast)
+	if p.held || !next.After(now) || passed(p.readDeadline, next) {
+		next = p.readDeadline
+	}
+	p.waitUntil(next, now)
+}
+
+// waitUntil waits for a change, or at most until at, unless that is zero. It may return early: an alarm that is due
+// sooner stays set, because resetting a timer for every deadline would slow down all cluster tests.
+func (p *Pipe) waitUntil(at, now time.Time) {
+	if pending := p.alarmAt.After(now); !at.IsZero() && (!pending || at.Before(p.alarmAt)) {
+		if p.alarmAt = at; p.alarm == nil {
+			p.alarm = time.AfterFunc(at.Sub(now), p.broadcast)
 		} else {
-			p.arrival.Reset(next.Sub(now))
+			p.wake.Broadcast() // the reset may cancel an alarm that is due and has not fired yet
+			p.alarm.Reset(at.Sub(now))
 		}
 	}
 	p.wake.Wait()
 }
 
-// deadline is a read or write deadline, with the timer that wakes blocked calls.
-type deadline struct {
-	at    time.Time
-	timer *time.Timer
-}
-
-func (d *deadline) set(t time.Time, wake func()) {
-	if d.timer != nil {
-		d.timer.Stop()
-	}
-	d.at, d.timer = t, nil
-	if wait := time.Until(t); !t.IsZero() && wait > 0 {
-		d.timer = time.AfterFunc(wait, wake)
-	}
-}
-
-func (d *deadline) passed(now time.Time) bool { return !d.at.IsZero() && !now.Before(d.at) }
+func passed(deadline, now time.Time) bool { return !deadline.IsZero() && !now.Before(deadline) }
 
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
