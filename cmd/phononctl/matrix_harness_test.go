@@ -114,7 +114,7 @@ func (s *matrixHarness) close() {
 		s.t.Logf("what happened:\n%s", strings.Join(s.transcript, "\n"))
 	}
 	if s.source != nil {
-		s.source.Crash(sourceNode) // crash the source, or it would keep running through the virtual minutes that Close waits
+		s.source.Close()
 	}
 	s.c.Close()
 }

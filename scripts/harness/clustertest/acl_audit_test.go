@@ -80,6 +80,7 @@ func auditEvents(admin *Client) (list []string) {
 // TestAuditLogRecordsAdminCommands checks that each administrative or destructive command is recorded once,
 // with its user, address and outcome, and without secrets.
 func TestAuditLogRecordsAdminCommands(t *testing.T) {
+	t.Parallel()
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -176,6 +177,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 // patterns list the commands that are not audited and those whose arguments are not hidden, so that each
 // exception is deliberate.
 func TestEveryAdminCommandIsAudited(t *testing.T) {
+	t.Parallel()
 	queries := regexp.MustCompile(`^(acl\|(getuser|list|users|dryrun|save|log)|client\|(list|no-evict)|config\|get|module\|list|slowlog\|(get|len)|` +
 		`latency\|(doctor|graph|histogram|history|latest)|save|bgsave|bgrewriteaof|lastsave|role|pfselftest|lock\.audit|` +
 		`phonon\.(members|regions|groups|status|history|digest|\w+\|(list|status|state|verified|check|regions|capacity|compare)))$`)

@@ -13,6 +13,7 @@ import (
 // TestLockCommandsRevealNoValues checks that a user with all lock commands but without GET sees no value in any
 // reply or console page.
 func TestLockCommandsRevealNoValues(t *testing.T) {
+	t.Parallel()
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -92,6 +93,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 // TestLockCommandsHideStringValuesDuringUpgrade checks that during a rolling upgrade (below feature level 5),
 // when log entries keep their old meaning, lock commands reveal no value and the console deletes no data.
 func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -115,6 +117,7 @@ func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
 
 // TestViewerRoleIsReadOnly tests the ACL rules that the manual gives for a console viewer.
 func TestViewerRoleIsReadOnly(t *testing.T) {
+	t.Parallel()
 	manual, err := os.ReadFile("../../../docs/security.md")
 	row := regexp.MustCompile("a viewer of the console.*`on >PASSWORD (.*)`").FindSubmatch(manual)
 	if row == nil {
@@ -165,6 +168,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 // TestOverlongNamesAreRejected checks that the error states the limit, and that a name at the limit is
 // accepted.
 func TestOverlongNamesAreRejected(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("us-1")
 		defer client.Close()

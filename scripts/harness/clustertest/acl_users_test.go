@@ -17,6 +17,7 @@ import (
 // TestACLUserAppliesOnAllNodes checks that a user created on one node can log in on every node, and that its
 // permissions also apply in scripts, which the leader runs.
 func TestACLUserAppliesOnAllNodes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -118,6 +119,7 @@ func (n slowPort) Listen(address string) (net.Listener, error) {
 // TestBootstrapWithUsersFileToleratesSlowStart checks that a node answers its peers only after loading its
 // users, because nodes compare their initial users at bootstrap.
 func TestBootstrapWithUsersFileToleratesSlowStart(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "users")
 	if err := os.WriteFile(file, []byte("user default on >"+password+" ~* &* +@all\nuser app on >pw ~* +get\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -170,6 +172,7 @@ var harmless = strings.Fields(`
 // TestEveryCommandChecksPermissions dry-runs each command as a user without permissions, and as a tenant with
 // all commands but only its own keys.
 func TestEveryCommandChecksPermissions(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("eu-1")
 		defer admin.Close()

@@ -24,6 +24,7 @@ func (c *Cluster) admin(to string, protocol int) (client.Admin, func()) {
 // TestAdminClientParsesAllReports reads the admin reports with the Go client, from every node and in both RESP2
 // and RESP3, and checks every field.
 func TestAdminClientParsesAllReports(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.CheckDigests() // wait until every replica has applied an entry
 		for i, to := range c.Names() {
@@ -106,6 +107,7 @@ func (c *Cluster) checkGroups(t *testing.T, admin client.Admin) {
 // TestAdminReportsShowCrashedNode checks that an invalid leadership transfer is rejected, and that the member,
 // group and status reports show a crashed node.
 func TestAdminReportsShowCrashedNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin, done := c.admin("west-1", 3)
 		defer done()
@@ -155,6 +157,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 
 // TestInfoHasFieldsThatToolsParse parses INFO as monitoring tools do, into sections of name:value lines.
 func TestInfoHasFieldsThatToolsParse(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
@@ -227,6 +230,7 @@ func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 // TestNodeRepliesLoadingUntilClusterForms checks that a node that cannot reach its peers replies LOADING, but
 // executes commands that need no cluster.
 func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 2}, Region{"west", 1})
 		c.Start("east-1")
@@ -256,6 +260,7 @@ func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 // TestMaxMemoryRejectsOnlyAllocatingCommands checks that a leader above maxmemory still executes commands that
 // do not allocate, whichever node the client is connected to.
 func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client(c.Leader("east"))
 		defer cl.Close()
@@ -301,6 +306,7 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 // TestNodeReportsStandaloneModeByDefault checks that a node does not claim to be a Redis Cluster, and that a
 // Redis Cluster client still finds the leader.
 func TestNodeReportsStandaloneModeByDefault(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)

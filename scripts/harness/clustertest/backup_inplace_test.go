@@ -58,6 +58,7 @@ func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admi
 // TestRestoreInPlaceKeepsLocks restores deleted keys while clients keep working. No client may lose a lock or
 // block forever.
 func TestRestoreInPlaceKeepsLocks(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		admin, blocked := c.Client("east-1"), c.Client("west-2")
 		defer admin.Close()
@@ -155,6 +156,7 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 // TestInterruptedRestoreInPlaceIsAtomic injects a fault at each request. Without intervention, the cluster must
 // end up with either the old keys or the new ones, and the command must report which.
 func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
 		withBackup(t, 100, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 			r, outcomes := &inPlaceRestore{Cluster: c, file: file}, map[int64]int{}
@@ -194,6 +196,7 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 // TestRestoreInPlaceBlocksOnlyItsPrefix checks that other keys stay available while the restore backs up the
 // keys that it will replace, a step that here outlasts the restore's lease.
 func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
+	t.Parallel()
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("SET", "key-lock", "me", "NX", "EX", "1000")
 		waiter, waits := c.Client("solo-3"), make(chan resp.Value, 1)
@@ -234,6 +237,7 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 // TestRestoreInPlaceIsRejectedWithoutCapacity checks that the restore is rejected up front, even as a dry run. If
 // capacity runs out later, it is rolled back or completed.
 func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
+	t.Parallel()
 	const limit = 100 << 20
 	for _, short := range []string{"memory", "disk space"} {
 		var used atomic.Int64
@@ -299,6 +303,7 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 // TestPartlyAppliedWriteDuringRestoreReturnsTimeout checks that a partly applied write does not return LOADING,
 // which would mean that nothing was applied.
 func TestPartlyAppliedWriteDuringRestoreReturnsTimeout(t *testing.T) {
+	t.Parallel()
 	withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -318,6 +323,7 @@ func westPrefix(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "w:
 // TestRecoveryDuringRestoreFailsRestore recovers group west from a replica that missed the end of a restore.
 // The group keeps its keys, and the restore fails.
 func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
+	t.Parallel()
 	outcomes := map[string]int{}
 	for _, lagsFrom := range []string{"OPEN", "STAGE"} {
 		for _, lostAt := range []string{"FENCE", "COMMIT", "STATE"} {
@@ -379,6 +385,7 @@ func (c watchedConn) Write(b []byte) (int, error) {
 
 // TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release b77a793 sends.
 func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
+	t.Parallel()
 	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("SET", "key-new", "1")
@@ -408,6 +415,7 @@ func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 }
 
 func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, level := range []int{system.FeatureMembers, system.FeatureChunks} {
 		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
 			admin := c.Client("solo-1")
@@ -424,6 +432,7 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 
 // TestConcurrentRestoresInPlace checks that at least one restore succeeds and leaves the backup's keys.
 func TestConcurrentRestoresInPlace(t *testing.T) {
+	t.Parallel()
 	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		for late := range 20 {
 			admin.Do("FLUSHALL")
@@ -450,6 +459,7 @@ func TestConcurrentRestoresInPlace(t *testing.T) {
 // TestRestoreInPlaceDryRunChangesNothing checks that a dry run reports the same numbers as the restore. Both
 // work with a node down.
 func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
+	t.Parallel()
 	withBackup(t, 500, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("MSET", "key-1", "1", "key-new", "2", "other", "3")

@@ -74,6 +74,7 @@ func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 // TestRestoreIntoDifferentTopology checks that a restore keeps all keys and held locks, and that later fencing
 // tokens are higher.
 func TestRestoreIntoDifferentTopology(t *testing.T) {
+	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
@@ -138,6 +139,7 @@ func (b *failingReader) Read(p []byte) (int, error) {
 // TestInterruptedRestoreStaysInvisible checks that clients never see a partial restore, and that the next
 // restore starts over.
 func TestInterruptedRestoreStaysInvisible(t *testing.T) {
+	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -213,6 +215,7 @@ func (h *hookedReader) Read(p []byte) (int, error) {
 // TestCancelDuringRestoreIsAtomic checks that either the cancellation wins and no key remains, or the restore
 // wins and all do. A backup during the restore must fail, because it could replace a good one.
 func TestCancelDuringRestoreIsAtomic(t *testing.T) {
+	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -252,6 +255,7 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 
 // TestOnlyOneConcurrentRestoreSucceeds checks that one of several restores wins and no key is restored twice.
 func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
+	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
@@ -303,6 +307,7 @@ func (b *hookedBuffer) Write(p []byte) (int, error) {
 // TestBackupSurvivesLeadershipTransfer checks that a backup keeps reading from the node that led the group when
 // it started, and fails if that node crashes.
 func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()

@@ -58,6 +58,7 @@ func (w *recorder) got() string {
 // TestCacheEvictsByLRUAndExpiry checks that a full cache evicts the least recently used record, that other
 // records are evicted at their soft or hard expiry, and the rest on Close.
 func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{})
@@ -126,6 +127,7 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 // TestCacheReportsStoreAndDecodeErrors checks that a record whose Execute fails is retried and reported by
 // name. If a record cannot be decoded, the local copy is kept and the error is returned immediately.
 func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 4 * time.Second})
@@ -177,6 +179,7 @@ func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 
 // TestCacheCloseWaitsForRunningStoreCallbacks checks that Close waits for running Execute callbacks, which store records.
 func TestCacheCloseWaitsForRunningStoreCallbacks(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{})

@@ -96,6 +96,7 @@ func (r *exclusionChecker) hold(ctx context.Context, rnd *rand.Rand, kind, key s
 // while processes die, leaders crash and nodes are partitioned. Two clients must never both believe that they
 // hold an exclusive lock, and fencing tokens must increase.
 func TestLocksAreMutuallyExclusiveUnderFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range *holdersSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { holdersExclude(t, uint64(seed)) })
 	}

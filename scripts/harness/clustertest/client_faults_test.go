@@ -53,6 +53,7 @@ func (c flakyConn) Write(b []byte) (int, error) {
 // TestCancelledAcquireLeaksNoLocksOrPermits cancels acquisitions of locks, permits and references at random times, over
 // flaky connections. Whatever the process does not hold must be released soon after.
 func TestCancelledAcquireLeaksNoLocksOrPermits(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("west")
 		c.Net.Latency("process", "east", 10*time.Millisecond)
@@ -129,6 +130,7 @@ func TestCancelledAcquireLeaksNoLocksOrPermits(t *testing.T) {
 // TestCacheStoresEachUpdateOnceOverFlakyConnections checks that each update for which Set succeeded reaches the Execute
 // callback exactly once, despite lost replies, cancelled calls and concurrent updates.
 func TestCacheStoresEachUpdateOnceOverFlakyConnections(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
 		var mu sync.Mutex
@@ -197,6 +199,7 @@ func TestCacheStoresEachUpdateOnceOverFlakyConnections(t *testing.T) {
 // TestCacheStoresRecordInUseAtHardExpiry checks that the cache stores a record's updates at their hard
 // expiry, although the application never releases its own reference to the record.
 func TestCacheStoresRecordInUseAtHardExpiry(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{})
@@ -246,6 +249,7 @@ func TestCacheStoresRecordInUseAtHardExpiry(t *testing.T) {
 // while no node is reachable. Its locks stay valid until the session expires. Then they are lost for good, and
 // a new process can acquire them.
 func TestClientWarnsOfSessionExpiryDuringOutage(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const ttl = 10 * time.Second
 		ctx := context.Background()
@@ -338,6 +342,7 @@ func TestClientWarnsOfSessionExpiryDuringOutage(t *testing.T) {
 // TestSessionSurvivesUnresponsiveNode partitions the process from its node without closing connections, while
 // the application occupies the whole connection pool.
 func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 5 * time.Second})
@@ -377,6 +382,7 @@ func TestSessionSurvivesUnresponsiveNode(t *testing.T) {
 // TestClientCloseStopsProcessesAndWaiters checks that Close stops the client's processes, blocked calls and
 // background work.
 func TestClientCloseStopsProcessesAndWaiters(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: time.Hour})

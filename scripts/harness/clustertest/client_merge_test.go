@@ -118,6 +118,7 @@ func newStore() (*store, client.Update[record]) {
 // to the record and other holders of it, against current and older servers. Updates that the cache gives back
 // are passed to another cache.
 func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
+	t.Parallel()
 	transports := map[string]func(send, fault func()) bool{
 		"fault, then delivered":  func(send, fault func()) bool { fault(); send(); return true },
 		"delivered, then fault":  func(send, fault func()) bool { send(); fault(); return true },
@@ -169,6 +170,7 @@ func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 }
 
 func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, noticed := range []bool{false, true} {
 			stored := &recorder{}
@@ -206,6 +208,7 @@ func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
 // TestCacheReportsFlushOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
 // outcome if the server still remembers the merge, and otherwise reports it as unknown.
 func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
 			outage       time.Duration
@@ -241,6 +244,7 @@ func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 }
 
 func TestCancelledCacheFlushLosesNoUpdates(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
@@ -268,6 +272,7 @@ func TestCancelledCacheFlushLosesNoUpdates(t *testing.T) {
 }
 
 func TestCacheFlushIsPipelined(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		const entries = 1500
 		s, u := newStore()
@@ -301,6 +306,7 @@ func TestCacheFlushIsPipelined(t *testing.T) {
 // TestCacheFlushDoesNotHangBehindAnotherProcess queues a flush behind another process that is storing the same
 // record. The flush must return both if that process stores the new value too, and if it hangs.
 func TestCacheFlushDoesNotHangBehindAnotherProcess(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
@@ -338,6 +344,7 @@ func TestCacheFlushDoesNotHangBehindAnotherProcess(t *testing.T) {
 }
 
 func TestCacheIgnoresRecordsOfOtherTypes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		stored := &recorder{}
@@ -376,6 +383,7 @@ func TestCacheIgnoresRecordsOfOtherTypes(t *testing.T) {
 }
 
 func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		stored := &recorder{}
@@ -402,6 +410,7 @@ func TestCacheReturnsUnstorableUpdatesToCaller(t *testing.T) {
 }
 
 func TestCacheExpireAllWaitsForRunningStoreCallbacks(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, background := range []bool{true, false} {
 			began, u := make(chan struct{}), merging
@@ -429,6 +438,7 @@ func TestCacheExpireAllWaitsForRunningStoreCallbacks(t *testing.T) {
 }
 
 func TestReleaseWithoutCallbackKeepsDataForNextCallback(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		for _, released := range []bool{false, true} {
@@ -463,6 +473,7 @@ func TestReleaseWithoutCallbackKeepsDataForNextCallback(t *testing.T) {
 }
 
 func TestCleanupCallbackIsRetriedAfterSessionLoss(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 2 * time.Second})
@@ -485,6 +496,7 @@ func TestCleanupCallbackIsRetriedAfterSessionLoss(t *testing.T) {
 }
 
 func TestCacheIteratorYieldsEveryUpdateDuringFlush(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		_, u := newStore()
 		w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
@@ -506,6 +518,7 @@ func TestCacheIteratorYieldsEveryUpdateDuringFlush(t *testing.T) {
 }
 
 func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, u := newStore()
 		var once sync.Once
@@ -534,6 +547,7 @@ func TestFlushAfterAPanicStoresAllRecords(t *testing.T) {
 }
 
 func TestCacheFlushSucceedsAfterUnencodableUpdateIsPopped(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored, tooLong := &recorder{}, errors.New("too long")
 		u := stored.update()
@@ -565,6 +579,7 @@ func TestCacheFlushSucceedsAfterUnencodableUpdateIsPopped(t *testing.T) {
 // TestCacheWorksWithACLOfOlderClient uses ACL rules that forbid REF.MERGE, REF.INFO and the keys that
 // deduplicate merges.
 func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		stored := &recorder{}
 		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{Prefix: "views."})

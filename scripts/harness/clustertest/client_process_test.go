@@ -119,6 +119,7 @@ func (c *Cluster) openProcess(o client.ProcessOptions) (*client.Client, *client.
 
 // TestHolderNoticesLossBeforeLockIsRegranted kills the network of a lock's holder.
 func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		m := &killableNet{}
@@ -192,6 +193,7 @@ func shortContext(t *testing.T) context.Context {
 // TestGoClientLockLifecycle checks that locks are released, that cancelled waits leave nothing behind, and that
 // holders notice a forced release.
 func TestGoClientLockLifecycle(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 3 * time.Second})
@@ -322,6 +324,7 @@ var merging = client.Update[record]{Merge: func(before, from record) record { re
 // TestCacheStoresEachUpdateOnceDespiteCrashes kills client processes at any step, and crashes leaders. Each update that
 // the cluster confirmed must reach the database, and no update or record version may reach it twice.
 func TestCacheStoresEachUpdateOnceDespiteCrashes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		s, update := newStore()
 		var mu sync.Mutex

@@ -12,6 +12,7 @@ import (
 // TestLockWaitersSurviveClusterOutage makes all nodes unreachable for longer than the session TTL. A process
 // that only waits for a lock has nothing to lose, and keeps waiting afterwards.
 func TestLockWaitersSurviveClusterOutage(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		var clients []*client.Client

@@ -356,8 +356,8 @@ func (c *Cluster) Stop(name string) {
 	c.Net.Crash(name)
 }
 
-// Close stops all nodes, waits until their goroutines are gone, and fails the test if any node had a fatal
-// error.
+// Close stops all nodes, and fails the test if any node had a fatal error. The nodes' goroutines are gone when the
+// test's earlier cleanup functions run.
 func (c *Cluster) Close() {
 	c.t.Helper()
 	c.Net.HealAll()
@@ -369,7 +369,9 @@ func (c *Cluster) Close() {
 			c.t.Errorf("node %s: %v", name, err)
 		}
 	}
-	time.Sleep(5 * time.Minute) // advance virtual time, so that the libraries' last timers fire
+	// The libraries' last timers must fire before the bubble ends. Waiting here would keep the test's other
+	// clusters running for that long.
+	c.t.Cleanup(func() { time.Sleep(5 * time.Minute) })
 }
 
 // Node returns the node with that name, or nil if it is not running.

@@ -77,6 +77,7 @@ func (c *Client) mustDo(args ...string) {
 var twoByTwo = []Region{{"east", 2}, {"west", 2}}
 
 func TestEveryNodeServesEveryKey(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for i, to := range c.Names() {
 			w := c.Client(to)
@@ -98,6 +99,7 @@ func TestEveryNodeServesEveryKey(t *testing.T) {
 }
 
 func TestIncrementsSurviveLeaderCrashes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		const clients, increments = 8, 60
 		var wg sync.WaitGroup

@@ -13,6 +13,7 @@ import (
 // TestEveryRedisCommandIsImplementedOrListedAsMissing compares a node's commands with those of a real Redis. An
 // unimplemented command must be in command.Missing, and get Redis's reply to an unknown command.
 func TestEveryRedisCommandIsImplementedOrListedAsMissing(t *testing.T) {
+	t.Parallel()
 	addr := proctest.RunRedis(t)
 	list, err := proctest.Call(addr, "COMMAND", "LIST")
 	if err != nil {

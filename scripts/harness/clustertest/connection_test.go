@@ -11,6 +11,7 @@ import (
 // TestConnectionStateWorksAcrossNodes checks transactions, blocking commands and subscriptions between clients
 // of different nodes.
 func TestConnectionStateWorksAcrossNodes(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		a, b := c.Client("east-1"), c.Client("west-2")
 		defer a.Close()

@@ -84,6 +84,7 @@ func (c *Cluster) block(t *testing.T, node string, commands ...string) {
 var emptyAnswers = []string{"!Not held", "!No lock", "!No session", "!No resource", "!No process", "!No completion", "!It holds no", "!None", "!not held"}
 
 func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
 		session := root.must(t, "SESSION.OPEN 3600000").Str
 		root.must(t, "LOCK.ACQUIRE job worker 0 SESSION "+session, "REF.ACQUIRE totals worker SESSION "+session)
@@ -104,6 +105,7 @@ func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 
 // The leader has the change in its log when it loses its quorum.
 func TestConsoleReportsUnknownOutcomeOfAction(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, _ *Client) {
 		c.Transfer("system", "us-1")
 		c.Crash("us-2")
@@ -114,6 +116,7 @@ func TestConsoleReportsUnknownOutcomeOfAction(t *testing.T) {
 }
 
 func TestConsoleShowsAllDatabases(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
 		session := root.must(t, "SESSION.OPEN 3600000").Str
 		root.must(t, "LOCK.ACQUIRE first zero 3600000", "SELECT 1", "REF.ACQUIRE views counter SESSION "+session)
@@ -141,6 +144,7 @@ func TestConsoleShowsAllDatabases(t *testing.T) {
 }
 
 func TestConsolePageOfClientMatchesExactly(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
 		root.must(t, "LOCK.ACQUIRE mine worker-1 3600000", "LOCK.ACQUIRE other worker-10 3600000", "LOCK.ACQUIRE wanted worker-11 3600000",
 			"SEM.ACQUIRE pool worker-12 3600000 LIMIT 5", "SEM.ACQUIRE pool worker-1 3600000", "REF.ACQUIRE totals worker-1", "REF.ACQUIRE sums worker-10",
@@ -153,6 +157,7 @@ func TestConsolePageOfClientMatchesExactly(t *testing.T) {
 }
 
 func TestConsoleRemembersDeadNodeAndDoesNotCountOnIt(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, _ *Client) {
 		c.Transfer("us", "us-1")
 		time.Sleep(time.Minute)
@@ -171,6 +176,7 @@ func TestConsoleRemembersDeadNodeAndDoesNotCountOnIt(t *testing.T) {
 }
 
 func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
 		var commands [][]string
 		for i := range 10_000 {
@@ -200,6 +206,7 @@ func TestConsolePagesLongListsAndEscapesNames(t *testing.T) {
 
 // The locks of the deadlock are in two groups and two databases.
 func TestDeadlockIsReportedUntilItEnds(t *testing.T) {
+	t.Parallel()
 	withBrowser(t, func(t *testing.T, c *Cluster, root *Client) {
 		c.Wait("the placement rule", func() bool { return !root.Do("PHONON.PLACE", "PREFIX", "west:", "west").IsError() })
 		c.Wait("the migration", func() bool { return root.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })

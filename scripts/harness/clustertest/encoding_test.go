@@ -5,6 +5,7 @@ import "testing"
 // TestEncodingSettingsApplyClusterWide checks that an encoding threshold set on one node, under either of its
 // names, applies to every node and survives a restart.
 func TestEncodingSettingsApplyClusterWide(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-2")
 		client.Do("HSET", "h", "a", "1", "b", "2")

@@ -30,6 +30,7 @@ func awaitReply(t *testing.T, what string, got <-chan resp.Value) resp.Value {
 // TestWaitersOnHungNodeAreSkipped hangs a node whose connections stay open. Keys that become ready meanwhile go
 // to clients of other nodes. When the node resumes, its clients keep their positions in the queue.
 func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		list := "{" + key + "}-list"
@@ -69,6 +70,7 @@ func TestWaitersOnHungNodeAreSkipped(t *testing.T) {
 // TestLockWaiterRetryingOnAnotherNodeGetsLock checks that a client that waits for a lock through a hung node, and
 // retries through another node, receives the grant there.
 func TestLockWaiterRetryingOnAnotherNodeGetsLock(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, hung, other := c.keyIn("east"), "west-1", "west-2"
 		holder := c.Client(c.Leader("east"))

@@ -24,6 +24,7 @@ func (c *Client) start(args ...string) <-chan resp.Value {
 }
 
 func TestBlockedEventsFailsWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -44,6 +45,7 @@ func TestBlockedEventsFailsWithoutQuorum(t *testing.T) {
 }
 
 func TestBlockedEventsReportsCompaction(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		reader, writer := c.Client("east-1"), c.Client("east-1")
 		defer reader.Close()
@@ -64,6 +66,7 @@ func TestBlockedEventsReportsCompaction(t *testing.T) {
 
 // The connection breaks while the first attempt waits for its write intent, so the leader has both attempts at once.
 func TestRetriedTransactionIsNotReportedAsAborted(t *testing.T) {
+	t.Parallel()
 	prepare := func(c *Cluster) { c.Net.Latency("east", "east", time.Millisecond) }
 	withEverywhereKeys(t, prepare, func(t *testing.T, c *everywhereCluster) {
 		leader, node := c.Leader("east"), c.follower()
@@ -85,6 +88,7 @@ func TestRetriedTransactionIsNotReportedAsAborted(t *testing.T) {
 
 // Each switch between scripts and lock commands takes a round trip, and together they exceed the request timeout.
 func TestLongPipelineOfScriptsAndLocksKeepsItsOrder(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "east", 50*time.Millisecond)
 		client := c.Client(c.Leader("east"))
@@ -105,6 +109,7 @@ func TestLongPipelineOfScriptsAndLocksKeepsItsOrder(t *testing.T) {
 // A node's first attempt of BLPOP is stuck on its way to the leader. Another leader answers the call, and then the
 // first is elected again, and receives that attempt.
 func TestDelayedBlockingCallDoesNotRunAfterItsReply(t *testing.T) {
+	t.Parallel()
 	stall := new(stalledLink)
 	withSetup(t, func(c *Cluster) { c.Network = stall.wrap }, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")

@@ -103,6 +103,7 @@ func (c *Cluster) elections(group string) (n int64) {
 // TestLeaderWithSlowDiskTransfersLeadership checks that clients see a pause, and then the latency of the new
 // leader's disk.
 func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
+	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		old := c.Leader("solo")
 		w := c.write("key", c.Names()...)
@@ -137,6 +138,7 @@ func TestLeaderWithSlowDiskTransfersLeadership(t *testing.T) {
 // TestLeadershipStaysIfNoDiskIsFaster checks that leadership does not move if all disks are slow, or if the
 // leader's is slow only briefly.
 func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
+	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		leader := c.Leader("solo")
 		elected := c.elections("solo")
@@ -165,6 +167,7 @@ func TestLeadershipStaysIfNoDiskIsFaster(t *testing.T) {
 // TestLeadershipDoesNotFlapWithSlowDisk slows the home voter's disk repeatedly. Leadership must move away only
 // once.
 func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
+	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		home := "east-1"
 		c.Transfer("east", home)
@@ -190,6 +193,7 @@ func TestLeadershipDoesNotFlapWithSlowDisk(t *testing.T) {
 // TestLeadershipTransferReportsOutcome transfers leadership from node to node while the leader's disk is very
 // slow.
 func TestLeadershipTransferReportsOutcome(t *testing.T) {
+	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		w := c.write("key", c.Names()...)
 		defer w.end()
@@ -225,6 +229,7 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 // TestSlowFollowerMakesOtherVotersUnsafeToRestart slows a follower's disk. Clients do not notice, but would if
 // another voter stopped.
 func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
+	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {
 		all := c.Names()
 		leader := c.Leader("solo")

@@ -46,6 +46,7 @@ func appliedEntries(c *Cluster) (n int64) {
 // TestDeposedLeaderServesNoStaleReads partitions a leader from the other voters, but not from its client. Its
 // reads must not miss writes that the new leader has accepted.
 func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		old := c.Leader("east")
@@ -72,6 +73,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 // TestWriteAtPartitionedLeaderHasUnknownOutcome checks that the error for a write that the leader could not
 // commit does not claim that it was not applied.
 func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		leader := c.Leader("east")
@@ -97,6 +99,7 @@ func TestWriteAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 
 // TestClusterRestartsWithNewAddresses changes the addresses of all nodes at the same time.
 func TestClusterRestartsWithNewAddresses(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v")
@@ -116,6 +119,7 @@ func TestClusterRestartsWithNewAddresses(t *testing.T) {
 // TestLeadershipReturnsToHomeRegion checks that leadership returns to the home region once a voter there has
 // been healthy for a while.
 func TestLeadershipReturnsToHomeRegion(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("east-1")
 		c.Transfer("east", "west-1")
@@ -138,6 +142,7 @@ func TestLeadershipReturnsToHomeRegion(t *testing.T) {
 
 // TestFailedLockAttemptsAreNotWrittenToRaftLog checks that a failed attempt to acquire a lock is not written to the log.
 func TestFailedLockAttemptsAreNotWrittenToRaftLog(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond) // the latency makes the clients' polls overlap
 		key := c.keyIn("east")
@@ -171,6 +176,7 @@ func TestFailedLockAttemptsAreNotWrittenToRaftLog(t *testing.T) {
 
 // TestPipelinePreservesOrder checks that the reads in a pipeline see the writes before them.
 func TestPipelinePreservesOrder(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		for _, via := range c.Names() {
 			client := c.Client(via)
@@ -193,6 +199,7 @@ func TestPipelinePreservesOrder(t *testing.T) {
 // TestMultiKeyCommandsSpanGroups checks that commands with keys in several groups reply as a single server
 // does.
 func TestMultiKeyCommandsSpanGroups(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -242,6 +249,7 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 // TestShutdownDoesNotHangWhenPeerDisksAreFull checks that a stopping node waits only a limited time for entries in
 // flight that no quorum can append.
 func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var withSpace atomic.Pointer[string] // the only node with free disk space; nil if all have some
@@ -277,6 +285,7 @@ func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
 // TestShutdownDoesNotHangWhenLeaderIsUnreachable checks that a stopping node waits only a limited time for the outcome
 // of a command that is blocked at an unreachable leader.
 func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key, name := c.keyIn("east"), "west-1"
 		client := c.Client(name)
@@ -299,6 +308,7 @@ func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
 // TestShutdownAbortsSnapshotInProgress checks that a node that stops while writing a snapshot transfers leadership and aborts
 // the snapshot.
 func TestShutdownAbortsSnapshotInProgress(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		disks := map[string]*simdisk.Disk{}
@@ -324,12 +334,14 @@ func TestShutdownAbortsSnapshotInProgress(t *testing.T) {
 		if c.Leader("east") == "" {
 			t.Error("leadership was not transferred")
 		}
-		c.Close()
-		for _, d := range disks {
-			if err := d.Close(); err != nil {
-				t.Error(err)
+		t.Cleanup(func() {
+			for _, d := range disks {
+				if err := d.Close(); err != nil {
+					t.Error(err)
+				}
 			}
-		}
+		})
+		c.Close()
 	})
 }
 
@@ -344,6 +356,7 @@ func (c *Cluster) failoverTime(leader string, client *Client) time.Duration {
 // TestCrashedLeaderIsReplacedBeforeElectionTimeout kills the leader's process, which the other voters detect
 // without waiting for the election timeout.
 func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
+	t.Parallel()
 	for name, limit := range map[string]time.Duration{config.ReadsQuorum: 600 * time.Millisecond, config.ReadsLease: time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withConfig(t, func(c *config.Config) { c.Reads = name }, func(t *testing.T, c *Cluster) {
@@ -372,6 +385,7 @@ func TestCrashedLeaderIsReplacedBeforeElectionTimeout(t *testing.T) {
 // TestStaleConnectionsDoNotDelayElection makes a replica lead, follow, and then campaign. It still has
 // connections to the third replica from before that replica restarted.
 func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		const quietPeriod = 3 * time.Second
 		c.Net.Latency("eu", "us", time.Millisecond)
@@ -397,6 +411,7 @@ func TestStaleConnectionsDoNotDelayElection(t *testing.T) {
 // TestVotersStaggerElections kills the leader, which both other voters notice at the same time. They are 20 ms
 // apart, so campaigning concurrently would split the vote.
 func TestVotersStaggerElections(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("eu-1", "us-1", time.Millisecond)
 		c.Net.Latency("eu-2", "us-1", 40*time.Millisecond)

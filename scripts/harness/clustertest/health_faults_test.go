@@ -64,6 +64,7 @@ var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION"}
 // TestEveryDocumentedErrorIsProvokedByAFaultTest fails if the manual lists an error that
 // [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.
 func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
+	t.Parallel()
 	manual, err := os.ReadFile("../../../docs/troubleshoot.md")
 	if err != nil {
 		t.Fatal(err)
@@ -84,6 +85,7 @@ func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
 // TestHealthReportsAgreeWithWriteOutcomes compares status, the console, the probes and the metrics with the reply to
 // a real write, during each fault and after it.
 func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
+	t.Parallel()
 	for _, test := range faultCases {
 		t.Run(test.name, func(t *testing.T) {
 			withFaultCluster(t, func(r faultCluster) {
@@ -101,6 +103,7 @@ func TestHealthReportsAgreeWithWriteOutcomes(t *testing.T) {
 // TestLoadBalancerProbeReflectsRegionLoss crashes the primary region. If it owned all keys, /servez must fail on
 // every surviving node, even one with a replica. With spread keys, it must succeed on all.
 func TestLoadBalancerProbeReflectsRegionLoss(t *testing.T) {
+	t.Parallel()
 	for _, spread := range []bool{false, true} {
 		withConfig(t, func(conf *config.Config) {
 			withConsole(conf)

@@ -14,6 +14,7 @@ func limitMemory(c *config.Config) { c.MaxMemory = memoryLimit }
 // TestReplicaStatusReportsMemory checks that each node reports its own memory, and that a leader rejects writes
 // exactly while it reports full memory.
 func TestReplicaStatusReportsMemory(t *testing.T) {
+	t.Parallel()
 	withConfig(t, limitMemory, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		cl := c.Client(leader)

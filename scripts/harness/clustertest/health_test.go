@@ -61,6 +61,7 @@ func (c *Cluster) waitReadySet(want string) {
 // TestStatusAndReadinessAgree fills the disk of one of three nodes and crashes another. Status and readiness
 // probes must agree at each stage.
 func TestStatusAndReadinessAgree(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var full atomic.Bool
@@ -110,6 +111,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 // TestPartitionIsNotReportedAsDeadNode checks that status does not advise restarting a node that only the
 // reporting node cannot reach.
 func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		var others []string
@@ -131,6 +133,7 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 
 // TestWipedNodeIsNotReadyUntilItVotes restarts each node with an empty disk.
 func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.waitReadySet("east-1 east-2 east-3")
 		for _, name := range c.Names() {
@@ -160,6 +163,7 @@ func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
 // TestNodeStaysReadyWithoutLeader checks that a node stays ready while no leader can confirm that it has caught
 // up, even if it was never probed before.
 func TestNodeStaysReadyWithoutLeader(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		time.Sleep(time.Minute)
 		c.Crash("east-2")
@@ -174,6 +178,7 @@ func TestNodeStaysReadyWithoutLeader(t *testing.T) {
 // TestNodesBecomeReadyOneByOne starts each node only when the previous one is ready, as an orchestrator may.
 // After a full stop, the first node has no leader to catch up with.
 func TestNodesBecomeReadyOneByOne(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.crashAll()
 		for _, name := range c.Names() {
@@ -187,6 +192,7 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 // TestSafeToRestartAccountsForWipedNode crashes a node as soon as status calls that safe, just after another
 // node has started with an empty disk. All groups must keep their quorum.
 func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
+	t.Parallel()
 	for _, asked := range []string{"east-1", "east-2", "east-3"} {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			c.waitReadySet("east-1 east-2 east-3")
@@ -210,6 +216,7 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 // TestStatusAfterRecoveryAsksForRestarts recovers the groups from the only running node. Status must advise
 // restarting the others, which are not ready until they vote, whether or not their disks were wiped.
 func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
+	t.Parallel()
 	for _, wiped := range []bool{false, true} {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			operator := c.Client("east-1")
@@ -255,6 +262,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 
 // TestStatusShowsGroupsUnavailableDuringRestore checks that status shows all groups as unavailable while a restore rejects clients.
 func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
 		defer operator.Close()

@@ -15,6 +15,7 @@ import (
 // TestRequestsTakeOneRoundTripUnderLoad runs many kinds of clients at once on a leader whose quorum is in other
 // regions. In virtual time, their latency consists of waiting alone.
 func TestRequestsTakeOneRoundTripUnderLoad(t *testing.T) {
+	t.Parallel()
 	const (
 		trip, clients, steps = 60 * time.Millisecond, 6, 12
 

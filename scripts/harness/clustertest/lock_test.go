@@ -13,6 +13,7 @@ import (
 // TestLockIsGrantedInFIFOOrder queues clients of all nodes for one lock. Some disconnect, and the leader
 // crashes. The rest must get the lock in order, one at a time, with increasing fencing tokens.
 func TestLockIsGrantedInFIFOOrder(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		first := c.Client("west-2")
@@ -87,6 +88,7 @@ func TestLockIsGrantedInFIFOOrder(t *testing.T) {
 // TestLockInfoNamesHoldingClient checks that LOCK.INFO reports the holder's address and client name, whichever
 // command acquired the lock, and that a client cannot forge them.
 func TestLockInfoNamesHoldingClient(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client, other := c.Client("west-1"), c.Client("east-1")
 		defer client.Close()

@@ -16,6 +16,7 @@ import (
 // TestCurrentDataDirIsNeverRejectedAsStale restarts nodes from their current data directories after various
 // faults. [Cluster.Close] fails the test if one exits.
 func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
+	t.Parallel()
 	const victim = "east-1"
 	for _, tc := range []struct {
 		name   string
@@ -98,6 +99,7 @@ func TestCurrentDataDirIsNeverRejectedAsStale(t *testing.T) {
 // TestNodeWithStaleDataDirDoesNotVote starts a node from an old copy of its data directory, and then a peer
 // that knows that the node had acknowledged later entries. These two of three nodes must not form a quorum.
 func TestNodeWithStaleDataDirDoesNotVote(t *testing.T) {
+	t.Parallel()
 	var ended sync.Map
 	withSetup(t, func(c *Cluster) {
 		c.Fatal = func(node string, err error) { ended.Store(node, err.Error()) }

@@ -32,6 +32,7 @@ func (c *Cluster) members(name string) []string {
 // TestNodeRemovalCanBeCancelled checks that after PHONON.NODE STAY a node keeps its replica and vote if they were
 // not removed yet, and otherwise gets new ones.
 func TestNodeRemovalCanBeCancelled(t *testing.T) {
+	t.Parallel()
 	for after, left := time.Duration(0), false; !left; after += 500 * time.Millisecond {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-2")
@@ -81,6 +82,7 @@ func (c *Cluster) voters(name string) []string {
 // with. It must not open a replica that it has deleted since: an empty replica would vote as if it had never
 // voted.
 func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
+	t.Parallel()
 	var deleted sync.Map // the set of deleted replicas, as node/directory
 	withSetup(t, func(c *Cluster) {
 		c.Storage = func(node, dir string) (*storage.Storage, error) {
@@ -125,6 +127,7 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 // TestWipedNodeDoesNotBlockUpgrade checks that a node that lost its disk does not hold back the feature level
 // that it needs to rejoin.
 func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, remove := range []bool{false, true} {
 		withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
@@ -148,6 +151,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 // TestWipedNodeWaitsWhileGroupLacksQuorum checks that a node that starts without its disk does not replace its
 // old member identity while its group has no quorum: the old disk could still restore the quorum.
 func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -176,6 +180,7 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 // TestEmptyReplicaDoesNotVote checks that a replica on a new disk does not vote for a node that lacks entries
 // that the lost replica acknowledged. Otherwise a lock would be granted twice with the same fencing token.
 func TestEmptyReplicaDoesNotVote(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -208,6 +213,7 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 // TestJoinWhileVoterIsDownAddsNoVoter checks that a node that joins while one of three voters is down does not
 // become a fourth voter. Four voters with two down would have no quorum.
 func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -233,6 +239,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 // TestRejoinedNodeCanChangeAddress checks that peers accept the new addresses of a node that rejoined, however
 // often its old process was restarted after its removal.
 func TestRejoinedNodeCanChangeAddress(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)

@@ -45,6 +45,7 @@ func (c *Cluster) waitBalanced(client *Client) {
 // TestReplacingPrimaryRegionLosesNothing adds a region, makes it primary and removes the original region, while
 // a client writes. No key changes its group, and no lock is lost.
 func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
@@ -125,6 +126,7 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 // TestSurvivalGoalChangesOnline changes the survival goal of a running cluster to "region", and then crashes
 // whole regions.
 func TestSurvivalGoalChangesOnline(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, pair := range [][2]string{{"east", "west"}, {"east", "south"}, {"west", "south"}} {
 			c.Net.Latency(pair[0], pair[1], 30*time.Millisecond)
@@ -168,6 +170,7 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 // TestWitnessTransfersLeadershipAway checks that a witness that is elected after the loss of a group's home
 // region transfers leadership to the remaining region, although the home region stays down.
 func TestWitnessTransfersLeadershipAway(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -201,6 +204,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 // TestReservedRegionNamesAreRejected checks that a region cannot be named after a PHONON.PLACE keyword, since
 // no keys could be placed in it, and that an overlong prefix is rejected.
 func TestReservedRegionNamesAreRejected(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()

@@ -21,6 +21,7 @@ func (c *Cluster) waitLevel(client *Client) {
 // TestWipedNodeRegainsReplicas checks that a node that restarts with an empty disk automatically gets new
 // replicas and counts toward the quorum again.
 func TestWipedNodeRegainsReplicas(t *testing.T) {
+	t.Parallel()
 	for _, regions := range [][]Region{{{"solo", 3}}, {{"east", 3}, {"west", 2}}} {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			names := c.Names()
@@ -57,6 +58,7 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 // TestReplacedDataDirIsRejected checks that a node exits if it starts from a data directory whose member
 // identity was replaced while it was down.
 func TestReplacedDataDirIsRejected(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -80,6 +82,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 // TestJoinWithIDOfRunningNodeIsRejected checks that the join is rejected whichever nodes it contacts, including
 // the one with the same ID.
 func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		withSetup(t, func(c *Cluster) {
 			c.Configure = func(conf *config.Config) {
@@ -111,6 +114,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 // TestNodeOfAnotherClusterCannotJoin starts a node alone by mistake, so that it bootstraps its own cluster. It
 // must be unable to join the others later, and report why.
 func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
+	t.Parallel()
 	alone := true
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {
@@ -139,6 +143,7 @@ func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 // TestReplacingAllNodesLosesNoWrites adds new nodes and removes old ones until no original node is left, while
 // a client writes.
 func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)
@@ -192,6 +197,7 @@ func (c *Cluster) expectExit(name string) (ended func() bool) {
 // TestRemovedNodeCannotRejoin checks that a node that was removed while it was down neither serves clients nor
 // votes when it restarts.
 func TestRemovedNodeCannotRejoin(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -242,6 +248,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 // TestLeaderKeepsServingWhileItsRemovalIsPaused checks that a leader that is being removed keeps serving while
 // membership changes are paused, even through a new node with an empty log. Its crash must block nobody.
 func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		c.waitLevel(client)

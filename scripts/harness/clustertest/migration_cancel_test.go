@@ -17,6 +17,7 @@ var allCancels = flag.Bool("all-cancels", false, "interrupt moves and their roll
 // catch keys in transit. The rollback is paused before keys move back; by then each key must be served, and
 // stored exactly once.
 func TestCancelMigrationAtEachStep(t *testing.T) {
+	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.Transfer("east", "east-1")
 		r.Transfer("system", "east-2") // separate the leaders: a node that leads both groups would finish its batch before the migration halts
@@ -48,6 +49,7 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 // TestCancelMigrationUnderFaults injects a fault at each step of a rollback. The rollback must finish during
 // any fault but a partition.
 func TestCancelMigrationUnderFaults(t *testing.T) {
+	t.Parallel()
 	crash := func(node string) func(*migrationCluster) func() {
 		return func(r *migrationCluster) func() {
 			r.Crash(node)
@@ -114,6 +116,7 @@ func TestCancelMigrationUnderFaults(t *testing.T) {
 // TestMigrationIsRejectedWithoutTargetCapacity checks that a migration is rejected if the target lacks capacity. If
 // capacity runs out halfway, all keys are still served and status says what to do.
 func TestMigrationIsRejectedWithoutTargetCapacity(t *testing.T) {
+	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		for _, resource := range []string{"memory", "disk"} { // memory first: low disk space moves the leadership of group west to region east
 			undo := r.limit(resource, "west-1", "west-2")
@@ -147,6 +150,7 @@ func TestMigrationIsRejectedWithoutTargetCapacity(t *testing.T) {
 // TestMigratedKeysAreServedWhileSourceIsUnreachable checks that every node serves the migrated keys, and that none
 // claims to know the migration's progress.
 func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
+	t.Parallel()
 	withMigrationCluster(t, "west-1", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
@@ -190,6 +194,7 @@ func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 // TestCancelMigrationFinishesOnceLostTargetIsRecovered checks that the cancellation reports what it waits for, and finishes once
 // the target is recovered.
 func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
+	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		r.begin()
 		time.Sleep(4 * migrationRTT)
@@ -213,6 +218,7 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 // TestCancelMigrationIsRejectedDuringUpgrade checks that CANCEL is rejected during an upgrade, because the previous
 // release does not support rollbacks.
 func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
@@ -234,6 +240,7 @@ func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
 // TestMigrationStallsOnFullDisks checks that full disks stall a migration and its rollback, that the rollback
 // does not fill a disk, and that it resumes once there is free space.
 func TestMigrationStallsOnFullDisks(t *testing.T) {
+	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {
 		setFree := func(free uint64) {
 			r.free.Store("west-1", free)
@@ -257,6 +264,7 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 }
 
 func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()

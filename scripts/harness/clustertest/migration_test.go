@@ -37,6 +37,7 @@ func (c *Cluster) keysIn(client *Client, group string) int {
 // TestMigrationLosesNoWrites migrates counters between regions and back while clients of all nodes increment
 // them.
 func TestMigrationLosesNoWrites(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -114,6 +115,7 @@ func TestMigrationLosesNoWrites(t *testing.T) {
 // TestMigrationPreservesLockAndWaiters migrates a lock that a session holds, while a client in each region
 // waits for it.
 func TestMigrationPreservesLockAndWaiters(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		holder, admin := c.Client("east-1"), c.Client("west-1")
 		defer admin.Close()
@@ -166,6 +168,7 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 // TestWholeKeyspaceCommandsWaitOrFailDuringMigration checks that commands that need a consistent view of all keys are
 // rejected or wait.
 func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
@@ -208,6 +211,7 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 // TestMigratedKeysSurviveRegionLoss checks that keys migrate to a region only while another region replicates
 // them, so that they survive the region's loss.
 func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
@@ -242,6 +246,7 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 // TestRecoveredGroupDropsKeysThatMigratedAway recovers a group from a replica that was down while keys migrated away.
 // Only their new group may serve them.
 func TestRecoveredGroupDropsKeysThatMigratedAway(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()

@@ -35,6 +35,7 @@ var standaloneSteps = []step{
 
 // TestStandaloneRedisWorkloadsRunOnAnyNode runs standaloneSteps with the default placement.
 func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			cl := c.Client(name)
@@ -52,6 +53,7 @@ func TestStandaloneRedisWorkloadsRunOnAnyNode(t *testing.T) {
 // TestCrossRegionCommandsAreRejectedWithAdvice checks that with spread keys, the error names the keys that are
 // in different regions and says what to do.
 func TestCrossRegionCommandsAreRejectedWithAdvice(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		cl := c.Client("east-1")
 		defer cl.Close()
@@ -79,6 +81,7 @@ func TestCrossRegionCommandsAreRejectedWithAdvice(t *testing.T) {
 // TestPlacementRulesAssignKeysToRegions places prefixes in one region or across all. Commands on a whole
 // database must still find all keys.
 func TestPlacementRulesAssignKeysToRegions(t *testing.T) {
+	t.Parallel()
 	rules := func(c *config.Config) {
 		c.PlacementRules = config.Rules{{Prefix: "eu:", Region: "west"}, {Prefix: "jobs:"}}
 	}

@@ -16,6 +16,7 @@ func (c *Client) scriptPublish(command, channel string) int64 {
 // TestPublishCountsWithoutRoundTrip changes subscriptions on a distant node, and publishes through every node
 // right after the reply.
 func TestPublishCountsWithoutRoundTrip(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		const rtt = 60 * time.Millisecond
 		c.Net.Latency("east", "west", rtt)
@@ -79,6 +80,7 @@ func TestPublishCountsWithoutRoundTrip(t *testing.T) {
 // TestSubscriptionPrecedesPipelinedCommands checks that a script, which runs on the leader, sees a subscription
 // that has not been confirmed yet.
 func TestSubscriptionPrecedesPipelinedCommands(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		time.Sleep(2 * time.Second) // nodes exchange their tables after they are ready
 		for _, name := range c.Names() {
@@ -94,6 +96,7 @@ func TestSubscriptionPrecedesPipelinedCommands(t *testing.T) {
 
 // TestSubscribersOfJoinedAndDeadNode subscribes on a node as soon as it has joined, and then crashes it.
 func TestSubscribersOfJoinedAndDeadNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		old, names := c.Subscribe("solo-2", "SUBSCRIBE", "news"), c.Names()
 		defer old.Close()

@@ -9,6 +9,7 @@ import (
 // TestKeyspaceEventsReachAllNodes checks that subscribers on every node get the events of all writes in order,
 // whichever node a write goes through.
 func TestKeyspaceEventsReachAllNodes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		set := c.Client("west-2")
@@ -43,6 +44,7 @@ func TestKeyspaceEventsReachAllNodes(t *testing.T) {
 // TestKeyspaceEventsFollowConfigSet checks that notify-keyspace-events applies to every write after CONFIG SET
 // returns, whichever node leads, and survives a restart.
 func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		keys := map[string]string{"east": c.keyIn("east"), "west": c.keyIn("west")}
 		s := c.Subscribe("east-1", "PSUBSCRIBE", "__keyevent@0__:*")
@@ -103,6 +105,7 @@ func TestKeyspaceEventsFollowConfigSet(t *testing.T) {
 
 // TestKeyspaceEventsContinueAfterLeaderChange checks that a new leader publishes the events of its own entries.
 func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")
@@ -140,6 +143,7 @@ func TestKeyspaceEventsContinueAfterLeaderChange(t *testing.T) {
 // TestConfigSetKeyspaceEventsHandlesErrors checks that an unknown event class is rejected without effect, and
 // that an unreachable node delays CONFIG SET only for a limited time.
 func TestConfigSetKeyspaceEventsHandlesErrors(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		const want = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."

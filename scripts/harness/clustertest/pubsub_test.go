@@ -28,6 +28,7 @@ func closeAll(all map[string]*Subscriber) {
 
 // TestMessagesReachAllNodesInOrder publishes pipelines of messages through each node in turn.
 func TestMessagesReachAllNodesInOrder(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-1", "west-1", 80*time.Millisecond)
 		subscribers := c.subscribeOnAllNodes("SUBSCRIBE", "news")
@@ -73,6 +74,7 @@ func TestMessagesReachAllNodesInOrder(t *testing.T) {
 // TestConcurrentPublishersKeepTheirOrder publishes on all nodes concurrently. Each publisher's messages must
 // arrive in order.
 func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east-2", "west-2", 30*time.Millisecond)
 		subscribers := c.subscribeOnAllNodes("SSUBSCRIBE", "news")
@@ -118,6 +120,7 @@ func TestConcurrentPublishersKeepTheirOrder(t *testing.T) {
 // TestPublishDoesNotWaitForUnreachableNode also checks that the node's subscribers stop being counted, and receive
 // messages again after the partition heals.
 func TestPublishDoesNotWaitForUnreachableNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		far := c.Subscribe("west-2", "SUBSCRIBE", "news")
 		near := c.Subscribe("east-2", "SUBSCRIBE", "news")
@@ -164,6 +167,7 @@ func TestPublishDoesNotWaitForUnreachableNode(t *testing.T) {
 
 // TestPublishDoesNotWaitForCrashedNode crashes a subscriber's node, which must get messages after its restart.
 func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		c.Crash("west-2")
 		client := c.Client("east-1")
@@ -189,6 +193,7 @@ func TestPublishDoesNotWaitForCrashedNode(t *testing.T) {
 
 // TestPubSubIntrospectionCoversAllNodes checks that PUBSUB on any node reports the subscriptions of all nodes.
 func TestPubSubIntrospectionCoversAllNodes(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		all := map[string]*Subscriber{
 			"a": c.Subscribe("east-1", "SUBSCRIBE", "one", "two"), "b": c.Subscribe("west-1", "SUBSCRIBE", "two"),

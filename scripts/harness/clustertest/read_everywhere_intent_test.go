@@ -14,6 +14,7 @@ import (
 // TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions checks that replicas in all regions see each write to a
 // read-everywhere key, even if the leader cannot predict the write's keys. Reads then become local again.
 func TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions(t *testing.T) {
+	t.Parallel()
 	large := strings.Repeat("x", 1<<20)
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, step := range []struct {
@@ -40,6 +41,7 @@ func TestEveryKindOfWriteIsVisibleToLocalReadsInAllRegions(t *testing.T) {
 // TestPushDoesNotWaitForWokenBLMoveToReachAllRegions checks that RPUSH returns immediately, although the BLMOVEs
 // that it wakes write to a read-everywhere key and so must first notify all regions.
 func TestPushDoesNotWaitForWokenBLMoveToReachAllRegions(t *testing.T) {
+	t.Parallel()
 	const waiters = 5
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var blocked sync.WaitGroup
@@ -69,6 +71,7 @@ func TestPushDoesNotWaitForWokenBLMoveToReachAllRegions(t *testing.T) {
 // TestSessionExpiryIsNotDelayedByAnotherBlockedExpiry expires two sessions during a partition. Releasing one's
 // locks on read-everywhere keys must wait out a read lease; the other's ordinary lock must be released on time.
 func TestSessionExpiryIsNotDelayedByAnotherBlockedExpiry(t *testing.T) {
+	t.Parallel()
 	const locks = 2*fsm.DrainLimit + 1
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		everywhereKey, plain := c.home.run("SESSION.OPEN 3000").Str, c.home.run("SESSION.OPEN 3000").Str
@@ -93,6 +96,7 @@ func TestSessionExpiryIsNotDelayedByAnotherBlockedExpiry(t *testing.T) {
 // TestBlockedWriteToLocallyReadKeyIsNotStarved blocks a command that needs an ordinary key and a read-everywhere
 // key. Later clients may take the ordinary key ahead of it at most once.
 func TestBlockedWriteToLocallyReadKeyIsNotStarved(t *testing.T) {
+	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET mutex x")
 		for _, tc := range []struct{ wait, free, take, everywhereKey string }{
@@ -121,6 +125,7 @@ func TestBlockedWriteToLocallyReadKeyIsNotStarved(t *testing.T) {
 // TestOneBlockedWriteDoesNotExhaustRequestIDs blocks one write, and then sends more writes than a node's limit on
 // unacknowledged requests.
 func TestOneBlockedWriteDoesNotExhaustRequestIDs(t *testing.T) {
+	t.Parallel()
 	const clients = 400
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var writers sync.WaitGroup
@@ -149,6 +154,7 @@ func TestOneBlockedWriteDoesNotExhaustRequestIDs(t *testing.T) {
 // TestScriptTouchingMigratingKeyIsRolledBack checks that TRYAGAIN means that nothing was applied, even if the
 // script had already written.
 func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
 		admin, client := c.Client("east-1"), c.Client("east-1")
 		defer admin.Close()
@@ -176,6 +182,7 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 // TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails delays the grant of a read-everywhere lock by a partition.
 // The session of the first waiter ends meanwhile, so the lock is free throughout and the second waiter must get it.
 func TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name, meanwhile, holder string
 	}{{"first waiter fails", "SESSION.CLOSE", "late"}, {"first waiter is served", "SESSION.KEEPALIVE", "first"}} {

@@ -103,6 +103,7 @@ func (c *Client) latency(commands ...string) time.Duration {
 // TestLocalReadSeesAnyObservedWrite checks that once a client has observed a write in any way, no region
 // returns an older value.
 func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
+	t.Parallel()
 	push := func(client *Client) {
 		if _, err := client.Next(); err != nil {
 			client.t.Error(err)
@@ -160,6 +161,7 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 // TestTransactionIsAtomicDuringPartition checks that no effect of a transaction is visible while a partitioned
 // leaseholder serves the old value.
 func TestTransactionIsAtomicDuringPartition(t *testing.T) {
+	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("MSET config:k old version old")
 		c.waitLocal("config:k")
@@ -178,6 +180,7 @@ func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 // TestNextLockHolderReadsPreviousHoldersWrite checks that the next holder of a lock reads what the previous holder wrote
 // in the transaction that released it.
 func TestNextLockHolderReadsPreviousHoldersWrite(t *testing.T) {
+	t.Parallel()
 	const rounds = 5
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("SET config:n 0")
@@ -206,6 +209,7 @@ func TestNextLockHolderReadsPreviousHoldersWrite(t *testing.T) {
 // TestSortPatternsSeeOwnWrite checks that SORT of a key that is read from a local replica sees the client's own
 // writes to the ordinary keys that its patterns refer to.
 func TestSortPatternsSeeOwnWrite(t *testing.T) {
+	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		c.home.run("RPUSH config:ids 1 2", "SET weight:2 0")
 		readOnly := c.connect("west-1")
@@ -233,6 +237,7 @@ func TestSortPatternsSeeOwnWrite(t *testing.T) {
 // TestLaggingReplicaDoesNotServeExpiredKey checks that a replica whose clock lags, because it received the last
 // entry late, does not serve an expired key. An entry deletes at most 256 expired keys and only hides the rest.
 func TestLaggingReplicaDoesNotServeExpiredKey(t *testing.T) {
+	t.Parallel()
 	const ttl = 9 * time.Second
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		var sets []string
@@ -265,6 +270,7 @@ func TestLaggingReplicaDoesNotServeExpiredKey(t *testing.T) {
 // TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys checks that commands on ordinary keys are not slowed by a write to a
 // read-everywhere key, which waits for all regions.
 func TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys(t *testing.T) {
+	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, node := range []string{c.Leader("east"), c.follower()} {
 			client, blocked, writer := c.connect(node), c.connect(node), c.connect(node)
@@ -304,6 +310,7 @@ func TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys(t *testing.T) {
 // TestWriteToLocallyReadKeyCostsOneExtraRoundTrip checks that a write to a key that all regions read locally costs at most
 // one extra round trip, even while other writes are being replicated.
 func TestWriteToLocallyReadKeyCostsOneExtraRoundTrip(t *testing.T) {
+	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		other := c.connect(c.follower())
 		for _, busy := range []bool{false, true} {
@@ -344,6 +351,7 @@ func repeat(interval time.Duration, f func()) (stop func()) {
 // TestReplicaWithFullDiskLosesItsReadLease checks that a replica with a full disk gets no new read lease, so that
 // only one write waits for its lease to expire.
 func TestReplicaWithFullDiskLosesItsReadLease(t *testing.T) {
+	t.Parallel()
 	var full atomic.Bool
 	withEverywhereKeys(t, func(c *Cluster) {
 		c.Space = func(node string) (free, total uint64, err error) {
@@ -378,6 +386,7 @@ func TestReplicaWithFullDiskLosesItsReadLease(t *testing.T) {
 // TestGracefulRestartDoesNotWaitForReadLeaseExpiry checks that no request waits for the lease of a node that stops
 // gracefully. Only writes may wait for a new leader.
 func TestGracefulRestartDoesNotWaitForReadLeaseExpiry(t *testing.T) {
+	t.Parallel()
 	const limit = everywhere.LeaseDuration / 4
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
 		for _, role := range []string{"learner", "follower", "leader"} {

@@ -14,6 +14,7 @@ func leases(c *config.Config) { c.Reads = config.ReadsLease }
 // TestLeaseReadsNeedNoRoundTrip uses a topology in which no region has a quorum, so that a quorum read would
 // cross regions.
 func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) {
 		c.Configure, c.Goal = leases, placement.GoalRegion
 		for _, pair := range [][2]string{{"east", "west"}, {"east", "north"}, {"west", "north"}} {
@@ -50,6 +51,7 @@ func TestLeaseReadsNeedNoRoundTrip(t *testing.T) {
 // TestPartitionedLeaseholderServesNoStaleReads checks that a client of a partitioned leader never reads an old
 // value after another client's write was acknowledged.
 func TestPartitionedLeaseholderServesNoStaleReads(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Configure = leases }, func(t *testing.T, c *Cluster) {
 		for round := range 5 {
 			old := c.Leader("solo")

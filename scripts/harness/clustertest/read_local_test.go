@@ -17,6 +17,7 @@ import (
 // TestReadOnlyServesBoundedStaleReadsLocally checks that after READONLY, reads in a remote region need no round
 // trip. They see the client's own writes, are monotonic, and fail once they would exceed the staleness bound.
 func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
+	t.Parallel()
 	const trip, bound = 70 * time.Millisecond, 2 * time.Second
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) { conf.MaxStaleness = bound }
@@ -100,6 +101,7 @@ func TestReadOnlyServesBoundedStaleReadsLocally(t *testing.T) {
 // TestGoClientReadNearOptionUsesLocalReplica checks that client.Config.ReadNear enables local reads on the whole
 // connection pool.
 func TestGoClientReadNearOptionUsesLocalReplica(t *testing.T) {
+	t.Parallel()
 	const trip = 70 * time.Millisecond
 	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", trip) }, func(t *testing.T, c *Cluster) {
 		near, err := client.New(client.Config{
@@ -135,6 +137,7 @@ func TestGoClientReadNearOptionUsesLocalReplica(t *testing.T) {
 // TestReadEverywherePrefixIsReadLocallyInAllRegions checks that reads under a read-everywhere prefix are linearizable and need
 // no round trip in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
 func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
+	t.Parallel()
 	const trip = 70 * time.Millisecond
 	withSetup(t, func(c *Cluster) {
 		c.Configure = func(conf *config.Config) {

@@ -12,6 +12,7 @@ import (
 // TestRandomMemberCommandsVaryOnEveryReadPath checks that random choices are independent on every read path, both for
 // collections that are read in place and for those read from a copy of the state.
 func TestRandomMemberCommandsVaryOnEveryReadPath(t *testing.T) {
+	t.Parallel()
 	const draws = 20 // each draw picks from 200 or more elements, so ten repeats have a probability below 1e-8
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client, readOnly := c.Client("solo-1"), c.Client("solo-2")

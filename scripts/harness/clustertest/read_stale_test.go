@@ -107,6 +107,7 @@ func (c *staleReads) readers(commands ...string) map[string]*Client {
 // TestReadOnlySeesOwnSessionClose checks read-your-writes for SESSION.CLOSE, which the node executes itself
 // instead of as a data command.
 func TestReadOnlySeesOwnSessionClose(t *testing.T) {
+	t.Parallel()
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		for _, form := range []string{
 			"SESSION.CLOSE %s",
@@ -131,6 +132,7 @@ func TestReadOnlySeesOwnSessionClose(t *testing.T) {
 // TestReadOnlySeesOwnWriteWithinOneClockTick checks read-your-writes when the clock does not advance between a
 // read and a write.
 func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
+	t.Parallel()
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("READONLY") // this client is on a follower with no latency to the leader
 		for i := range 20 {
@@ -146,6 +148,7 @@ func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
 // TestReadOnlyNeverSeesPartialRestore lets the node learn that the restore has finished while its replica is
 // still in the middle of it.
 func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
+	t.Parallel()
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET a 1 b 2 c 3")
 		file, _ := c.takeBackup("east-1")
@@ -169,6 +172,7 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 // TestReadOnlySeesAllKeysAfterMigration lets the node learn that the migration has finished while its replica
 // has applied only the start of it.
 func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
+	t.Parallel()
 	withStaleReads(t, config.Rules{{Prefix: "w:", Region: "west"}}, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET w:1 a w:2 b w:3 c", "RPUSH ids 1 2 3 1")
 		readers := c.readers("KEYS *", "DBSIZE", "SCAN 0 COUNT 100", "SORT_RO ids BY nosort GET w:*", "EXISTS w:1 w:2 w:3 ids")

@@ -35,6 +35,7 @@ func withSplitBrain(t *testing.T, test func(t *testing.T, c *Cluster, west *Clie
 // The replaced leader keeps executing scripts while the partition heals. Every message, keyspace event and
 // invalidation on the recovered side must be that of a write in the recovered state.
 func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
+	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
 		west.mustDo("CONFIG", "SET", "notify-keyspace-events", "E$")
 		messages, events := c.Subscribe("west-1", "SUBSCRIBE", "written"), c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
@@ -89,6 +90,7 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 // A message from the west proves that east-1 has heard from a node that knows of the recovery. From then on, it
 // must serve only the recovered state.
 func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
+	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
 		listener, east, publisher := c.Client("east-1"), c.Client("east-1"), c.Client("west-1")
 		defer listener.Close()
@@ -122,6 +124,7 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 // Unlike a script's messages, those of a transaction are sent by its client's node, and can wait there for a
 // connection until the partition heals.
 func TestRecoveredNodesIgnoreMessagesOfLostTransactions(t *testing.T) {
+	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
 		messages, east := c.Subscribe("west-1", "SUBSCRIBE", "written"), c.Client("east-1")
 		defer messages.Close()

@@ -27,6 +27,7 @@ func (c *Cluster) recover(client *Client, group string) {
 // system group. Both are recovered in the other region. The lost nodes then rejoin one at a time, with or
 // without their disks.
 func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
+	t.Parallel()
 	for _, wiped := range [][]string{nil, {"east-1"}, {"east-2"}, {"east-1", "east-2"}} {
 		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
@@ -78,6 +79,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 // TestRecoverFromRestartedSurvivors restarts the surviving nodes before the recovery, so that they have not
 // applied their logs. The cluster is too young to have snapshots.
 func TestRecoverFromRestartedSurvivors(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		c.waitLevel(client)
@@ -110,6 +112,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 // first is only partitioned and keeps serving. After the partition heals, all nodes must have the recovered
 // state. Earlier fencing tokens are invalid, and their holders are notified.
 func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
@@ -158,6 +161,7 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 // TestRecoveryAbortsWatchedTransaction recovers the group of a watched key. The client may have read lost
 // writes, so EXEC must abort, whether it is sent after the recovery or waits for it.
 func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
+	t.Parallel()
 	longTimeout := func(c *config.Config) {
 		Spread(c)
 		c.RequestTimeout = time.Minute // a partitioned node fails fast after half of this, and a recovery takes up to 9 s
@@ -199,6 +203,7 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 // TestRecoveryResumesAfterCrash kills the surviving nodes at various times after PHONON.RECOVER. They must
 // resume the recovery without losing data.
 func TestRecoveryResumesAfterCrash(t *testing.T) {
+	t.Parallel()
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {
 		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
@@ -236,6 +241,7 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 // TestConcurrentRecoveriesOfSeveralGroups checks that the only surviving node recovers all groups, however two
 // operators' commands overlap.
 func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
+	t.Parallel()
 	for after := time.Duration(0); after < 6*time.Second; after += 2 * time.Second {
 		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client, other := c.Client("east-1"), c.Client("east-1")
@@ -273,6 +279,7 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 // TestRecoveryOnBothSidesOfPartition recovers the leaderless groups on each side of a partition. The side that
 // recovered the system group wins, and its state replaces that of groups that the other side recovered.
 func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
@@ -301,6 +308,7 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 // TestRecoveredGroupRefillsVotersFromLiveNodes loses one region, but not the system group's quorum. The
 // recovered group must get its full number of voters among the live nodes.
 func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

@@ -11,6 +11,7 @@ import (
 // TestPipelinedReadsAfterWriteBypassRaftLog checks that a pipeline that reads much data after a write gets all
 // replies in order.
 func TestPipelinedReadsAfterWriteBypassRaftLog(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		old, changed := strings.Repeat("o", 100<<10), strings.Repeat("n", 100<<10)
 		for _, via := range []string{c.Leader("east"), c.Leader("west")} {
@@ -45,6 +46,7 @@ func TestPipelinedReadsAfterWriteBypassRaftLog(t *testing.T) {
 // transaction must fit in one frame; if they do not, only that client gets an error, not others that share the
 // peer connection.
 func TestLargeRepliesArriveInChunks(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")

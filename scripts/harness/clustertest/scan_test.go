@@ -9,6 +9,7 @@ import (
 // Each page is requested from a different node, while leadership moves and other keys and elements are added
 // and deleted.
 func TestScanCursorSurvivesNodeAndLeaderChanges(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const lasting = 300
 		c.WaitReady(c.Names()...)

@@ -11,6 +11,7 @@ import (
 // TestBuiltInLockScriptsAreBatched releases locks with the script from the Redis manual. In a pipeline, the
 // scripts share a log entry with other commands, and reply as if each had been evaluated.
 func TestBuiltInLockScriptsAreBatched(t *testing.T) {
+	t.Parallel()
 	const release = `if redis.call("get",KEYS[1]) == ARGV[1]  then return redis.call("del",KEYS[1]) else return 0 end`
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client(c.Leader("eu"))

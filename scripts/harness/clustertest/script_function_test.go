@@ -27,6 +27,7 @@ func (c *Client) load(t *testing.T, name, body string) {
 // TestFunctionIsCallableOnAllNodes checks that a function loaded on one node can be called on every node, with
 // keys of every region, before and after a restart of all nodes.
 func TestFunctionIsCallableOnAllNodes(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("west-1")
 		defer first.Close()
@@ -62,6 +63,7 @@ func TestFunctionIsCallableOnAllNodes(t *testing.T) {
 
 // TestJoinedNodeHasFunctions checks that a new node can list and call the functions loaded before it joined.
 func TestJoinedNodeHasFunctions(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -83,6 +85,7 @@ func TestJoinedNodeHasFunctions(t *testing.T) {
 // TestFunctionLoadIsVersionGated checks that no library is loaded until all nodes have confirmed that their
 // release supports functions.
 func TestFunctionLoadIsVersionGated(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -107,6 +110,7 @@ func TestFunctionLoadIsVersionGated(t *testing.T) {
 // TestLeaderFindsFunctionLoadedDuringPartition loads a function while the keys' leader is partitioned, and then
 // calls it on that leader.
 func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("solo-1")
 		defer first.Close()
@@ -135,6 +139,7 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 // TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
 // one once FUNCTION LOAD has returned.
 func TestFunctionReplaceIsAtomic(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
@@ -179,6 +184,7 @@ func TestFunctionReplaceIsAtomic(t *testing.T) {
 // TestConcurrentFunctionLoadsLoseNoLibrary checks that libraries loaded concurrently on all nodes all exist
 // afterwards, and that only one of those that register the same function is accepted.
 func TestConcurrentFunctionLoadsLoseNoLibrary(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		replies := make(chan resp.Value)
 		for _, node := range c.Names() {
@@ -212,6 +218,7 @@ func TestConcurrentFunctionLoadsLoseNoLibrary(t *testing.T) {
 // TestFunctionLibrariesHaveSizeLimit checks that the total size of libraries is limited, and that loaded
 // libraries survive a rejected load.
 func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
@@ -234,6 +241,7 @@ func TestFunctionLibrariesHaveSizeLimit(t *testing.T) {
 
 // TestFunctionRunsWithCallersPermissions applies the caller's ACL rules to the commands of a function.
 func TestFunctionRunsWithCallersPermissions(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin, bob := c.Client("us-1"), c.Client("us-1")
 		defer admin.Close()
@@ -261,6 +269,7 @@ func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 
 // TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
 func TestRestoreReplacesFunctions(t *testing.T) {
+	t.Parallel()
 	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()

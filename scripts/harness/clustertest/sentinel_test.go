@@ -83,6 +83,7 @@ func (c *Client) closedWithin(d time.Duration) bool {
 
 // With five nodes, each group has nodes without a replica.
 func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
+	t.Parallel()
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		c.awaitMaster("west", "west", c.Names()...)
 		old := c.awaitMaster("mymaster", "east", c.Names()...)
@@ -122,6 +123,7 @@ func TestSentinelsAnnounceNewMasterAfterCrash(t *testing.T) {
 }
 
 func TestSentinelReplies(t *testing.T) {
+	t.Parallel()
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		leader := c.awaitMaster("mymaster", "solo", c.Names()...)
 		ids := map[string]string{}
@@ -164,6 +166,7 @@ func TestSentinelReplies(t *testing.T) {
 }
 
 func TestStoppingMasterAnnouncesSuccessorBeforeClosing(t *testing.T) {
+	t.Parallel()
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		old := c.awaitMaster("mymaster", "solo", c.Names()...)
 		events, client := c.subscribe(c.connect(old, sentinelPort), "SUBSCRIBE", "+switch-master"), c.Client(old)
@@ -191,6 +194,7 @@ func TestStoppingMasterAnnouncesSuccessorBeforeClosing(t *testing.T) {
 
 // A former master counts too, because most clients stay connected to it.
 func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
+	t.Parallel()
 	for _, former := range []bool{false, true} {
 		t.Run(fmt.Sprint("former=", former), func(t *testing.T) {
 			withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
@@ -230,6 +234,7 @@ func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
 }
 
 func TestSentinelReportsOnlyUnreachableGroupsAsDown(t *testing.T) {
+	t.Parallel()
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		east, west := c.awaitMaster("mymaster", "east", c.Names()...), c.awaitMaster("west", "west", c.Names()...)
 		client := c.Client(east)
@@ -248,6 +253,7 @@ func TestSentinelReportsOnlyUnreachableGroupsAsDown(t *testing.T) {
 }
 
 func TestSentinelNamesLeaderWithoutSentinelPort(t *testing.T) {
+	t.Parallel()
 	withConfig(t, func(c *config.Config) {
 		if c.Region == "west" {
 			sentinelOn(c)
@@ -261,6 +267,7 @@ func TestSentinelNamesLeaderWithoutSentinelPort(t *testing.T) {
 }
 
 func TestSentinelListsReplicaPorts(t *testing.T) {
+	t.Parallel()
 	withConfig(t, func(c *config.Config) {
 		sentinelOn(c)
 		c.Sentinel.Replicas, c.RESP.ReplicaListen = true, addr(c.Node, replicaPort)

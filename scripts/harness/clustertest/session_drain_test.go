@@ -90,6 +90,7 @@ func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
 // group and in another. Other clients must be served between the log entries that release the locks, the
 // session must stay closed, and a waiter must get its last lock.
 func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct{ node, end string }{
 		"close": {"east-1", "close"}, "close with a sub-session": {"west-1", "close"}, "expiry": {"east-1", ""}, "disconnect with a sub-session": {"west-1", "CONN"},
 	} {
@@ -132,6 +133,7 @@ func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 }
 
 func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
+	t.Parallel()
 	for name, disturb := range map[string]func(s largeSession){
 		"leader crash": func(s largeSession) { s.Crash("east-1") },
 		"restart of all nodes": func(s largeSession) {
@@ -172,6 +174,7 @@ func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 // TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade checks that during an upgrade a session's locks are all
 // released in one log entry, because the previous release cannot release them in batches.
 func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Level = system.FeatureChunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()

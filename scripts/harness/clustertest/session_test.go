@@ -23,6 +23,7 @@ func lockOwner(client *Client, key string) string {
 // TestSessionHoldsLocksAcrossRegions checks that a session with locks in two groups ends in both when it
 // expires, when it is closed, or when it expires in one of them.
 func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		client, other := c.Client("west-1"), c.Client("east-1")
@@ -96,6 +97,7 @@ func TestSessionHoldsLocksAcrossRegions(t *testing.T) {
 // TestLockInRemoteRegionIsGrantedDespiteShortWait acquires a lock in another region with a WAIT shorter than the
 // round trip that opens the session there.
 func TestLockInRemoteRegionIsGrantedDespiteShortWait(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		c.Net.Latency("east", "west", 50*time.Millisecond)
 		client := c.Client("east-1")
@@ -110,6 +112,7 @@ func TestLockInRemoteRegionIsGrantedDespiteShortWait(t *testing.T) {
 // TestConnectionBoundSessionClosesWithConnection checks that a CONN session closes with its connection, unless another
 // connection has taken it over.
 func TestConnectionBoundSessionClosesWithConnection(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		watcher := c.Client("east-2")
@@ -142,6 +145,7 @@ func TestConnectionBoundSessionClosesWithConnection(t *testing.T) {
 
 // TestSessionsPerConnectionAreLimited checks the limit, and that closing a session frees its place.
 func TestSessionsPerConnectionAreLimited(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		open := func() (n int) {
@@ -172,6 +176,7 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 // TestReopenedSessionMovesToNewConnection repeats SESSION.OPEN on another connection: as after a lost reply,
 // and after the session has ended while nodes still cache the groups in which it held locks.
 func TestReopenedSessionMovesToNewConnection(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		east, west := c.keyIn("east"), c.keyIn("west")
 		watcher := c.Client("east-2")
@@ -205,6 +210,7 @@ func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 // TestSessionAgeGrowsInIdleGroup checks that the reported age of a session grows even if its group applies no
 // entries.
 func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
@@ -221,6 +227,7 @@ func TestSessionAgeGrowsInIdleGroup(t *testing.T) {
 // TestEventsResumeFromCursorAfterLeaderChange checks that EVENTS returns each event of a lock exactly once and
 // in order.
 func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		node := "west-1"
@@ -284,6 +291,7 @@ func TestEventsResumeFromCursorAfterLeaderChange(t *testing.T) {
 // TestSessionChannelAnnouncesLostLocks checks that a subscriber to a session's channel, on any node, is notified
 // immediately when the session loses a lock in any region, and when it closes.
 func TestSessionChannelAnnouncesLostLocks(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -329,6 +337,7 @@ func TestSessionChannelAnnouncesLostLocks(t *testing.T) {
 // TestReopeningSessionRenewsTTL checks that a second SESSION.OPEN returns the existing session and restarts its
 // TTL.
 func TestReopeningSessionRenewsTTL(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -345,6 +354,7 @@ func TestReopeningSessionRenewsTTL(t *testing.T) {
 // TestLockWaitFailsIfSessionExpiredInKeysRegion uses a session that has expired in the key's region but is still open in
 // its own. The node must not retry forever.
 func TestLockWaitFailsIfSessionExpiredInKeysRegion(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		key := c.keyIn("east")
 		client := c.Client("west-1")

@@ -52,6 +52,7 @@ func (c *Cluster) keyIn(region string) string {
 // to an hour, and leadership changes five times, once by a crash. The lock must last at least 30 s of real
 // time, and at most 30 s plus the time without a leader.
 func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		c.StartAll()
@@ -119,6 +120,7 @@ func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 // TestTTLPausesWhileClusterIsDown checks that a TTL does not elapse while no node runs. The TTL may also be
 // extended by the time between the last log entry and the shutdown, but no more.
 func TestTTLPausesWhileClusterIsDown(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		client.Do("SET", "k", "v", "PX", "60000")
@@ -142,6 +144,7 @@ func TestTTLPausesWhileClusterIsDown(t *testing.T) {
 // TestLeaderExpiresKeysWithoutClientAccess checks that the leader writes an entry when keys are due to expire, and none
 // otherwise.
 func TestLeaderExpiresKeysWithoutClientAccess(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
@@ -171,6 +174,7 @@ func TestLeaderExpiresKeysWithoutClientAccess(t *testing.T) {
 // TestClusterWallTimeAdvancesWithoutLeader checks that leaderless periods do not make the cluster wall time lag
 // behind the nodes' clocks. Otherwise clients would see wrong absolute deadlines.
 func TestClusterWallTimeAdvancesWithoutLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		for _, name := range c.Names() {

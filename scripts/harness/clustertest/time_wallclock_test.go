@@ -43,6 +43,7 @@ func (c *Cluster) warns(name, text string) bool {
 // TestOneWrongClockDoesNotShiftClusterTime sets each node's wall clock an hour ahead, then an hour behind,
 // while that node leads each group.
 func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, wrong := range c.Names() {
 			for _, by := range []time.Duration{time.Hour, -time.Hour} {
@@ -82,6 +83,7 @@ func TestOneWrongClockDoesNotShiftClusterTime(t *testing.T) {
 // TestClusterTimeCatchesUpAfterDowntime checks that the cluster wall time catches up immediately after all
 // nodes were down, whoever leads. If the first two clocks disagree, it catches up when the third node starts.
 func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		what  string
 		wrong string
@@ -123,6 +125,7 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 // TestClockSetCorrectsClusterTime corrects wall clocks that were all an hour ahead. The cluster wall time
 // follows only on PHONON.CLOCK SET, which leaves TTLs unchanged.
 func TestClockSetCorrectsClusterTime(t *testing.T) {
+	t.Parallel()
 	all := func(c *Cluster, by time.Duration) {
 		for _, name := range c.Names() {
 			c.SetWall(name, by)

@@ -176,6 +176,7 @@ func clusterEnabled(c *config.Config) { c.RESP.ClusterEnabled = true }
 // TestClusterCommandsFlagUnreachableNode sends no CLUSTER between a fault and its deadline, so the first reply must
 // already be right.
 func TestClusterCommandsFlagUnreachableNode(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []string{"crash", "hang", "partition"} {
 		t.Run(fault, func(t *testing.T) {
 			withConfig(t, clusterEnabled, func(t *testing.T, c *Cluster) {
@@ -212,6 +213,7 @@ func TestClusterCommandsFlagUnreachableNode(t *testing.T) {
 
 // Clients reload the slot map as soon as they lose the master.
 func TestClusterSlotsNamesServingMasterDuringElection(t *testing.T) {
+	t.Parallel()
 	withConfig(t, clusterEnabled, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		c.Crash("east-1")
@@ -227,6 +229,7 @@ func TestClusterSlotsNamesServingMasterDuringElection(t *testing.T) {
 }
 
 func TestClusterCommandsKeepSlowNode(t *testing.T) {
+	t.Parallel()
 	withConfig(t, clusterEnabled, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		c.Net.Latency("east", "west", 600*time.Millisecond)
@@ -238,6 +241,7 @@ func TestClusterCommandsKeepSlowNode(t *testing.T) {
 }
 
 func TestClusterCommandsPutEachNodeInOneShard(t *testing.T) {
+	t.Parallel()
 	withConfig(t, func(c *config.Config) { Spread(c); clusterEnabled(c) }, func(t *testing.T, c *Cluster) {
 		c.Transfer("east", "east-1")
 		c.Transfer("west", "west-1")

@@ -109,6 +109,7 @@ func (k *cachingClient) close() {
 // TestTrackingInvalidatesOnEveryChange checks that each client that has read a key gets an invalidation,
 // whatever changes the key, on any node and in any region.
 func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		keys := []string{c.keyIn("east"), c.keyIn("west")}
 		var caches []*cachingClient
@@ -154,6 +155,7 @@ func TestTrackingInvalidatesOnEveryChange(t *testing.T) {
 // TestTrackingNoLoopSkipsOwnWrites checks that a NOLOOP client gets invalidations only for other clients'
 // writes, even if its own run on another node or in a script.
 func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, name := range c.Names() {
 			own, other := c.caching(name, "NOLOOP"), c.caching(name)
@@ -180,6 +182,7 @@ func TestTrackingNoLoopSkipsOwnWrites(t *testing.T) {
 // TestTrackingInvalidatesAllOnLeaderCrash checks that caches are flushed after a leader crash, which may have
 // lost invalidations.
 func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		leader := c.Leader("east")
 		away := "west-1"
@@ -200,6 +203,7 @@ func TestTrackingInvalidatesAllOnLeaderCrash(t *testing.T) {
 // TestTrackingInvalidatesAllOnPartition checks that a node that stops receiving key changes flushes its
 // clients' caches.
 func TestTrackingInvalidatesAllOnPartition(t *testing.T) {
+	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		k := c.caching("west-2")
 		defer k.close()
@@ -231,6 +235,7 @@ const maxStale = 4 * time.Second
 // TestTrackingBoundsStalenessUnderFaults reads from caches on all nodes during writes, leader restarts and
 // partitions. Values only increase, so a cached value below one written more than maxStale ago is too stale.
 func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
+	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		const keys = 8
 		name := func(i int) string { return fmt.Sprint("count-", i) }

@@ -10,6 +10,7 @@ import (
 // TestHyperLogLogCommandsAreVersionGated checks that commands unknown to the first release stay out of the log
 // until all nodes have confirmed support. In a new cluster they work from the start.
 func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
+	t.Parallel()
 	const script = "return redis.call('PFADD', KEYS[1], 'a')"
 	for _, level := range []int{0, 1} {
 		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {

@@ -12,6 +12,7 @@ import (
 // cannot read until the operator finishes the upgrade, across leader changes and restarts. Commands that need
 // the new release fail with an error that says how to finish the upgrade.
 func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
+	t.Parallel()
 	for _, old := range []int{system.FeatureBase, system.FeatureMembers, system.FeatureChunks} {
 		withSetup(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")

@@ -11,6 +11,7 @@ import (
 // TestRaisingFencingTokensIsRejectedDuringUpgrade checks that PHONON.RAISE-TOKENS is rejected until all nodes are upgraded,
 // because release 0.1.0 would halt on its log entry. After the upgrade it works even with a node down.
 func TestRaisingFencingTokensIsRejectedDuringUpgrade(t *testing.T) {
+	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Configure, c.Level = Spread, system.FeatureBase }, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()

@@ -260,7 +260,7 @@ func (r *run) ready(name string) error {
 	return nil
 }
 
-// end stops the cluster and waits for all of its goroutines.
+// end stops the cluster. The disks are closed at the end of the bubble, when the nodes' goroutines are gone.
 func (r *run) end() {
 	r.ending.Store(true)
 	r.restarting.Wait()
@@ -270,12 +270,14 @@ func (r *run) end() {
 		n.up = false
 		n.mu.Unlock()
 	}
-	r.cluster.Close()
-	for _, n := range r.nodes {
-		if err := n.disk.Close(); err != nil {
-			r.t.Error(err)
+	r.t.Cleanup(func() {
+		for _, n := range r.nodes {
+			if err := n.disk.Close(); err != nil {
+				r.t.Error(err)
+			}
 		}
-	}
+	})
+	r.cluster.Close()
 }
 
 // start starts a node, unless it is running or must stay down.

@@ -40,7 +40,7 @@ var (
 const resultMark = "RESULT "
 
 const (
-	// seedTimeout is the time limit for one run on an idle machine. A run normally takes a second or two.
+	// seedTimeout is the time limit for one run on an idle machine. A run normally takes about ten seconds.
 	seedTimeout = 2 * time.Minute
 	// quitTimeout is how long a process may take to print its stacks after SIGQUIT.
 	quitTimeout = 10 * time.Second
