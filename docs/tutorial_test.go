@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // TestDocumentedCommandsPrintShownOutput runs the commands of the README and the tutorial, each page against its own
@@ -25,13 +27,18 @@ import (
 // ignored, and a line "..." matches the rest of the output. Commands that start with "make" are not run, but their
 // target must exist.
 func TestDocumentedCommandsPrintShownOutput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	if _, err := exec.LookPath("redis-cli"); err != nil {
 		t.Skip("redis-cli is not installed")
 	}
 	dir := t.TempDir()
-	build := exec.Command("go", "build", "-o", filepath.Join(dir, "bin")+"/", "../cmd/phonond", "../cmd/phononctl")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
+	if _, err := proctest.Build(t.Context(), filepath.Join(dir, "bin")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := proctest.BuildPhononctl(t.Context(), filepath.Join(dir, "bin")); err != nil {
+		t.Fatal(err)
 	}
 	for _, page := range []string{"../README.md", "tutorial.md"} {
 		t.Run(filepath.Base(page), func(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,11 +33,7 @@ func run(m *testing.M) int {
 		server, err = proctest.Build(context.Background(), dir)
 	}
 	if err == nil {
-		phononctl = filepath.Join(dir, "phononctl")
-		var out []byte
-		if out, err = exec.Command("go", "build", "-o", phononctl, proctest.Package("cmd/phononctl")).CombinedOutput(); err != nil {
-			err = fmt.Errorf("%w\n%s", err, out)
-		}
+		phononctl, err = proctest.BuildPhononctl(context.Background(), dir)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

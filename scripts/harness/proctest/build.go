@@ -41,7 +41,7 @@ func Package(dir string) string {
 	return strings.TrimSuffix(reflect.TypeFor[Region]().PkgPath(), "scripts/harness/proctest") + dir
 }
 
-// Build builds phonond into dir, and returns the path of the binary. The flags are passed to go build.
+// Build builds phonond into dir, and returns the path of the binary. The flags are build flags, such as -race.
 func Build(ctx context.Context, dir string, flags ...string) (string, error) {
 	return build(ctx, "phonond", dir, flags...)
 }
@@ -51,9 +51,13 @@ func BuildPhononctl(ctx context.Context, dir string) (string, error) {
 	return build(ctx, "phononctl", dir)
 }
 
+// build copies the binary from the build cache. Unlike "go build", "go run" keeps it there, so all tests share one link.
 func build(ctx context.Context, name, dir string, flags ...string) (string, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
 	binary := filepath.Join(dir, name)
-	args := slices.Concat([]string{"build"}, flags, []string{"-o", binary, Package("cmd/" + name)})
+	args := slices.Concat([]string{"run", "-exec", "cp -f"}, flags, []string{Package("cmd/" + name), binary})
 	return binary, Run(exec.CommandContext(ctx, "go", args...))
 }
 
