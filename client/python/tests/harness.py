@@ -28,8 +28,6 @@ CHECKOUT = PACKAGE.parent.parent
 # How long a test waits for an expected event, in seconds. It is generous because machines may be busy.
 TIMEOUT = 120
 
-slow = unittest.skipIf("PHONOND_SHORT" in os.environ, "takes half a minute or more")
-
 
 def until(condition, what="the condition"):
     """Polls condition until it returns a true value, and returns that value."""

@@ -1,7 +1,6 @@
-"""Runs the tests, and prints a line for each: run.py [-short | -only PATTERN] [HOST:PORT ...]
+"""Runs the tests, and prints a line for each: run.py [-only PATTERN] [HOST:PORT ...]
 
-The arguments are nodes of a cluster. Without them, the tests start one: see harness.py. -short skips the
-four tests that take most of the time.
+The arguments are nodes of a cluster. Without them, the tests start one: see harness.py.
 """
 
 import logging
@@ -15,8 +14,6 @@ here = Path(__file__).resolve().parent
 sys.path.insert(0, str(here.parent))
 arguments = sys.argv[1:]
 pattern = None
-if arguments[:1] == ["-short"]:
-    os.environ["PHONOND_SHORT"], arguments = "1", arguments[1:]
 if arguments[:1] == ["-only"]:
     pattern, arguments = arguments[1], arguments[2:]
 if arguments:

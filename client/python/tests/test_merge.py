@@ -10,7 +10,7 @@ import phonond
 
 from .events import Events, EventsCase, PickledEvents
 from .faults import Interrupter, round_trips
-from .harness import slow, until
+from .harness import until
 
 
 def interrupt() -> None:
@@ -160,11 +160,9 @@ class MergeTest(EventsCase):
             if not interrupter.place:
                 return self.assertGreater(len(interrupter.places), 200)
 
-    @slow
     def test_interrupt_anywhere_is_merged_once(self) -> None:
         self.interrupt_everywhere(self.process(ttl=600), lambda cache: interrupt())
 
-    @slow
     def test_interrupt_anywhere_in_init_cache_and_the_fallback_is_merged_once(self) -> None:
         self.interrupt_everywhere(self.proxied(True, ttl=600)[1], lambda cache: interrupt(), early=True)
 
@@ -182,7 +180,6 @@ class MergeTest(EventsCase):
         self.assertEqual(self.docs(), [{"n": 1}])
         self.assert_nothing_left()
 
-    @slow
     def test_flush_in_a_signal_handler_flushes_or_raises(self) -> None:
         flushed = []
 
@@ -193,7 +190,6 @@ class MergeTest(EventsCase):
         self.interrupt_everywhere(self.process(ttl=600), handler)
         self.assertEqual(set(flushed), {0})
 
-    @slow
     def test_flush_is_pipelined(self) -> None:
         for kind, count in (Events, 3000), (PickledEvents, 1000):
             self.rename()

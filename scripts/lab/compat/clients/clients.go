@@ -82,7 +82,7 @@ func Run(ctx context.Context, args []string) error {
 	programs := fs.String("programs", "scripts/lab/compat/clients", "`directory` of the suites in other languages")
 	lasts := fs.Duration("fleet", fleetTime, "how long the clients of the suite \"mixed fleet\" contend for their lock")
 	rounds := fs.Int("rounds", lastRounds, "generations of references in the suite \"last one out\"")
-	short := fs.Bool("short", false, "for a loaded machine: skip the longest Python tests; of the failover suites, run one Sentinel round, and do not limit its pauses")
+	short := fs.Bool("short", false, "for a loaded machine: of the failover suites, run one Sentinel round, and do not limit its pauses")
 	only := fs.String("only", "", "run only the suites that match this regular expression")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -179,7 +179,7 @@ type report struct {
 	client   string
 	fleet    time.Duration // how long clients of different libraries contend for one lock
 	rounds   int           // how many rounds the test of shared references (lastSuite) runs
-	short    bool          // whether the Sentinel and Python suites run their short forms
+	short    bool          // whether the Sentinel suite runs its short form
 	programs string        // the directory of programs in other languages
 	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }

@@ -68,11 +68,7 @@ func (r *report) phononPython() string { return filepath.Join(r.programs, "../..
 
 // usePhononPython runs the tests of the package, and checks its types and style.
 func usePhononPython(ctx context.Context, r *report) error {
-	args := []string{"/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py")}
-	if r.short {
-		args = append(args, "-short")
-	}
-	return r.execute(ctx, args...)
+	return r.execute(ctx, "/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py"))
 }
 
 // phononProgram returns the command for one of the Python package's test programs.

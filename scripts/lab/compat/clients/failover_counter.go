@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/compat/clients/incrhistory"
 )
 
 // counter is a running client that increments its own key.
@@ -21,16 +22,16 @@ type counter struct {
 	err    error         // why it stopped; valid once done is closed
 
 	mu    sync.Mutex
-	steps history
+	steps incrhistory.History
 }
 
 func (c *counter) record(value int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.steps = append(c.steps, step{time.Now(), value, err})
+	c.steps = append(c.steps, incrhistory.Step{At: time.Now(), Value: value, Err: err})
 }
 
-func (c *counter) history() history {
+func (c *counter) history() incrhistory.History {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clip(c.steps)
@@ -48,12 +49,12 @@ func (c *counter) awaitSteady(ctx context.Context, since time.Time) error {
 		default:
 		}
 		h := c.history()
-		if _, ok := h.steadyFrom(since); ok {
+		if _, ok := h.SteadyFrom(since); ok {
 			return nil
 		}
 		for _, s := range slices.Backward(h) {
-			if s.err != nil && s.at.After(since) {
-				return fmt.Errorf("%s does not work steadily; its last error: %w", c.name, s.err)
+			if s.Err != nil && s.At.After(since) {
+				return fmt.Errorf("%s does not work steadily; its last error: %w", c.name, s.Err)
 			}
 		}
 		return fmt.Errorf("%s hangs or is slow, without an error", c.name)
@@ -139,7 +140,7 @@ func (list counters) verify(t *testbed) error {
 		h := c.history() // before the read, since the client goes on
 		stored, err := t.stored(c.key)
 		if err == nil {
-			err = h.checkDurable(stored)
+			err = h.CheckDurable(stored)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", c.name, err))

@@ -23,7 +23,7 @@ type outages []outage
 // addPauses adds each client's longest pause since a fault began.
 func (list *outages) addPauses(f masterFault, clients counters, began time.Time) {
 	for _, c := range clients {
-		pause, errs := c.history().longestPause(began)
+		pause, errs := c.history().LongestPause(began)
 		*list = append(*list, outage{c.name, f.name, pause, f.limit + c.allowance[f.name], errs})
 	}
 }
@@ -36,8 +36,8 @@ func (list *outages) addRecovery(ctx context.Context, fault string, clients coun
 	}
 	for _, c := range clients {
 		h := c.history()
-		steady, _ := h.steadyFrom(began)
-		_, errs := h.longestPause(began)
+		steady, _ := h.SteadyFrom(began)
+		_, errs := h.LongestPause(began)
 		*list = append(*list, outage{c.name, fault, steady.Sub(began), clusterLimit, errs})
 	}
 	return nil

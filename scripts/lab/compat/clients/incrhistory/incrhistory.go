@@ -1,4 +1,6 @@
-package clients
+// Package incrhistory checks the history of a client that increments one counter during failovers. It is apart from
+// package clients so that its tests do not compile every client library.
+package incrhistory
 
 import (
 	"fmt"
@@ -11,65 +13,65 @@ const (
 	slowStep    = 500 * time.Millisecond
 )
 
-// step is the result of one increment.
-type step struct {
-	at    time.Time
-	value int64 // the reply, if err is nil
-	err   error
+// Step is the result of one increment.
+type Step struct {
+	At    time.Time
+	Value int64 // the reply, if Err is nil
+	Err   error
 }
 
-// history has one client's steps, in order.
-type history []step
+// History has one client's steps, in order.
+type History []Step
 
-// longestPause returns the longest time between two acknowledgements, and the number of errors, among the steps
+// LongestPause returns the longest time between two acknowledgements, and the number of errors, among the steps
 // that ended after since.
-func (h history) longestPause(since time.Time) (pause time.Duration, errors int) {
+func (h History) LongestPause(since time.Time) (pause time.Duration, errors int) {
 	last := since
 	for _, s := range h {
 		switch {
-		case s.err == nil:
-			if s.at.After(since) {
-				pause = max(pause, s.at.Sub(last))
+		case s.Err == nil:
+			if s.At.After(since) {
+				pause = max(pause, s.At.Sub(last))
 			}
-			last = s.at
-		case s.at.After(since):
+			last = s.At
+		case s.At.After(since):
 			errors++
 		}
 	}
 	return pause, errors
 }
 
-// steadyFrom returns the first time after since from which the client worked steadily.
-func (h history) steadyFrom(since time.Time) (_ time.Time, ok bool) {
+// SteadyFrom returns the first time after since from which the client worked steadily.
+func (h History) SteadyFrom(since time.Time) (_ time.Time, ok bool) {
 	run := 0
 	for i, s := range h {
 		switch {
-		case s.err != nil || !s.at.After(since):
+		case s.Err != nil || !s.At.After(since):
 			run = 0
-		case run > 0 && s.at.Sub(h[i-1].at) >= slowStep:
+		case run > 0 && s.At.Sub(h[i-1].At) >= slowStep:
 			run = 1
 		default:
 			run++
 		}
 		if run == steadySteps {
-			return h[i+1-run].at, true
+			return h[i+1-run].At, true
 		}
 	}
 	return time.Time{}, false
 }
 
-// checkDurable returns an error if an acknowledged increment was lost, given the counter's final value. The counter
+// CheckDurable returns an error if an acknowledged increment was lost, given the counter's final value. The counter
 // may skip values: a failed increment can have been applied, and libraries retry.
-func (h history) checkDurable(stored int64) error {
+func (h History) CheckDurable(stored int64) error {
 	var last int64
 	for _, s := range h {
-		if s.err != nil {
+		if s.Err != nil {
 			continue
 		}
-		if s.value <= last {
-			return fmt.Errorf("INCR returned %d after %d", s.value, last)
+		if s.Value <= last {
+			return fmt.Errorf("INCR returned %d after %d", s.Value, last)
 		}
-		last = s.value
+		last = s.Value
 	}
 	if stored < last {
 		return fmt.Errorf("the counter is %d, but INCR returned %d", stored, last)
