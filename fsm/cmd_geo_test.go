@@ -71,6 +71,9 @@ func (e *geoGenerator) options() []string {
 // The test searches areas of all sizes across the globe, and expects results in Redis's order. Stored distances
 // may differ in their last digits, because Redis's sine is not always correctly rounded.
 func TestGeoSearchMatchesRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	r, redis, e := newHarness(t), connect(t, proctest.RunRedis(t), 2), geoGenerator{Rand: rand.New(rand.NewPCG(1, 2))}
 	all, differ := 0, 0
 	for range 3000 {

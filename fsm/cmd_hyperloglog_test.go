@@ -13,6 +13,9 @@ import (
 // The test compares the stored strings byte for byte while random elements grow them from empty to dense.
 // Single-key PFCOUNT comes last, because it modifies the string in Redis.
 func TestHyperLogLogBytesMatchRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for seed := range uint64(12) {
 		r := newHarness(t)

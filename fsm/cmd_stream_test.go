@@ -115,6 +115,9 @@ func without(v resp.Value, names ...string) resp.Value {
 
 // The memory comparison with Redis uses small entries, which are typical for streams.
 func TestStreamsTakeAboutAsMuchMemoryAsInRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	const entries, batch = 200_000, 1000
 	redis := connect(t, proctest.RunRedis(t), 2)
 	for _, fields := range [][]string{{"n", "12345"}, {"user", "someone", "action", "login", "ms", "17"}} {

@@ -25,6 +25,9 @@ var rareEdits = []string{"XTRIM s MINID {n}", "XTRIM s MAXLEN 0", "XGROUP DESTRO
 // The test runs the commands from Build and Patch on a real redis-server, which must have the machine's
 // entries, groups and pending entries after each change.
 func TestMirrorCommandsReproduceStreamsInRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r, rnd := newHarness(t), rand.New(rand.NewPCG(1, 2))
 	changes := NewChanges(func(int, string) bool { return true }, 10)

@@ -43,6 +43,9 @@ func edit(rnd *rand.Rand, key, form string) []string {
 // The test runs the commands from Build and Patch on a real redis-server, which must match the machine after
 // each of many changes to large values.
 func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	redis := connect(t, proctest.RunRedis(t), 2)
 	groups := map[string]int{"hash": 2, "set": 1} // reply elements per member, for unordered types
 	for key, forms := range edits {

@@ -85,6 +85,9 @@ func TestMemoryAccountingMatchesRecount(t *testing.T) {
 
 // The test compares the size constants with the measured growth of the heap.
 func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	for _, args := range [][]string{
 		{"SET"}, {"SET", "NX"}, {"SET", "PX", "1000000"}, {"HSET"}, {"SADD"}, {"RPUSH"}, {"ZADD"}, {"XADD"},
 	} {

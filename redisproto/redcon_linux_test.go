@@ -67,6 +67,9 @@ go mod edit -replace github.com/tidwall/redcon="$DIR" "$DIR/module/go.mod"`
 // TestAllConnectionTypesUseRedcon reruns TestAllConnectionTypesServeCommands with a deliberately broken redcon.
 // A client that still gets normal replies has bypassed redcon.
 func TestAllConnectionTypesUseRedcon(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	dir := t.TempDir()
 	run(t, dir, "sh", "-ec", copyRedcon)
 	path := filepath.Join(dir, "resp.go")

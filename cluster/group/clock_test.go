@@ -18,6 +18,9 @@ import (
 // a later entry has timestamp c(x) at real time x, then c(x)-c(g) <= x-g must hold, or the lock would expire
 // early.
 func TestClusterClockNeverOutrunsRealTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(8) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {

@@ -24,6 +24,9 @@ import (
 // every replica that believes it is the leader. No read may return less than the last value acknowledged before
 // it began.
 func TestReadsAreLinearizable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	for _, rounds := range []bool{false, true} {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprintf("rounds=%v/seed=%d", rounds, seed), func(t *testing.T) {

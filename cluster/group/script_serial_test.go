@@ -59,6 +59,9 @@ func (s serialScripts) Function(name string) (Function, bool) {
 // from its syntax. The replies and the final state must be those of a state machine that runs the same commands one
 // at a time, with the other client's before, between or after the two.
 func TestEveryCommandBehindSlowScriptIsSerializable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	runGroup(t, func(r *harness) {
 		r.config = func(cfg *Config) { cfg.Scripts = serialScripts{} }
 		s := &serialTest{replica: r.open("v")}

@@ -119,6 +119,9 @@ func TestLeaderKeepsQuorumWhileFollowerInstallsSnapshot(t *testing.T) {
 
 // Replicas take snapshots at different times, although they apply the same entries simultaneously.
 func TestReplicasStaggerTheirSnapshots(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	for name, limit := range map[string]func(*Limits){
 		"entries": func(l *Limits) { l.SnapshotEntries = 600 },
 		"bytes":   func(l *Limits) { l.SnapshotBytes = 600 * 1000 },

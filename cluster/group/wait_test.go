@@ -112,6 +112,9 @@ func runWaitTest(t *testing.T, test func(r *harness, n *replica)) {
 }
 
 func TestBlockedPopsWriteNoLogEntries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	runWaitTest(t, func(r *harness, n *replica) {
 		var all []*blockedCall
 		index, _ := n.Digest()

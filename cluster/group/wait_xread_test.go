@@ -43,6 +43,9 @@ func (w *blockedCall) wantEntries(t *testing.T, want string) {
 
 // XREAD costs no log entries, whether it blocks or is served, and one XADD serves all readers.
 func TestOneXAddServesAllBlockedXReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	runWaitTest(t, func(_ *harness, n *replica) {
 		n.must("XADD", "s", "1-1", "a", "b")
 		index, _ := n.Digest()

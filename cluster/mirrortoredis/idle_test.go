@@ -27,6 +27,9 @@ func TestIdleMirrorRefillsRedisAfterItWasFlushed(t *testing.T) {
 
 // Only the writer can verify or resync the copy, so even an idle mirror needs one.
 func TestStandbyReplacesDeadWriterWhileIdle(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

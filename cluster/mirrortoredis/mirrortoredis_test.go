@@ -19,6 +19,9 @@ import (
 
 // Runs random commands in several databases and checks that the target converges.
 func TestMirrorMatchesClusterAfterRandomCommands(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	c := newCluster(t)

@@ -76,6 +76,9 @@ func TestMirrorKeepsOtherGroupsKeysDespiteStaleRoutingTable(t *testing.T) {
 
 // A key is deleted just before its slot starts to migrate, and the migration never finishes.
 func TestDeletionIsCopiedDespiteStalledMigration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	r := newRegion(t)
 	r.layout.moving.Store(true)

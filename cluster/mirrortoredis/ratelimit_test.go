@@ -11,6 +11,9 @@ import (
 
 // A standby node must not take over during a slow copy, or no writer would ever finish the value.
 func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)
@@ -43,6 +46,9 @@ func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
 
 // The rate-limit pause after a transaction may exceed the takeover timeout.
 func TestStandbyDoesNotReplaceMirrorWriterPausedByRateLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -34,6 +34,9 @@ func (l *logBuffer) count(s string) int {
 
 // An outage is logged once, although every reconnect succeeds and only the first write after it is rejected.
 func TestTargetOutageIsLoggedOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target := connect(t, addr)

@@ -26,6 +26,9 @@ var (
 // Three nodes with differently lagging replicas copy to one Redis while nodes and Redis fail at random. No key
 // in the target may ever revert to an older value, and the target must converge in the end.
 func TestMirroredValuesNeverGoBackInTimeUnderRandomFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	began := time.Now()
 	for seed := *stressSeed; seed == *stressSeed || time.Since(began) < *stressDuration; seed++ {

@@ -32,6 +32,9 @@ const backupPassword = "secret"
 
 // Each failure must explain itself and lose neither keys nor files.
 func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	r := &backupHarness{T: t, dir: t.TempDir()}
 	t.Setenv("PHONONCTL_PASSWORD", backupPassword)
 	r.start()

@@ -52,6 +52,9 @@ func newTCPProxy(t *testing.T, node string) *tcpProxy {
 // If phononctl is partitioned from the cluster, the command gets SIGTERM early enough to exit before the lock
 // has a new holder.
 func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	r := newLockHarness(t)
 	w := newTCPProxy(t, r.addr)

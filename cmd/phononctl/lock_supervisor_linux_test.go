@@ -79,6 +79,9 @@ func alive(pid int) bool {
 }
 
 func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	shared := newLockHarness(t)
 	for name, end := range map[string]func(*lockHarness){
@@ -113,6 +116,9 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 
 // The command can read from the terminal, and ctrl-C and ctrl-Z reach it.
 func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	t.Parallel()
 	r := newLockHarness(t)
 	term := r.openTerminal()

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	proctest.UnignoreInterrupts()
+	debug.SetGCPercent(400) // the clusters in this process allocate a lot
 	code := m.Run()
 	os.RemoveAll(built) // the path is "" if no test has built phonond
 	os.Exit(code)

@@ -34,6 +34,9 @@ type tally struct {
 //
 // By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the fault.
 func TestLongOperationsSurviveFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	n := &tally{outcomes: map[outcome]int{}}
 	t.Cleanup(func() {
 		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, %d abandoned, %d failed; %d waited for the repair of the fault\n",

@@ -104,6 +104,9 @@ func (d *devProcess) retry(args ...any) any {
 }
 
 func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	port, dir := freeDevPort(t), t.TempDir()
 	d := startDev(t, port, "--dir", dir)
 	d.await("^ready$")
@@ -120,6 +123,9 @@ func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
 }
 
 func TestDevClusterKeepsDataWhenAllNodesRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	for _, storage := range []string{"memory", "disk"} {
 		t.Run(storage, func(t *testing.T) {
 			var flags []string

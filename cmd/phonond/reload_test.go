@@ -20,6 +20,9 @@ import (
 
 // Rotating the RESP certificate and password must not disconnect existing clients.
 func TestServerReloadsCertificateAndPassword(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	dir, port := t.TempDir(), freeDevPort(t)
 	file := func(name string) string { return filepath.Join(dir, name) }
 	put := func(name, text string) {

@@ -25,6 +25,9 @@ func (echo) Log(int, string)                             {}
 
 // Each script would use unbounded memory or time, and must fail quickly with bounded memory.
 func TestRunawayScriptsHitLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
 	e := New(Limits{Steps: 10_000_000})
 	for name, script := range map[string]string{
 		"loop":               `while true do end`,
