@@ -13,6 +13,9 @@ DEMO ?=
 FIND_VERSION = GOOS= GOARCH= $(GO) run ./scripts/version
 # go build embeds the git commit, and fails if git cannot read the checkout.
 GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
+# With -trimpath, all clones share the build cache. Omitting debug information saves a quarter of the compile time,
+# and fewer garbage collections in the compiler a sixth. DEBUG=1 builds for a debugger.
+GOFLAGS += $(if $(DEBUG),,-trimpath -gcflags=all=-dwarf=false) '-toolexec=env GOGC=600 GOMEMLIMIT=2GiB'
 export GOFLAGS
 # The go command for the main module, scripts/lab and scripts/publishmodule together. The pattern "work"
 # matches the packages of all three.
@@ -29,20 +32,27 @@ PROCESSES = ./scripts/lab/e2e ./cmd/phononctl/transfer ./scripts/lab/compat/comm
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./scripts/lab/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
+# The module of "make bench", which is outside the workspace.
+COMPARE = ./scripts/lab/bench/compare
 TESTED = $(or $(shell $(GO_ALL) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work),$(error go list found no tests))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/mirrortoredis ./fsm ./cluster/group
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
+# "make quick" leaves out the packages in which every test is slow, and runs only the SMOKE tests of whole clusters.
+PACKAGES ?= $(shell scripts/changed-packages.sh)
+QUICK = $(filter-out $(PROCESSES) $(PLANTED) $(PUBLISHED) $(COMPARE) ./scripts/harness/clustertest ./scripts/lab/sim,$(PACKAGES))
+SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
+
 # Packages whose tests, with -update, regenerate files in docs.
 GENERATE = ./cluster/config ./docs
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
-RACE_SHORT = ./client/... ./redisproto/... ./cluster/membership
+RACE_SHORT = ./cluster/mirrortoredis ./client/... ./redisproto/... ./cluster/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/group/... ./cluster/route ./cluster/rpc ./cluster/pubsub ./cluster/replicamanager ./cluster/storage ./cluster ./cluster/gossip ./cluster/transport/... ./cluster/sessionlease
-RACE = $(RACE_SHORT) ./cluster/mirrortoredis ./fsm/...
+RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./scripts/harness/clustertest ./scripts/harness/simnet/... ./scripts/harness/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take half of the time of cluster/group, so only "make check" runs them under the race detector.
 RACE_SKIPPED = ^Test(BlockedPopsWriteNoLogEntries|ClusterClockNeverOutrunsRealTime|ReplicasStaggerTheirSnapshots|ChunkSizeGrowsWithQuorumRoundTrip|SessionKeepAlivesWriteNoLogEntries|OneXAddServesAllBlockedXReads|RenamedListServesOneWaiterPerElement|LargeScriptWritesAreSplitOverSeveralLogEntries|EveryCommandBehindSlowScriptIsSerializable)$$
@@ -56,8 +66,8 @@ help:
 
 .PHONY: build
 build: ## Builds bin/phonond and bin/phononctl.
-	@test -e $(BIN)/phonond || echo "The first build compiles all dependencies, which takes two to three minutes on two CPUs."
-	version=$$($(FIND_VERSION)) && $(GO) build -v -ldflags "-X main.version=$$version" -o $(BIN)/ ./cmd/phonond ./cmd/phononctl
+	@test -e $(BIN)/phonond || echo "The first build compiles all dependencies, which takes about a minute and a half on two CPUs."
+	version=$$($(FIND_VERSION)) && $(GO) build -v -ldflags "$(if $(DEBUG),,-w) -X main.version=$$version" -o $(BIN)/ ./cmd/phonond ./cmd/phononctl
 
 .PHONY: install
 install: build ## Installs both binaries in PREFIX/bin (default /usr/local/bin), under DESTDIR if set.
@@ -69,20 +79,27 @@ demo: build ## Runs a local cluster of two regions with two nodes each, until Ct
 	$(BIN)/phonond dev $(DEMO)
 
 .PHONY: test
-test: tools ## Runs the unit and in-process cluster tests. Installs redis-server if it is missing.
+test: tools linked ## Runs the unit and in-process cluster tests. Installs redis-server if it is missing.
 	$(GO_ALL) test $(TESTFLAGS) $(LONGEST) $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(TESTED))
 
+.PHONY: quick
+quick: tools ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.
+	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
+	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' ./scripts/harness/clustertest
+
 .PHONY: test-processes
-test-processes: tools ## Runs the end-to-end tests, which start real processes and take minutes.
+test-processes: tools linked ## Runs the end-to-end tests, which start real processes and take minutes.
 	$(GO_ALL) test $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks file sizes, import layers and generated docs.
+lint: ## Runs gofmt, vet and staticcheck, and checks file and archive sizes, import layers and generated docs.
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
+	GO='$(GO)' GOWORK='$(CURDIR)/scripts/go.work' scripts/check-archives.sh work
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
-	$(GO) test -count=1 $(GENERATE)
+	cd $(COMPARE) && export GOWORK=off && $(GO) vet . && GOGC=400 GOMEMLIMIT=6GiB $(GO) run $(STATICCHECK) .
+	$(GO) test -count=1 -short $(GENERATE)
 
 .PHONY: race
 race: tools ## Runs the shorter concurrent tests under the race detector.
@@ -115,5 +132,10 @@ help-lab: ## Lists the other targets: simulation, chaos tests, compatibility, be
 .PHONY: tools
 tools:
 	@scripts/install-tools.sh
+
+# Links the binaries that tests start into the build cache, so that packages that start together do not each do it.
+.PHONY: linked
+linked:
+	@$(GO_ALL) run -exec true ./cmd/phonond && $(GO_ALL) run -exec true ./cmd/phononctl
 
 include scripts/lab/lab.mk

@@ -104,10 +104,13 @@ rollout: lab ## Creates, updates and scales a cluster as Kubernetes would from t
 	exec bin/lab rollout $(ROLLOUT)
 
 .PHONY: console
-console: lab ## Opens every page of the web console in a browser.
+console: console-tools lab ## Opens every page of the web console in a browser.
+	exec bin/lab console $(CONSOLE)
+
+.PHONY: console-tools
+console-tools:
 	@scripts/install-tools.sh console
 	@$(MAKE) -s scripts/lab/e2e/console/browser/node_modules
-	exec bin/lab console $(CONSOLE)
 
 .PHONY: alerts
 alerts: lab ## Injects faults, and checks that a real Prometheus fires the expected alerts.
@@ -159,7 +162,7 @@ python: build ## Lints and tests the Python package. "make clients" includes thi
 # Example: BENCHFLAGS="-work pair -beside /path/to/another/phonond"
 .PHONY: bench
 bench: tools build ## Compares throughput and latency with redis-server and etcd.
-	cd scripts/lab/bench/compare && export GOWORK=off && $(GO) vet . && $(GO) test . && $(GO) build -o ../../../../bin/bench .
+	cd $(COMPARE) && export GOWORK=off && $(GO) test . && $(GO) build -o ../../../../bin/bench .
 	exec bin/bench $(BENCHFLAGS)
 
 .PHONY: microbench

@@ -1,0 +1,71 @@
+package scripts_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// writeFiles creates files below dir, from their paths and contents.
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// shell runs a command line in dir. $SCRIPTS is this directory.
+func shell(t *testing.T, dir, line string) (string, error) {
+	t.Helper()
+	scripts, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", line)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off", "SCRIPTS="+scripts, "GIT_CONFIG_GLOBAL="+os.DevNull)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func TestArchiveCheckNamesPackagesAboveTheirLimit(t *testing.T) {
+	const embeds = "package p\n\nimport _ \"embed\"\n\n//go:embed data\nvar Data string\n"
+	dir, data := t.TempDir(), strings.Repeat("x", 11_000_000)
+	writeFiles(t, dir, map[string]string{
+		"go.mod": "module m\n\ngo 1.26\n", "small/p.go": "package p\n", "broken/p.go": "package p\n\nvar _ = undefined\n",
+		"large/p.go": embeds, "large/data": data, "fsm/p.go": embeds, "fsm/data": data,
+	})
+	if out, err := shell(t, dir, `"$SCRIPTS/check-archives.sh" ./small ./fsm`); err != nil {
+		t.Errorf("packages within their limits: %v\n%s", err, out)
+	}
+	out, err := shell(t, dir, `"$SCRIPTS/check-archives.sh" ./small ./large ./fsm`)
+	if err == nil || !strings.HasPrefix(out, "m/large compiles to 11.0 MB, and its limit is 10 MB\nSuch a package") {
+		t.Errorf("got %v, want a failure that names only m/large:\n%s", err, out)
+	}
+	if out, err := shell(t, dir, `"$SCRIPTS/check-archives.sh" ./small ./broken`); err == nil {
+		t.Errorf("a package that does not compile passed:\n%s", out)
+	}
+}
+
+func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{"README.md": "", "a/a.go": "", "a/testdata/x/x.go": "", "b/b.go": "", "b/c/c.go": "", "gone/gone.go": ""})
+	const commit = "git add -A; git -c user.name=test -c user.email=test@example.invalid commit -qm change"
+	for _, step := range []struct{ change, want string }{
+		{"git init -q 2>/dev/null; " + commit + "; echo >>b/c/c.go", "./b/c\n"},
+		{commit, "./b/c\n"},
+		{"echo >>README.md; rm -r gone", ""},
+		{"echo >>a/testdata/x/x.go; mkdir new; touch new/new.go", "./a\n./new\n"},
+	} {
+		if out, err := shell(t, dir, step.change+`; "$SCRIPTS/changed-packages.sh"`); err != nil || out != step.want {
+			t.Fatalf("after %q: got %q, %v; want %q", step.change, out, err, step.want)
+		}
+	}
+}
