@@ -11,11 +11,16 @@ DEMO ?=
 
 # Prints the version to build, derived from git unless it is set: make packages VERSION=1.0.0-rc1
 FIND_VERSION = GOOS= GOARCH= $(GO) run ./scripts/version
+# "make build DEBUG=1" builds for a debugger.
+DEBUG =
+DEBUGGING = $(filter 1,$(DEBUG))
+# The variable GOFLAGS hides the value from "go env -w", so start from that.
+override GOFLAGS := $(or $(GOFLAGS),$(shell $(GO) env GOFLAGS 2>/dev/null))
 # go build embeds the git commit, and fails if git cannot read the checkout.
-GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
+override GOFLAGS += $(shell git status >/dev/null 2>&1 || echo -buildvcs=false)
 # With -trimpath, all clones share the build cache. Omitting debug information saves a quarter of the compile time,
-# and fewer garbage collections in the compiler a sixth. DEBUG=1 builds for a debugger.
-GOFLAGS += $(if $(DEBUG),,-trimpath -gcflags=all=-dwarf=false) '-toolexec=env GOGC=600 GOMEMLIMIT=2GiB'
+# and fewer garbage collections in the compiler a sixth.
+override GOFLAGS += $(if $(DEBUGGING),,-trimpath -gcflags=all=-dwarf=false) '-toolexec=env GOGC=600 GOMEMLIMIT=2GiB'
 export GOFLAGS
 # The go command for the main module, scripts/lab and scripts/publishmodule together. The pattern "work"
 # matches the packages of all three.
@@ -40,9 +45,10 @@ LONGEST = ./cmd/phononctl ./scripts/harness/clustertest ./cluster/mirrortoredis 
 # Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
 TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
-# "make quick" leaves out the packages in which every test is slow, and runs only the SMOKE tests of whole clusters.
-PACKAGES ?= $(shell scripts/changed-packages.sh)
-QUICK = $(filter-out $(PROCESSES) $(PLANTED) $(PUBLISHED) $(COMPARE) ./scripts/harness/clustertest ./scripts/lab/sim,$(PACKAGES))
+# "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
+PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
+SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./scripts/harness/clustertest ./scripts/lab/sim
+QUICK = $(filter-out $(SLOW) $(COMPARE),$(PACKAGES))
 SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
 
 # Packages whose tests, with -update, regenerate files in docs.
@@ -67,7 +73,7 @@ help:
 .PHONY: build
 build: ## Builds bin/phonond and bin/phononctl.
 	@test -e $(BIN)/phonond || echo "The first build compiles all dependencies, which takes about a minute and a half on two CPUs."
-	version=$$($(FIND_VERSION)) && $(GO) build -v -ldflags "$(if $(DEBUG),,-w) -X main.version=$$version" -o $(BIN)/ ./cmd/phonond ./cmd/phononctl
+	version=$$($(FIND_VERSION)) && $(GO) build -v -ldflags "$(if $(DEBUGGING),,-w) -X main.version=$$version" -o $(BIN)/ ./cmd/phonond ./cmd/phononctl
 
 .PHONY: install
 install: build ## Installs both binaries in PREFIX/bin (default /usr/local/bin), under DESTDIR if set.
@@ -84,8 +90,10 @@ test: tools linked ## Runs the unit and in-process cluster tests. Installs redis
 
 .PHONY: quick
 quick: tools ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.
+	$(if $(filter unknown,$(PACKAGES)),$(error git cannot tell what has changed: name the packages, as in PACKAGES=./fsm))
+	$(if $(filter $(COMPARE),$(PACKAGES)),GOWORK=off $(GO) test -C $(COMPARE) .)
 	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
-	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' ./scripts/harness/clustertest
+	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./scripts/harness/clustertest $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
 test-processes: tools linked ## Runs the end-to-end tests, which start real processes and take minutes.

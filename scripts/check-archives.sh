@@ -18,6 +18,7 @@ limit() {
 
 archives=$(${GO:-go} list -export -f '{{if .Export}}{{.ImportPath}} {{.Export}}{{end}}' "$@")
 status=0
+[ -n "$archives" ] || { echo "no package matches $*"; exit 1; }
 while read -r package archive; do
 	size=$(($(wc -c <"$archive"))) allowed=$(limit "$package")
 	if ((size > allowed * 1000000)); then

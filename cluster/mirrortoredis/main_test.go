@@ -1,12 +1,12 @@
 package mirrortoredis
 
 import (
-	"runtime/debug"
 	"testing"
+
+	"phonond/scripts/harness/testtune"
 )
 
-// TestMain trades memory for fewer garbage collections, which makes the tests faster.
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)
+	testtune.GC()
 	m.Run()
 }

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,6 +18,7 @@ import (
 
 	"phonond/client"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtune"
 )
 
 // TestMain makes the test binary act as phononctl when it is started under that name.
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	proctest.UnignoreInterrupts()
-	debug.SetGCPercent(400) // the clusters in this process allocate a lot
+	testtune.GC()
 	code := m.Run()
 	os.RemoveAll(built) // the path is "" if no test has built phonond
 	os.Exit(code)
