@@ -123,7 +123,8 @@ func TestReplicasStaggerTheirSnapshots(t *testing.T) {
 		t.Skip("takes several seconds")
 	}
 	for name, limit := range map[string]func(*Limits){
-		"entries": func(l *Limits) { l.SnapshotEntries = 600 },
+		// The limit is reached between two polls. At a poll, a replica that lags by one entry would wait for the next.
+		"entries": func(l *Limits) { l.SnapshotEntries = 575 },
 		"bytes":   func(l *Limits) { l.SnapshotBytes = 600 * 1000 },
 		"time":    func(l *Limits) { l.SnapshotInterval = time.Minute },
 	} {
