@@ -117,7 +117,7 @@ race: tools ## Runs the shorter concurrent tests under the race detector.
 .PHONY: check
 check: lint tools ## Runs lint, then all concurrent tests under the race detector.
 	$(GO) test -race -timeout 7m $(RACE)
-	$(GO) test -race -timeout 15m -cpu 1 $(RACE_IN_BUBBLES)
+	GOGC=100 $(GO) test -race -timeout 15m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
 
 .PHONY: fix
 fix: ## Formats the code.
