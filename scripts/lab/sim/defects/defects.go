@@ -15,13 +15,18 @@ import (
 	"strings"
 )
 
-// Defect is a mutation of one source file, applied through a build overlay.
+// All lists the defects.
+var All = slices.Concat(typical, released, blind)
+
+// Defect is a mutation of the source code, applied through a build overlay.
 type Defect struct {
 	Name string
 	What string
 	File string // the file to mutate, relative to the repository root
 	// Edits are applied in order, and must stay inside function bodies.
 	Edits []Edit
+	// Also holds the edits of files other than File, by path.
+	Also map[string][]Edit
 	// Decls holds package-level declarations that the edits need. They can use the packages sync and time.
 	Decls    string
 	MaxSeeds int // the maximum number of simulation seeds needed to detect the defect
@@ -49,6 +54,9 @@ func Plant(top string, list []Defect) (map[string]string, error) {
 	byFile := map[string][]Defect{}
 	for _, d := range list {
 		byFile[d.File] = append(byFile[d.File], d)
+		for name, edits := range d.Also {
+			byFile[name] = append(byFile[name], Defect{Name: d.Name, Edits: edits})
+		}
 	}
 	files := map[string]string{}
 	for name, list := range byFile {

@@ -27,6 +27,9 @@ func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 	packages := map[string]bool{}
 	for _, d := range All {
 		packages[proctest.Package(path.Dir(d.File))] = true
+		for name := range d.Also {
+			packages[proctest.Package(path.Dir(name))] = true
+		}
 	}
 	listed := list(t, slices.Collect(maps.Keys(packages))...)
 	fset := token.NewFileSet()

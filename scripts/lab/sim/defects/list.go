@@ -15,8 +15,8 @@ const (
 	lostEntries = `this is an old copy of the node's data directory`
 )
 
-// All lists the defects. They are typical bugs of such systems; some are known from other projects.
-var All = []Defect{
+// typical lists common bugs of such systems; some are known from other projects.
+var typical = []Defect{
 	{
 		Name: "dedup-off", What: "a retried request is executed again",
 		Sign: anomaly,

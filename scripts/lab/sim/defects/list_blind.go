@@ -1,0 +1,66 @@
+package defects
+
+// blind lists bugs that were written without knowledge of the simulation's workloads and checkers, to measure how
+// well it detects what it was not designed for.
+var blind = []Defect{
+	{
+		Name: "keep-alive-while-expiring", What: "a keep-alive is acknowledged while the session's expiry is in flight",
+		File:     "cluster/group/session_expirer.go",
+		Edits:    []Edit{{"if s.ending {", "if false {"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "script-reads-uncommitted", What: "a script that writes nothing replies before the entries that it saw are committed",
+		File:     "cluster/group/script_eval.go",
+		Edits:    []Edit{{"if t.after == nil || err != nil {", "if true {"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "timeout-in-flight", What: "a blocking call times out although an entry in flight serves it",
+		File:     "cluster/group/wait_table.go",
+		Edits:    []Edit{{"case w.state == stateInFlight:", "case w.state == stateInFlight && is == servable:"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "effects-without-watch", What: "a transaction with a slow script checks its watched keys only before the script runs",
+		File:     "cluster/group/script_speculate.go",
+		Edits:    []Edit{{"Reads: of.Reads, ", ""}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "read-overtakes-write", What: "a pipelined read joins the leading reads, ahead of a write between them",
+		File:     "cluster/route/pipeline.go",
+		Edits:    []Edit{{"\t\tq.full = true\n", ""}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "last-attempt-decides", What: "a rejected retry makes a node forget that an earlier attempt may have been applied",
+		File:     "cluster/route/request.go",
+		Edits:    []Edit{{"q.maybeApplied = q.maybeApplied || ", "q.maybeApplied = "}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "wrong-wait-acknowledged", What: "a finished blocking call acknowledges the node's newest one, whose retry then runs again",
+		File:     "cluster/route/wait.go",
+		Edits:    []Edit{{"append(b.done, w.Seq)", "append(b.done, ws.next)"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "missing-key-not-validated", What: "a script's read set omits the keys that did not exist",
+		File:     "fsm/machine_readset.go",
+		Edits:    []Edit{{"if r == nil || r.everyKey {", "if r == nil || n == nil || r.everyKey {"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "served-inside-transaction", What: "waiters are served between the commands of a transaction",
+		File:     "fsm/apply.go",
+		Edits:    []Edit{{"if r.Kind == Run {\n\t\t\ta.serve()", "if r.Kind != Effects {\n\t\t\ta.serve()"}},
+		MaxSeeds: 300,
+	},
+	{
+		Name: "first-expiry-frees-all", What: "a shared lock or semaphore expires with its first grant instead of its last",
+		File:     "fsm/coord_lock.go",
+		Edits:    []Edit{{"x.last+min(l.delay, math.MaxInt64-x.last)", "x.first+min(l.delay, math.MaxInt64-x.first)"}},
+		MaxSeeds: 300,
+	},
+}
