@@ -25,6 +25,9 @@ func (n *Node) openGroup(conf *group.Config, g *membership.Genesis) (*group.Grou
 	}
 	n.setElections(conf)
 	n.setScripts(conf)
+	if n.cfg.Instrument != nil {
+		n.cfg.Instrument(conf)
+	}
 	opened, err := group.Open(*conf)
 	if err == nil {
 		n.tasks.Go(func() { events.Run(n.ctx) })

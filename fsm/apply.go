@@ -141,11 +141,17 @@ func (a *applying) execute(r *Request) Outcome {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
 	replies, wrote := make([]resp.Value, len(r.Calls)), false
-	budget := int64(maxReadReplyBytes)
+	budget := a.cfg.ReadReplyBytes
 	if r.Kind != Run && r.Kind != FromLeader {
 		budget = maxExecReplyBytes
 	}
+	if a.cfg.Executing != nil && len(r.Calls) == 0 {
+		a.cfg.Executing(r, 0, a.machine)
+	}
 	for i := range r.Calls {
+		if a.cfg.Executing != nil {
+			a.cfg.Executing(r, i, a.machine)
+		}
 		a.atomic = r.Kind == Exec || r.Kind == Effects
 		reply, writes := a.call(&r.Calls[i])
 		a.atomic = false

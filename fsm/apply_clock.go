@@ -98,7 +98,7 @@ func (m *machine) Due(clock int64, f func(db int, key string)) {
 		for _, tree := range []*btree.BTreeG[deadline]{m.ks[db].holderDeadlines, m.ks[db].keyDeadlines} {
 			n := 0
 			for d := range tree.Scan {
-				if n++; d.at >= clock || n > maxExpiries {
+				if n++; d.at >= clock || n > m.cfg.Expiries {
 					break
 				}
 				f(db, d.key)

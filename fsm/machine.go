@@ -25,6 +25,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -76,6 +77,16 @@ type Config struct {
 	// Tag returns the part of a key that read-everywhere prefixes are matched against. It must be the same on
 	// all replicas. The default is the whole key.
 	Tag func(key []byte) []byte
+
+	// Only the simulation sets the remaining fields.
+
+	// Expiries and ReadReplyBytes, unless 0, replace maxExpiries and maxReadReplyBytes. They must be the same on all
+	// replicas.
+	Expiries       int
+	ReadReplyBytes int64
+	// Executing is called before call i of a logged request, other than a [Wait], or with 0 if it has no calls. Only
+	// a copy of state may be changed or kept.
+	Executing func(r *Request, i int, state Fork)
 }
 
 // machine implements [Machine] and [Fork].
@@ -147,6 +158,7 @@ func New(cfg Config) Machine { return newMachine(cfg) }
 
 func newMachine(cfg Config) *machine {
 	h := hasher{cfg.Seed[0], cfg.Seed[1]}
+	cfg.Expiries, cfg.ReadReplyBytes = cmp.Or(cfg.Expiries, maxExpiries), cmp.Or(cfg.ReadReplyBytes, maxReadReplyBytes)
 	return &machine{
 		cfg: cfg, table: cfg.Table.(*table), ks: newKeyspace(h), scripts: newScripts(h), sessions: newSessions(h), sessionRankings: sessionRankings{newRanking(), newRanking()}, draining: newDraining(h), journal: newJournal(0), proposers: map[uint64]*proposer{},
 		epoch: 1, deletions: &deletions{}, sum: newDigest(), recent: make([]checkpoint, recentDigests),
@@ -193,7 +205,7 @@ func (m *machine) Apply(index, term uint64, e *Entry) ([]Outcome, error) {
 
 // expire removes what has expired by the cluster clock, as an entry does before its requests.
 func (m *machine) expire() {
-	m.expireDue(maxExpiries)
+	m.expireDue(m.cfg.Expiries)
 	m.receipts.expire(m.clock)
 }
 

@@ -76,7 +76,7 @@ func (g *Group) watchSpace() {
 					}
 				})
 			}
-			g.queue.chunkTarget.Store(chunkSizeFor(g.roundTrips.toQuorum(voters)))
+			g.queue.chunkTarget.Store(g.queue.chunkSizeFor(g.roundTrips.toQuorum(voters)))
 		}
 		g.updateAdmission()
 		if g.cfg.Space().Level == storage.SpaceOK {

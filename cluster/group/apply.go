@@ -62,7 +62,7 @@ func (g *Group) apply(l *raft.Log) any {
 		clock, began := g.machine.Clock(), time.Now()
 		g.beginFeed(l.Term)
 		done.void = e.Term != l.Term || e.Epoch != g.machine.Epoch()
-		done.outcomes, err = g.machine.Apply(l.Index, l.Term, e)
+		done.outcomes, err = g.applyTraced(l, e)
 		observe(g.cfg.Timers.Apply, began)
 		if g.machine.Clock() > clock || len(e.Requests) > 0 && !done.void {
 			g.noteClock(l.Index)

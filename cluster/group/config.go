@@ -1,12 +1,14 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/group/raftshim"
 	"phonond/cluster/storage"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -93,6 +95,7 @@ type Config struct {
 	// clock readings that it needs, or ctx is done.
 	SyncWallTime func(ctx context.Context)
 	Timers       Timers
+	Tracer       Tracer // nil outside the simulation
 	Log          *slog.Logger
 }
 
@@ -172,6 +175,25 @@ type Limits struct {
 	// QueueBytes limits the size of the requests that the leader has accepted and not yet answered. Further requests
 	// fail with [ErrBusy]: see [budget]. Default 64 MiB.
 	QueueBytes int64
+
+	// Only the simulation changes the following thresholds, to reach with few requests what otherwise takes a heavy
+	// load. 0 selects the default, which each comment names.
+
+	EntryBytes    int           // [maxEntryBytes]; also the size of a chunk
+	EntryRequests int           // [maxEntryRequests]
+	EntryWaiters  int           // [maxWaitersPerKey]
+	SlowScript    time.Duration // [slowScriptThreshold]
+	SlowScripts   int64         // [maxSlowScripts]
+	DrainGrants   int           // [fsm.DrainLimit]
+	Pipeline      raftshim.PipelineLimits
+}
+
+// withDefaults replaces the thresholds that are 0.
+func (l Limits) withDefaults() Limits {
+	l.EntryBytes, l.EntryRequests = cmp.Or(l.EntryBytes, maxEntryBytes), cmp.Or(l.EntryRequests, maxEntryRequests)
+	l.SlowScript, l.SlowScripts = cmp.Or(l.SlowScript, slowScriptThreshold), cmp.Or(l.SlowScripts, maxSlowScripts)
+	l.EntryWaiters, l.DrainGrants = cmp.Or(l.EntryWaiters, maxWaitersPerKey), cmp.Or(l.DrainGrants, fsm.DrainLimit)
+	return l
 }
 
 // DefaultLimits returns the default [Limits].

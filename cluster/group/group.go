@@ -157,9 +157,10 @@ type Group struct {
 // Open starts the replica. If Open cannot read the storage, it returns an error and leaves the
 // storage unchanged.
 func Open(cfg Config) (*Group, error) {
+	cfg.Limits = cfg.Limits.withDefaults()
 	g := &Group{
 		cfg: cfg, log: cfg.Log.With("group", cfg.Name),
-		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(), budget: budget{limit: cfg.Limits.QueueBytes}, membershipLock: make(chan struct{}, 1),
+		clockRef: clockRef{arrived: time.Now()}, queue: newQueue(cfg.Limits), budget: budget{limit: cfg.Limits.QueueBytes}, membershipLock: make(chan struct{}, 1),
 		expirer: newExpirer(), locks: newLockTracker(), readRounds: readRounds{pacer: pacer{minSpacing: minRoundSpacing}, lastConfirmed: map[string]uint64{}},
 	}
 	g.cfg.Replica = cmp.Or(g.cfg.Replica, g.cfg.Node)
@@ -197,7 +198,7 @@ func Open(cfg Config) (*Group, error) {
 	g.raft = raftshim.New(raftshim.Config{
 		Storage: cfg.Storage, Stream: cfg.Stream, Servers: cfg.Servers, RPCTimeout: cfg.Timing.RPC, DiskStall: cfg.Timing.DiskStall,
 		Space: g.cfg.Space, PeerSpace: g.voterSpace, Essential: opensTerm, CheckPosition: cfg.CheckPosition,
-		Uptime: g.cfg.Uptime, PriorGrant: cfg.PriorLeaseGrant, Fatal: g.fatal, Log: g.log,
+		Uptime: g.cfg.Uptime, PriorGrant: cfg.PriorLeaseGrant, Pipeline: cfg.Limits.Pipeline, Fatal: g.fatal, Log: g.log,
 		LogWritten: func(began time.Time) { observe(cfg.Timers.LogWrite, began) },
 	})
 	if err := g.raft.Start(g.stopped, g.raftConfig(), (*raftFSM)(g)); err != nil {

@@ -145,7 +145,7 @@ func (p *proposer) send(due bool) bool {
 		return false
 	}
 	var batch []*evaluation
-	if p.slowScripts.Load() < maxSlowScripts {
+	if p.slowScripts.Load() < p.cfg.Limits.SlowScripts {
 		batch = p.queue.takeScripts()
 	}
 	var state fsm.Machine
@@ -171,7 +171,7 @@ func (p *proposer) send(due bool) bool {
 	hasRequests := len(first)+len(calls)+len(reads) > 0 // false for a tick, which only advances the clock
 	calls, announced := splitAnnounced(calls)
 	waiting := p.waitersFor(slices.Concat(first, calls), announced, append(readyKeys, p.expiredBy(timestamp)...))
-	calls, p.manyWaiters = slices.Concat(first, waiting, calls), len(waiting) > maxWaitersPerKey
+	calls, p.manyWaiters = slices.Concat(first, waiting, calls), len(waiting) > p.cfg.Limits.EntryWaiters
 	if len(calls)+len(reads) == 0 && !due {
 		for _, t := range readOnly {
 			t.confirmRead()

@@ -12,22 +12,21 @@ import (
 	"phonond/fsm"
 )
 
-// Requests larger than chunkBytes are split into chunks, one per entry, alongside other requests. A huge entry
+// Requests larger than one entry are split into chunks, one per entry, alongside other requests. A huge entry
 // would delay other writes, could cost the leader its leadership, and would take many times its size in raft's
 // buffers and log.
-const chunkBytes = maxEntryBytes
 
-// chunkThroughput is the target throughput of chunks per in-flight entry, in bytes per second. Each entry takes
-// a round trip, so chunks grow beyond chunkBytes when the quorum is far away.
-const chunkThroughput = 16 << 20
+// chunkRate is the target throughput of chunks, in full entries per second: 16 MiB. Each entry takes a round trip,
+// so chunks grow beyond the size of an entry when the quorum is far away.
+const chunkRate = 64
 
 // chunkSizeFor returns the chunk size for a given round-trip time to a quorum.
-func chunkSizeFor(trip time.Duration) int64 {
-	return min(max(int64(trip.Seconds()*chunkThroughput), chunkBytes), raftshim.MaxMessageBytes)
+func (q *queue) chunkSizeFor(trip time.Duration) int64 {
+	return min(int64(max(trip.Seconds()*chunkRate, 1)*float64(q.entryBytes)), raftshim.MaxMessageBytes)
 }
 
 // chunkSize returns the size of the next chunk in bytes.
-func (q *queue) chunkSize() int { return max(int(q.chunkTarget.Load()), chunkBytes) }
+func (q *queue) chunkSize() int { return max(int(q.chunkTarget.Load()), q.entryBytes) }
 
 // roundTrips tracks the round-trip times to the other voters.
 type roundTrips struct {
@@ -74,7 +73,7 @@ type largeRequest struct {
 	sent int // bytes of the request proposed so far
 }
 
-// mayChunk reports whether requests larger than chunkBytes may be split.
+// mayChunk reports whether requests larger than one entry may be split.
 func (q *queue) mayChunk() bool { return q.canChunk != nil && q.canChunk() }
 
 // nextChunk returns the next chunk of the oldest large request as a proposal. The last chunk carries the
@@ -116,7 +115,7 @@ func (q *queue) dropLarge(l *largeRequest) bool {
 // come between the chunks.
 func (p *proposer) writeLeadingChunks(lead *leadership, timestamp, wall int64, changes []*proposal) {
 	for _, c := range changes {
-		if len(c.Request) <= chunkBytes || !p.queue.mayChunk() {
+		if len(c.Request) <= p.queue.entryBytes || !p.queue.mayChunk() {
 			continue
 		}
 		complete, from, size := c.Request, 0, p.queue.chunkSize()

@@ -30,7 +30,7 @@ func (n *replica) longestEntry() (most int) {
 	return most
 }
 
-var large = strings.Repeat("0123456789abcdef", 20*chunkBytes/16)
+var large = strings.Repeat("0123456789abcdef", 20*maxEntryBytes/16)
 
 // Small requests share the entries that carry a large request's chunks.
 func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
@@ -59,7 +59,7 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 		if got := f.Read(oneCall("GET", "large"))[0].Str; got != large {
 			t.Errorf("follower's value has %d bytes, want %d", len(got), len(large))
 		}
-		if most := f.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
+		if most := f.longestEntry(); most > 2*maxEntryBytes+1000 {
 			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	}, "a", "b", "c")
@@ -128,8 +128,8 @@ func TestChunkSizeGrowsWithQuorumRoundTrip(t *testing.T) {
 			t.Errorf("60 MiB were written in %d chunks, want at most 65", chunks)
 		}
 	}, "a", "b", "c")
-	for trip, want := range map[time.Duration]int64{0: chunkBytes, time.Millisecond: chunkBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
-		if got := chunkSizeFor(trip); got != want {
+	for trip, want := range map[time.Duration]int64{0: maxEntryBytes, time.Millisecond: maxEntryBytes, 62500 * time.Microsecond: 1 << 20, time.Minute: raftshim.MaxMessageBytes} {
+		if got := (&queue{entryBytes: maxEntryBytes}).chunkSizeFor(trip); got != want {
 			t.Errorf("chunkSizeFor(%v) = %d, want %d", trip, got, want)
 		}
 	}
@@ -151,7 +151,7 @@ func TestLargeScriptWritesAreSplitOverSeveralLogEntries(t *testing.T) {
 		if got, err := n.get("large"); err != nil || got.Str != large {
 			t.Errorf("GET large = %d bytes, want %d (error %v)", len(got.Str), len(large), err)
 		}
-		if most := n.longestEntry(); most > chunkBytes+maxEntryBytes+1000 {
+		if most := n.longestEntry(); most > 2*maxEntryBytes+1000 {
 			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	})

@@ -23,10 +23,12 @@ const (
 
 // queue holds everything that waits for the next log entry, including reads that go through the log.
 type queue struct {
+	entryBytes, entryRequests int // the bounds of one entry
+
 	mu    sync.Mutex
 	calls []*proposal
 	large []*largeRequest // requests being proposed in chunks, oldest first
-	// chunkTarget is the chunk size in bytes; 0 means chunkBytes. canChunk reports whether chunking is allowed;
+	// chunkTarget is the chunk size in bytes; 0 means entryBytes. canChunk reports whether chunking is allowed;
 	// nil means no.
 	chunkTarget atomic.Int64
 	canChunk    func() bool
@@ -43,8 +45,8 @@ type queue struct {
 	wake chan struct{}
 }
 
-func newQueue() queue {
-	return queue{flow: flow{pacer: pacer{minSpacing: minEntrySpacing}}, wake: make(chan struct{}, 1)}
+func newQueue(l Limits) queue {
+	return queue{entryBytes: l.EntryBytes, entryRequests: l.EntryRequests, flow: flow{pacer: pacer{minSpacing: minEntrySpacing}}, wake: make(chan struct{}, 1)}
 }
 
 func (q *queue) addProposal(c *proposal) error {
@@ -64,7 +66,7 @@ func (q *queue) addProposalIf(c *proposal, leads func() bool) error {
 		return ErrNotLeader
 	}
 	q.bytes += int64(len(c.Request))
-	if len(c.Request) > chunkBytes && c.waiter == nil && q.mayChunk() {
+	if len(c.Request) > q.entryBytes && c.waiter == nil && q.mayChunk() {
 		q.large = append(q.large, &largeRequest{proposal: c})
 	} else {
 		q.calls = append(q.calls, c)
@@ -158,9 +160,9 @@ func (q *queue) take() ([]*proposal, []func(error), []dbKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := 0, int64(0)
-	for n < len(q.calls) && n < maxEntryRequests {
+	for n < len(q.calls) && n < q.entryRequests {
 		s := int64(len(q.calls[n].Request))
-		if n > 0 && bytes+s > maxEntryBytes {
+		if n > 0 && bytes+s > int64(q.entryBytes) {
 			break
 		}
 		bytes += s

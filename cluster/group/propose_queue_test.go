@@ -15,7 +15,7 @@ func sized(n int, outcomes *[]error) *proposal {
 
 func TestClosedQueueFailsItsRequests(t *testing.T) {
 	var outcomes []error
-	q := newQueue()
+	q := newQueue(Limits{}.withDefaults())
 	for range 2 {
 		must(t, q.addProposal(sized(500, &outcomes)))
 	}
@@ -51,7 +51,7 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 		{"huge", 3, 2 * maxEntryBytes, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			q := newQueue()
+			q := newQueue(Limits{}.withDefaults())
 			for range tc.calls {
 				must(t, q.addProposal(sized(tc.size, new([]error))))
 			}

@@ -68,6 +68,9 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 		}
 	}
 	m.BeginEpoch(to.Token)
+	if g.cfg.Tracer != nil {
+		g.cfg.Tracer.Recovered(m.Snapshot())
+	}
 	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
 }
 

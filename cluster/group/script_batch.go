@@ -13,8 +13,6 @@ const (
 	// slowScriptThreshold is how long the proposer waits for a batch of scripts. A script that is still running
 	// then counts as slow: it continues in the background, and its writes go into a later entry.
 	slowScriptThreshold = 4 * time.Millisecond
-	// scriptBatchTime is how long a batch keeps starting scripts. The rest of the wait lets the last one finish.
-	scriptBatchTime = slowScriptThreshold / 2
 	// maxScriptBatch limits the script requests evaluated for one entry.
 	maxScriptBatch = 512
 )
@@ -125,8 +123,8 @@ func (g *Group) run(b *scriptBatch) {
 		size, alone = size+t.size+int(resp.Size(t.replies)), alone && len(t.effects) == 0
 		// End the batch if its copy of the state has changes that will not be proposed (the script was rolled
 		// back or must run again) or that no read set could validate, if the writes fill an entry, if blocked
-		// calls must be served next, or if its time is up.
-		if t.undone || t.err != nil || t.reads.Exclusive() || size > maxEntryBytes || g.waiters.awaited(t.effects) || time.Since(began) >= scriptBatchTime {
+		// calls must be served next, or after half of the proposer's wait, so that the last script can finish.
+		if t.undone || t.err != nil || t.reads.Exclusive() || size > g.queue.entryBytes || g.waiters.awaited(t.effects) || time.Since(began) >= g.cfg.Limits.SlowScript/2 {
 			return
 		}
 	}
@@ -144,7 +142,7 @@ func (p *proposer) evaluate(lead *leadership, state fsm.Machine, batch []*evalua
 	}
 	var over <-chan time.Time
 	if !unlimited {
-		timer := time.NewTimer(slowScriptThreshold)
+		timer := time.NewTimer(p.cfg.Limits.SlowScript)
 		defer timer.Stop()
 		over = timer.C
 	}
@@ -169,7 +167,7 @@ func (p *proposer) scripts(lead *leadership, state fsm.Machine, batch []*evaluat
 	done := p.evaluate(lead, state, batch, timestamp, wall)
 	for _, t := range done {
 		switch c, read := p.effects(t); {
-		case c != nil && len(c.Request) > chunkBytes && len(done) > 1:
+		case c != nil && len(c.Request) > p.queue.entryBytes && len(done) > 1:
 			// The entries of its chunks would precede the batch's, and could expire keys, which shifts the versions
 			// that the other requests have read from the fork.
 			t.holdsLog = true

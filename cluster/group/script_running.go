@@ -65,7 +65,7 @@ func (g *Group) RunningFunction() (longest *RunningFunction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for s := range r.now {
-		if f := s.function; f != nil && time.Since(s.began) > slowScriptThreshold && (longest == nil || f.Began.Before(longest.Began)) {
+		if f := s.function; f != nil && time.Since(s.began) > g.cfg.Limits.SlowScript && (longest == nil || f.Began.Before(longest.Began)) {
 			longest = f
 		}
 	}
@@ -80,7 +80,7 @@ func (g *Group) KillScripts() int {
 	defer r.mu.Unlock()
 	n := 0
 	for s := range r.now {
-		if time.Since(s.began) > slowScriptThreshold {
+		if time.Since(s.began) > g.cfg.Limits.SlowScript {
 			s.kill(errKilled)
 			n++
 		}

@@ -93,7 +93,7 @@ func (t *speculation) run(calls []command.Call, inTx bool) []resp.Value {
 	t.fork.Track(&t.reads)
 	for i, c := range calls {
 		if !inTx {
-			if t.undone || t.size > maxEntryBytes {
+			if t.undone || t.size > t.g.queue.entryBytes {
 				break
 			}
 			t.timeMicros = 0

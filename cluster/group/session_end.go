@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-var drainLimit = strconv.Itoa(fsm.DrainLimit)
+func (g *Group) drainLimit() string { return strconv.Itoa(g.cfg.Limits.DrainGrants) }
 
 // endSessions closes expired sessions. Those that hold everywhere (locally readable) keys are closed in the
 // background, because the replicas must be notified first and the other sessions should not wait for that.
@@ -46,7 +46,7 @@ func (g *Group) stopSessions(lead *leadership, ids []string, buckets fsm.Buckets
 		var err error
 		n := len(ids)
 		if g.cfg.CanDrain == nil || g.cfg.CanDrain() {
-			err = g.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", drainLimit)
+			err = g.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", g.drainLimit())
 		} else {
 			n = g.sessionsPerEntry(ids)
 			err = g.proposeForSessions(lead, buckets, "session.end", ids[:n], "expired")
@@ -89,13 +89,13 @@ func (g *Group) drainSessions(cursor *uint64) (drained bool, err error) {
 	if len(ids) == 0 {
 		return false, nil
 	}
-	err = g.proposeForSessions(lead, nil, fsm.SessionDrain, ids, drainLimit)
+	err = g.proposeForSessions(lead, nil, fsm.SessionDrain, ids, g.drainLimit())
 	return err == nil, err
 }
 
 // drainEverywhere is like drainSessions for locks on locally readable keys. It then wakes the session expirer.
 func (g *Group) drainEverywhere(lead *leadership, ids []string, buckets fsm.Buckets) {
-	if g.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, drainLimit) != nil {
+	if g.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, g.drainLimit()) != nil {
 		g.pause(expirerMaxSleep)
 	}
 	g.expirer.drainingEverywhere.Store(false)

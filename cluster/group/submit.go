@@ -68,6 +68,18 @@ func unpack(a answer.Answer) ([]resp.Value, error) {
 // Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
 // proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
 func (g *Group) Submit(r Request, done func(Result)) {
+	if g.cfg.Tracer == nil {
+		g.dispatch(r, done)
+		return
+	}
+	answered := g.cfg.Tracer.Submitted(r)
+	g.dispatch(r, func(res Result) {
+		answered()
+		done(res)
+	})
+}
+
+func (g *Group) dispatch(r Request, done func(Result)) {
 	class, size := r.charge()
 	if size > 0 {
 		if err := g.budget.take(class, size); err != nil {

@@ -49,8 +49,8 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 		c.addQueued(t.queued[k])
 	}
 	for _, k := range readyKeys {
-		c.add(t.pops[k], maxWaitersPerKey)
-		c.addGroups(t.streams[k], maxWaitersPerKey)
+		c.add(t.pops[k], g.cfg.Limits.EntryWaiters)
+		c.addGroups(t.streams[k], g.cfg.Limits.EntryWaiters)
 		c.addQueued(t.queued[k])
 	}
 	var keys [][]byte
@@ -64,10 +64,10 @@ func (g *Group) waitersFor(calls, announced []*proposal, readyKeys []dbKey) []*p
 			switch call.Spec.Wakes {
 			case command.AllWaiters:
 				for _, queue := range t.pops {
-					c.add(queue, maxWaitersPerKey)
+					c.add(queue, g.cfg.Limits.EntryWaiters)
 				}
 				for _, queue := range t.streams {
-					c.addGroups(queue, maxWaitersPerKey)
+					c.addGroups(queue, g.cfg.Limits.EntryWaiters)
 				}
 				for _, queue := range t.queued {
 					c.addQueued(queue)

@@ -401,7 +401,8 @@ func TestResentBlockingPopGetsElementPoppedByEntryInFlight(t *testing.T) {
 		g := &Group{machine: fsm.New(fsm.Config{Table: dataTable})}
 		first := newWait(1, "BLPOP", "k", "0")
 		g.waiters.add(newWaiter(first.Wait), blocked, false)
-		g.queue = newQueue()
+		g.cfg.Limits = Limits{}.withDefaults()
+		g.queue = newQueue(g.cfg.Limits)
 		var entries [][]*proposal
 		for range 2 {
 			entries = append(entries, g.waitersFor(nil, nil, []dbKey{{0, "k"}}))
@@ -528,7 +529,8 @@ func TestFullDiskRejectsNewBlockingCallsButKeepsWaitingOnes(t *testing.T) {
 }
 
 func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
-	g := &Group{queue: newQueue()}
+	limits := Limits{}.withDefaults()
+	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", "k", "0").Wait), blocked, false)
 	}
@@ -551,7 +553,8 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 }
 
 func BenchmarkSelectWaitersWithManyUnrelatedWaiters(b *testing.B) {
-	g := &Group{queue: newQueue()}
+	limits := Limits{}.withDefaults()
+	g := &Group{cfg: Config{Limits: limits}, queue: newQueue(limits)}
 	for i := range 10_000 {
 		g.waiters.add(newWaiter(newWait(uint64(i), "BLPOP", fmt.Sprint("key-", i), "0").Wait), blocked, false)
 	}

@@ -1,6 +1,7 @@
 package raftshim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -14,6 +15,12 @@ const (
 	maxPipelinedMessages = 128
 	maxPipelinedBytes    = 2 * MaxMessageBytes
 )
+
+// PipelineLimits lowers the number of messages in flight, and of entries per message. 0 selects the default.
+type PipelineLimits struct{ Messages, Entries int }
+
+func (l PipelineLimits) messages() int { return cmp.Or(l.Messages, maxPipelinedMessages) }
+func (l PipelineLimits) entries() int  { return cmp.Or(l.Entries, maxAppendEntries) }
 
 // errRejected ends a pipeline whose follower has rejected a message.
 var errRejected = errors.New("the follower rejected entries")
@@ -82,7 +89,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 		return nil, p.sendCommitIndex(args)
 	}
 	rest, end := *args, lastIndexOf(args)
-	if len(args.Entries) == maxAppendEntries {
+	if len(args.Entries) == p.limits.entries() {
 		// Raft would send the next batch only after a new entry or a timer. But entries stop when the follower is
 		// needed most: for the quorum, or as the next leader.
 		end = p.store.raft.Load().LastIndex()
@@ -118,7 +125,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 // empty if they are compacted, which raft then finds out itself.
 func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 	var entries []*raft.Log
-	for i := request.PrevLogEntry + 1; i <= end && len(entries) < maxAppendEntries; i++ {
+	for i := request.PrevLogEntry + 1; i <= end && len(entries) < p.limits.entries(); i++ {
 		l := new(raft.Log)
 		if p.log.GetLog(i, l) != nil {
 			return
@@ -145,7 +152,7 @@ func (p *pipeline) sendCommitIndex(args *raft.AppendEntriesRequest) error {
 // send waits for room in the pipeline, and sends as many of a request's entries as one message may carry. It
 // returns their number.
 func (p *pipeline) send(request raft.AppendEntriesRequest) (entries int, err error) {
-	if err := p.await(nil, func() bool { return len(p.inFlight) < maxPipelinedMessages && p.bytes < maxPipelinedBytes }); err != nil {
+	if err := p.await(nil, func() bool { return len(p.inFlight) < p.limits.messages() && p.bytes < maxPipelinedBytes }); err != nil {
 		return 0, err
 	}
 	m := &message{request: request, start: time.Now()}

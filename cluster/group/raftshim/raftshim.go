@@ -33,8 +33,9 @@ type Config struct {
 	Stream  raft.StreamLayer
 	Servers []raft.Server // initial members, used to bootstrap empty storage; empty for a replica that joins later
 
-	RPCTimeout time.Duration // timeout of one Raft RPC; extended for large messages
-	DiskStall  time.Duration // a disk operation that takes longer is fatal
+	RPCTimeout time.Duration  // timeout of one Raft RPC; extended for large messages
+	DiskStall  time.Duration  // a disk operation that takes longer is fatal
+	Pipeline   PipelineLimits // optional
 
 	Space     func() storage.Space               // free space on the local disk; called before every write
 	PeerSpace func(replica string) storage.Space // free space last reported by another voter
@@ -92,7 +93,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.trans = transport{
 		network: network, inbox: r.inbox, store: r.asyncLog, log: r.retentionLog,
-		space: r.cfg.PeerSpace, members: r.members, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(),
+		space: r.cfg.PeerSpace, members: r.members, grants: &r.grants, failingWrites: new(sync.Map), stopped: ctx.Done(), limits: r.cfg.Pipeline,
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -102,7 +103,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM) (err 
 			r.trans.Close()
 		}
 	}()
-	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), maxAppendEntries
+	conf.Logger, conf.MaxAppendEntries = storage.NewLogger(ctx, r.cfg.Log), r.cfg.Pipeline.entries()
 	r.header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(conf.LocalID), Addr: []byte(conf.LocalID)}
 	if err = r.checkPosition(); err == nil {
 		err = r.bootstrap(conf)

@@ -35,6 +35,7 @@ type transport struct {
 	space   func(node string) storage.Space
 	members func() raft.Configuration // returns the latest configuration in this replica's log
 	grants  *leaseGrants
+	limits  PipelineLimits
 	// failingWrites is the set of followers that could not store the last entries sent to them.
 	failingWrites *sync.Map
 	// stopped is closed when the group stops.

@@ -70,13 +70,15 @@ type Cluster struct {
 
 	// The following hooks may be nil. Configure changes a node's settings before it starts. Network wraps a
 	// node's network. Storage returns a node's storage for a group, and Space its disk space. Limits changes
-	// the limits of groups. Fatal is called on a node's fatal error; without it, the error fails the test.
-	Configure func(*config.Config)
-	Network   func(network) network
-	Storage   func(node, group string) (*storage.Storage, error)
-	Space     func(node string) (free, total uint64, err error)
-	Limits    func(*group.Limits)
-	Fatal     func(node string, err error)
+	// the limits of groups, and Instrument the rest of their configuration. Fatal is called on a node's fatal error;
+	// without it, the error fails the test.
+	Configure  func(*config.Config)
+	Network    func(network) network
+	Storage    func(node, group string) (*storage.Storage, error)
+	Space      func(node string) (free, total uint64, err error)
+	Limits     func(*group.Limits)
+	Instrument func(*group.Config)
+	Fatal      func(node string, err error)
 }
 
 // network is the network as seen by one node.
@@ -137,6 +139,9 @@ func (l *logLines) Write(b []byte) (int, error) {
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
+
+// Log returns the logger that all nodes share.
+func (c *Cluster) Log() *slog.Logger { return c.log }
 
 // Logs returns the logs of all nodes.
 func (c *Cluster) Logs() string {
@@ -224,12 +229,13 @@ func (c *Cluster) TryStart(name string) error {
 	made := c.created
 	running, err := cluster.Start(cluster.Config{
 		Config: conf, Version: "test", Log: c.log, Network: ports, Gossip: gossip, Lookup: host.Lookup, Settle: c.LeaderReturnDelay, Level: c.Level,
-		Storage: func(group string) (*storage.Storage, error) { return c.storage(n, group) },
-		Space:   c.space(n),
-		Memory:  n.memory.Load,
-		Limits:  c.Limits,
-		Fatal:   func(err error) { c.onFatal(n, err) },
-		Wall:    func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
+		Storage:    func(group string) (*storage.Storage, error) { return c.storage(n, group) },
+		Space:      c.space(n),
+		Memory:     n.memory.Load,
+		Limits:     c.Limits,
+		Instrument: c.Instrument,
+		Fatal:      func(err error) { c.onFatal(n, err) },
+		Wall:       func() time.Time { return time.Now().Add(time.Duration(n.wall.Load())) },
 		Uptime: func() time.Duration {
 			up := time.Since(made)
 			return up + up/1e6*time.Duration(n.drift.Load())
@@ -498,6 +504,8 @@ func (c *Cluster) dialPort(ctx context.Context, name string, port int) (*Client,
 	}
 	return client, nil
 }
+
+func (c *Client) String() string { return fmt.Sprint(c.conn.LocalAddr(), "-", c.conn.RemoteAddr()) }
 
 // SetDeadline sets the connection's read and write deadline.
 func (c *Client) SetDeadline(at time.Time) { c.conn.SetDeadline(at) }

@@ -85,9 +85,10 @@ func (c *conn) closeLocked(last error) {
 	c.host.net.dropIfClosed(c)
 }
 
-// breakLocked resets this end, so that reads and writes fail. Its owner must still close it.
-func (c *conn) breakLocked() {
+// resetLocked resets both ends, so that reads and writes fail. Their owners must still close them.
+func (c *conn) resetLocked() {
 	c.in.Abort(syscall.ECONNRESET)
+	c.out.Abort(syscall.ECONNRESET)
 }
 
 // dropIfClosed stops tracking a connection once both ends are closed.

@@ -135,6 +135,9 @@ func (n *Network) Heal(a, b string) {
 	n.setCut(false, b, a)
 }
 
+// HealOneWay restores only one direction.
+func (n *Network) HealOneWay(from, to string) { n.setCut(false, from, to) }
+
 // HealAll heals all partitions.
 func (n *Network) HealAll() {
 	n.mu.Lock()
@@ -200,14 +203,30 @@ func (n *Network) SetNoise(w Noise) {
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	for _, c := range n.between(a, b) {
+		c.resetLocked()
+	}
+}
+
+// ResetOne is like Reset for one random stream, if there is any.
+func (n *Network) ResetOne(a, b string, rng *rand.Rand) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if list := n.between(a, b); len(list) > 0 {
+		list[rng.IntN(len(list))].resetLocked()
+	}
+}
+
+// between returns one end of each stream between a and b.
+func (n *Network) between(a, b string) (list []*conn) {
 	left, right := n.members(a), n.members(b)
 	for c := range n.conns {
 		from, to := c.host, c.peer.host
 		if slices.Contains(left, from) && slices.Contains(right, to) || slices.Contains(left, to) && slices.Contains(right, from) {
-			c.breakLocked()
-			c.peer.breakLocked()
+			list = append(list, c)
 		}
 	}
+	return list
 }
 
 // members returns the hosts that a name stands for.
