@@ -14,15 +14,19 @@ lab:
 ## Simulation and fault injection:
 
 # "make sim" runs SEEDS seeds, starting at FIRST, or with FOR=10m as many as fit in ten minutes.
-# SEED=n runs one seed ten times. FAULTS=cut,crash,... selects kinds of faults (default: all), and
-# ONLY="-store=wal -shape=2+2" selects kinds of clusters.
+# SEED=n runs one seed, and prints its trace. AGAIN=2 runs each seed twice, and compares the traces. COVER=1 reports
+# the statements that no seed has reached. FAULTS=cut,crash,... selects kinds of faults (default: all), and
+# ONLY="-store=wal -shape=2+2 -workload=commands" kinds of runs.
 SEEDS ?= 200
 FIRST ?= 1
-SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1 -again 10,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
+SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
+SIM_COVERED = ./cluster/group,./cluster/group/raftshim,./cluster/route,./cluster/rpc,./fsm
 
 .PHONY: sim
-sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks the clients' histories.
-	$(GO_ALL) test -count=1 -v -timeout 24h ./scripts/lab/sim -run TestSeeds $(SIMFLAGS)
+sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their logs and replies.
+	overlay=$$($(GO_ALL) run ./scripts/lab/sim/replay/mkoverlay) && \
+		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./scripts/lab/sim
+	exec bin/sim -test.run TestSeeds $(SIMFLAGS)
 
 # A regular expression that selects the defects to plant.
 DEFECTS ?= .

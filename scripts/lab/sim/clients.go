@@ -5,17 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
 )
 
-// OrderWorkload is the value of [Options.Workload] that runs only the list-append transactions.
-const OrderWorkload = "order"
+// modelWorkloads are those of package suite. Their checkers have models of the commands, and so judge the state
+// machine itself, which the witness takes for granted.
+var modelWorkloads = []string{"values", "queues", "locks", "merges", "streams", "caches", "order"}
+
+var workloadOf = map[suite.Role]string{
+	suite.Producer: "queues", suite.Consumer: "queues", suite.LockClient: "locks", suite.Merger: "merges",
+	suite.StreamClient: "streams", suite.CacheWriter: "caches", suite.CacheReader: "caches",
+}
+
+func (r *run) runs(workload string) bool { return slices.Contains(r.plan.workloads, workload) }
 
 const (
 	// The mean time between two list-append scenarios, without and with the other workloads.
@@ -32,29 +42,28 @@ var maxPause = map[suite.Role]time.Duration{
 	suite.Producer: 800 * time.Millisecond, suite.Consumer: 0, suite.StreamClient: 800 * time.Millisecond,
 	// The pauses are short, so that some leaders crash just after a write.
 	suite.CacheWriter: 400 * time.Millisecond, suite.CacheReader: 400 * time.Millisecond,
-	suite.StaleWriter: 100 * time.Millisecond, suite.StaleReader: 100 * time.Millisecond,
-	suite.FreshWriter: time.Second, suite.FreshReader: 100 * time.Millisecond,
 }
 
 func (r *run) newSuite() *suite.Suite {
 	interval := appendIntervalMixed
-	if r.plan.orderOnly {
+	if len(r.plan.workloads) == 1 {
 		interval = appendIntervalAlone
 	}
 	return suite.New(suite.Options{
-		Seed: r.seed, Now: r.monitor.now, Nodes: r.cluster.Names(), Stop: r.ended,
+		Seed: r.seed, Now: r.monitor.now, Nodes: r.cluster.Names(), Stop: r.clientsCtx.Done(),
 		Dial: func(node string) (suite.Conn, error) {
 			conn, err := r.dial(node)
-			return timedConn{conn, true}, err
+			return timedConn{conn, r, true}, err
 		},
 		KV: history.Options{Endless: true}, KVClients: r.plan.clients,
-		Producers: 1, CacheReaders: 2, StaleReaders: 3, AppendInterval: interval,
+		Producers: 1, CacheReaders: 2, AppendInterval: interval,
 	})
 }
 
 // timedConn adapts a client to [suite.Conn].
 type timedConn struct {
 	*clustertest.Client
+	run     *run
 	limited bool // true if calls time out
 }
 
@@ -66,12 +75,17 @@ func (c timedConn) setDeadline() {
 
 func (c timedConn) Pipe(commands [][]string) ([]resp.Value, error) {
 	c.setDeadline()
-	return c.TryPipeline(commands)
+	c.run.record("%s < %q", c, commands)
+	replies, err := c.TryPipeline(commands)
+	c.run.record("%s > %q %v", c, respcodec.AppendReply(nil, resp.List(replies...), 2), err)
+	return replies, err
 }
 
 func (c timedConn) Next() (resp.Value, error) {
 	c.setDeadline()
-	return c.Client.Next()
+	v, err := c.Client.Next()
+	c.run.record("%s > %v %v", c, v, err)
+	return v, err
 }
 
 func (c timedConn) Close() error {
@@ -81,21 +95,22 @@ func (c timedConn) Close() error {
 
 // startClients starts the clients of all workloads that the plan includes.
 func (r *run) startClients(clients *sync.WaitGroup) {
-	ctx, cancel := context.WithCancel(context.Background())
-	clients.Go(func() {
-		<-r.ended
-		cancel()
-	})
-	clients.Go(func() { r.suite.Appends.Run(ctx) })
 	clients.Go(r.countLocalReads)
-	if r.plan.orderOnly {
-		return
+	if r.runs(commandsWorkload) {
+		r.startCommands(clients)
+	}
+	if r.runs("order") && r.includes("c", len(r.suite.KVClients)+len(r.suite.Actors)) {
+		clients.Go(func() { r.suite.Appends.Run(r.clientsCtx) })
 	}
 	for i, c := range r.suite.KVClients {
-		step := func(node string, conn suite.Conn) error { return c.Step(r.suite.Recorder, node, conn.Pipe) }
-		clients.Go(func() { r.runClient(i, 1, 100, r.plan.thinkTime, true, step) })
+		if r.runs("values") {
+			r.startClient(clients, i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error { return c.Step(r.suite.Recorder, node, conn.Pipe) })
+		}
 	}
 	for i, a := range r.suite.Actors {
+		if !r.runs(workloadOf[a.Role]) {
+			continue
+		}
 		pause, ok := maxPause[a.Role]
 		if !ok {
 			pause = r.plan.thinkTime
@@ -105,26 +120,55 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 			least = readerSteps
 		}
 		// A consumer may block without a timeout, and disconnects by itself.
-		clients.Go(func() { r.runClient(r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step) })
+		r.startClient(clients, r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step)
 	}
 }
 
-// runClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
+// startClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
 // number of steps in [least, most], unless the connection breaks. It never retries a command.
-func (r *run) runClient(id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
-	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
-	for !r.over() {
-		node := r.anyNode(rng)
-		conn, err := r.dial(node)
-		if err != nil {
-			time.Sleep(between(rng, 10*time.Millisecond, 500*time.Millisecond))
-			continue
+func (r *run) startClient(clients *sync.WaitGroup, id, least, most int, pause time.Duration, limited bool, step func(node string, conn suite.Conn) error) {
+	rng, included := suite.Rand(r.seed, fmt.Sprint("client ", id)), r.includes("c", id)
+	clients.Go(func() {
+		for included && !r.over() {
+			node := r.anyNode(rng)
+			conn, err := r.dial(node)
+			if err != nil {
+				time.Sleep(between(rng, 10*time.Millisecond, 500*time.Millisecond))
+				continue
+			}
+			for n := least + rng.IntN(most-least+1); n > 0 && !r.over() && err == nil; n-- {
+				err = step(node, timedConn{conn, r, limited})
+				r.think(rng, pause)
+			}
+			conn.Close()
 		}
-		for n := least + rng.IntN(most-least+1); n > 0 && !r.over() && err == nil; n-- {
-			err = step(node, timedConn{conn, limited})
-			time.Sleep(between(rng, 0, pause))
+	})
+}
+
+// think pauses a client between two steps, but only briefly during a burst.
+func (r *run) think(rng *rand.Rand, most time.Duration) {
+	r.mu.Lock()
+	bursting := time.Now().Before(r.burstEnd)
+	r.mu.Unlock()
+	if !bursting {
+		select {
+		case <-time.After(between(rng, 0, most)):
+		case <-r.bursts.Wait():
+		case <-r.clientsCtx.Done():
 		}
-		conn.Close()
+	}
+	time.Sleep(between(rng, 0, r.plan.burst/2))
+}
+
+// burst puts the cluster under load, so that the next fault finds requests at every stage. Constant load would cost far
+// more CPU time.
+func (r *run) burst(rng *rand.Rand) {
+	if r.plan.burst > 0 {
+		r.mu.Lock()
+		r.burstEnd = time.Now().Add(r.plan.burst)
+		r.mu.Unlock()
+		r.bursts.Signal()
+		r.nemesis.pause(between(rng, 0, r.plan.burst))
 	}
 }
 
@@ -134,7 +178,7 @@ func (r *run) countLocalReads() {
 	rng := suite.Rand(r.seed, "local reads")
 	for !r.over() {
 		select {
-		case <-r.ended:
+		case <-r.clientsCtx.Done():
 		case <-time.After(localReadsInterval):
 		}
 		regions, _ := r.reply(r.anyNode(rng), "PHONON.REGIONS") // errors are ignored: the count then stays unchanged
@@ -146,14 +190,7 @@ func (r *run) countLocalReads() {
 	}
 }
 
-func (r *run) over() bool {
-	select {
-	case <-r.ended:
-		return true
-	default:
-		return false
-	}
-}
+func (r *run) over() bool { return r.clientsCtx.Err() != nil }
 
 func (r *run) anyNode(rng *rand.Rand) string {
 	names := r.cluster.Names()
@@ -173,7 +210,7 @@ func (r *run) replies(node string, commands [][]string) ([]resp.Value, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	return timedConn{conn, true}.Pipe(commands)
+	return timedConn{conn, r, true}.Pipe(commands)
 }
 
 // reply sends one command to node. An error reply is not returned as an error.

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"phonond/cluster/placement"
-	"phonond/redisproto/resp"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/generator"
+	"phonond/scripts/lab/sim/replay"
 )
 
 // faults lists all fault kinds, by the names that "make sim FAULTS=..." takes.
@@ -23,6 +24,9 @@ var faults = []fault{
 	{"move", moveAll},
 	{"terminate", terminateSome},
 	{"cut", partitionNodes},
+	{"links", cutLinks},
+	{"pause", pauseNode},
+	{"memory", fillMemory},
 	{"one-way", partitionOneWay},
 	{"bridge", bridge},
 	{"region-cut", partitionRegion},
@@ -51,8 +55,7 @@ var faults = []fault{
 
 // some returns between one and max random nodes.
 func (r *run) some(rng *rand.Rand, max int) []string {
-	names := r.cluster.Names()
-	rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	names := shuffled(rng, r.cluster.Names())
 	return names[:1+rng.IntN(min(max, len(names)))]
 }
 
@@ -127,19 +130,71 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// partition partitions two sets of nodes for d. Clients still reach all nodes.
-func (r *run) partition(one, other []string, d time.Duration) {
+// pauseNode stops a node for a while, as SIGSTOP does.
+func pauseNode(r *run, rng *rand.Rand) bool {
+	n, d := r.nodes[r.target(rng)], min(outage(rng), time.Until(r.nemesis.end))
+	r.event("pause", fmt.Sprint(n.name, " for ", d))
+	r.mu.Lock()
+	r.paused += d
+	r.mu.Unlock()
+	replay.Pause(n.process, int64(d))
+	r.nemesis.pause(d)
+	return replay.Exact
+}
+
+// fillMemory makes a node exceed its memory limit.
+func fillMemory(r *run, rng *rand.Rand) bool {
+	name := r.target(rng)
+	r.cluster.SetMemory(name, 1<<50)
+	r.nemesis.pause(outage(rng))
+	r.cluster.SetMemory(name, 1)
+	return true
+}
+
+// links returns both directions of each link between two sets of nodes, as sender and receiver.
+func links(one, other []string) (list [][2]string) {
 	for _, a := range one {
 		for _, b := range other {
-			r.cluster.Net.Cut(a, b)
+			list = append(list, [2]string{a, b}, [2]string{b, a})
 		}
+	}
+	return list
+}
+
+// cut cuts links for d, and then heals them in order, with up to gap between two. Clients still reach all nodes.
+func (r *run) cut(rng *rand.Rand, links [][2]string, d, gap time.Duration) {
+	r.event("cut", links)
+	for _, l := range links {
+		r.cluster.Net.CutOneWay(l[0], l[1])
 	}
 	r.nemesis.pause(d)
-	for _, a := range one {
-		for _, b := range other {
-			r.cluster.Net.Heal(a, b)
-		}
+	r.event("heal", links)
+	for _, l := range links {
+		r.cluster.Net.HealOneWay(l[0], l[1])
+		r.nemesis.pause(between(rng, 0, gap))
 	}
+}
+
+func shuffled[T any](rng *rand.Rand, list []T) []T {
+	rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list
+}
+
+// partition partitions two sets of nodes. In half of the cases, the links heal one by one.
+func (r *run) partition(rng *rand.Rand, one, other []string) {
+	r.cut(rng, shuffled(rng, links(one, other)), outage(rng), perhaps(rng, 10*time.Millisecond, time.Second))
+}
+
+// cutLinks isolates some nodes from all others, and brings them back one after the other, link by link.
+func cutLinks(r *run, rng *rand.Rand) bool {
+	first := r.target(rng)
+	isolated := append([]string{first}, shuffled(rng, r.others(first))[:1+rng.IntN(1+rng.IntN(len(r.nodes)-1))]...)
+	var list [][2]string
+	for i := range isolated {
+		list = append(list, shuffled(rng, links(isolated[i:i+1], r.others(isolated[i:]...)))...)
+	}
+	r.cut(rng, list, between(rng, time.Second, 6*time.Second), logUniform(rng, 100*time.Millisecond, time.Second))
+	return true
 }
 
 func (r *run) others(not ...string) []string {
@@ -153,7 +208,7 @@ func partitionNodes(r *run, rng *rand.Rand) bool {
 	if rng.IntN(2) == 0 {
 		side = r.some(rng, len(r.nodes)-1)
 	}
-	r.partition(side, r.others(side...), outage(rng))
+	r.partition(rng, side, r.others(side...))
 	return true
 }
 
@@ -163,30 +218,19 @@ func partitionOneWay(r *run, rng *rand.Rand) bool {
 	if rng.IntN(2) == 0 {
 		others = others[:1+rng.IntN(len(others))]
 	}
-	out := rng.IntN(2) == 0
-	for _, o := range others {
-		if out {
-			r.cluster.Net.CutOneWay(victim, o)
-		} else {
-			r.cluster.Net.CutOneWay(o, victim)
-		}
-	}
-	r.nemesis.pause(outage(rng))
-	for _, o := range others {
-		r.cluster.Net.Heal(victim, o)
-	}
+	end := rng.IntN(2)
+	r.cut(rng, slices.DeleteFunc(links([]string{victim}, others), func(l [2]string) bool { return l[end] == victim }), outage(rng), 0)
 	return true
 }
 
 // bridge partitions the nodes into two sides, except for one node that reaches both.
 func bridge(r *run, rng *rand.Rand) bool {
-	names := r.others(r.target(rng))
-	rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	names := shuffled(rng, r.others(r.target(rng)))
 	if len(names) < 2 {
 		return false
 	}
 	half := 1 + rng.IntN(len(names)-1)
-	r.partition(names[:half], names[half:], outage(rng))
+	r.partition(rng, names[:half], names[half:])
 	return true
 }
 
@@ -195,7 +239,7 @@ func partitionRegion(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	inside := r.inRegion(r.plan.regions[rng.IntN(len(r.plan.regions))].Name)
-	r.partition(inside, r.others(inside...), outage(rng))
+	r.partition(rng, inside, r.others(inside...))
 	return true
 }
 
@@ -234,7 +278,8 @@ func staleLeader(r *run, rng *rand.Rand) bool {
 			r.cluster.Net.CutOneWay(victim, o)
 		}
 	} else {
-		r.transfer(victim, name, others[rng.IntN(len(others))])
+		to := others[rng.IntN(len(others))]
+		r.nemesis.all.Go(func() { r.transfer(victim, name, to) })
 	}
 	r.nemesis.pause(2 * time.Second)
 	for _, o := range others {
@@ -251,7 +296,11 @@ func resetStreams(r *run, rng *rand.Rand) bool {
 	for range 1 + rng.IntN(8) {
 		a := r.target(rng)
 		others := r.others(a)
-		r.cluster.Net.Reset(a, others[rng.IntN(len(others))])
+		if r.burst(rng); rng.IntN(2) == 0 {
+			r.cluster.Net.Reset(a, others[rng.IntN(len(others))])
+		} else {
+			r.cluster.Net.ResetOne(a, others[rng.IntN(len(others))], rng)
+		}
 		r.nemesis.pause(between(rng, 0, time.Second))
 	}
 	return true
@@ -270,6 +319,7 @@ func degradeNetwork(r *run, rng *rand.Rand) bool {
 // onDisks injects a fault into the disks of the named nodes for d. The parameter why is the fatal error that
 // the fault may cause, or "" if it must cause none.
 func (r *run) onDisks(names []string, why fatalReason, d time.Duration, begin, end func(*simdisk.Disk)) {
+	r.event("disk fault", names)
 	for _, name := range names {
 		if why != "" {
 			r.nodes[name].trackFault(why, 1)
@@ -291,28 +341,15 @@ func stallDisk(r *run, rng *rand.Rand) bool {
 }
 
 // stallDiskAndPartition briefly partitions a node whose disk is stalled, and drops the messages in flight. The
-// node then exchanges RPCs again, but its replicas cannot catch up yet. It must not serve a stale value of a
-// read-everywhere key that was written meanwhile. The workloads rewrite their keys too often to show that.
+// node then exchanges RPCs again, but its replicas cannot catch up yet.
 func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
-	victim := r.anyNode(rng)
-	others := r.others(victim)
-	key := fmt.Sprint(suite.FreshPrefix, "missed:", rng.Uint64())
-	r.onDisks([]string{victim}, diskHangs, 0, func(d *simdisk.Disk) {
+	victim := []string{r.anyNode(rng)}
+	others := r.others(victim...)
+	r.onDisks(victim, diskHangs, 3*time.Second, func(d *simdisk.Disk) {
 		d.Stall()
+		r.cut(rng, links(victim, others), between(rng, time.Second, 5*time.Second), 0)
 		for _, o := range others {
-			r.cluster.Net.Cut(victim, o)
-		}
-		written, _ := r.reply(others[0], "SET", key, "v")
-		r.nemesis.pause(between(rng, 0, time.Second))
-		for _, o := range others {
-			r.cluster.Net.Reset(victim, o)
-			r.cluster.Net.Heal(victim, o)
-		}
-		for end := time.Now().Add(3 * time.Second); written.Str == "OK" && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-			if v, _ := r.reply(victim, "GET", key); v.Kind == resp.Nil {
-				r.monitor.violation("stale read: node %s does not have %s after its write was acknowledged", victim, key)
-				return
-			}
+			r.cluster.Net.Reset(victim[0], o)
 		}
 	}, (*simdisk.Disk).Resume)
 	return true
@@ -321,7 +358,7 @@ func stallDiskAndPartition(r *run, rng *rand.Rand) bool {
 func slowDisk(r *run, rng *rand.Rand) bool {
 	worst := between(rng, 5*time.Millisecond, 2*time.Second)
 	r.onDisks([]string{r.target(rng)}, "", outage(rng),
-		func(d *simdisk.Disk) { d.Slow(worst/10, worst) }, func(d *simdisk.Disk) { d.Slow(0, 0) })
+		func(d *simdisk.Disk) { d.Slow(worst/10, worst) }, func(d *simdisk.Disk) { d.Slow(0, r.plan.syncTime) })
 	return true
 }
 
@@ -420,7 +457,7 @@ func leaveCluster(r *run, rng *rand.Rand) bool {
 		if left {
 			r.keepDown([]string{name}, func(name string) bool {
 				r.crash(name)
-				r.cluster.Wipe(name)
+				r.wipe(name)
 				return true
 			}, between(rng, 0, 5*time.Second))
 		}
@@ -460,9 +497,11 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 			{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},
 			{"PREFIX", "h:", placement.Everywhere}, {"PREFIX", "h:", "home"}, {"PREFIX", "claims:", placement.Everywhere},
 			{"PREFIX", "merges:", where}, {"PREFIX", "merges:", regions[rng.IntN(len(regions))]},
-			{"PREFIX", suite.FreshPrefix, placement.Everywhere}, {"PREFIX", suite.FreshPrefix, "home"}, {"PREFIX", suite.FreshPrefix, where},
 		}
-		if r.plan.orderOnly || rng.IntN(4) == 0 {
+		if r.runs(commandsWorkload) {
+			tag := generator.Tags[rng.IntN(len(generator.Tags))]
+			changes = [][]string{{"PREFIX", tag, where}, {"PREFIX", tag, regions[rng.IntN(len(regions))]}, {"PREFIX", tag, placement.Everywhere}, {"PREFIX", tag, "home"}, changes[5+rng.IntN(2)]}
+		} else if r.runs("order") && rng.IntN(len(r.plan.workloads)) == 0 {
 			changes = [][]string{
 				{"PREFIX", appendworkload.Prefix, where}, {"PREFIX", appendworkload.Prefix, regions[rng.IntN(len(regions))]}, {"PREFIX", appendworkload.Everywhere, where},
 				{"DEFAULT", string(placement.DefaultPrimary)}, {"DEFAULT", string(placement.DefaultSpread)},

@@ -81,6 +81,13 @@ func (w *monitor) regionRejoined() (recovered []string) {
 	return recovered
 }
 
+// isLost reports whether a node is in a lost region, and has not rejoined.
+func (w *monitor) isLost(node string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Contains(w.generations.lost, node)
+}
+
 // outdated reports whether a replica dates from before the last forced recovery of its group.
 func (w *monitor) outdated(group, replica string) bool {
 	w.mu.Lock()

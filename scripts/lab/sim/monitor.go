@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,17 +13,19 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/group"
+	"phonond/cluster/placement"
+	"phonond/fsm"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history/suite"
 )
 
-// pollInterval is how often the replicas are inspected, in virtual time.
-const pollInterval = 50 * time.Millisecond
+// pollInterval is how often the groups' wall times are inspected, in virtual time.
+const pollInterval = 250 * time.Millisecond
 
 // monitor checks invariants of replicas and disks that must hold at all times.
 type monitor struct {
-	now   func() time.Duration
-	found suite.Violations
+	now    func() time.Duration
+	report func(violation string) // ends the run
 
 	mu          sync.Mutex
 	ahead       time.Duration // how far a group's wall time may be ahead of the true time
@@ -33,15 +36,18 @@ type monitor struct {
 // groupState is what the monitor has observed of a Raft group between two forced recoveries.
 type groupState struct {
 	safety    *suite.RaftSafety
-	logs      map[position]uint64 // a hash of each entry that was ever stored
-	applied   uint64              // the highest index that any replica has applied
-	committed map[uint64]position // the committed entries up to applied, by index
-	ahead     *time.Duration      // how far the group's wall time was ahead when last seen, or nil
-	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
+	logs      map[position]uint64             // a hash of each entry that was ever stored
+	previous  map[position]uint64             // the term of the entry before each
+	configs   map[position]raft.Configuration // the last committed configuration, and all later ones
+	applied   uint64                          // the highest index that any replica has applied
+	committed map[uint64]position             // the committed entries up to applied, by index
+	ahead     *time.Duration                  // how far the group's wall time was ahead when last seen, or nil
+	since     map[uint64]uint64               // by index, a term in which the entry was known to be committed
 	// The remaining fields are keyed by replica name.
 	stored      map[string]map[uint64]position // the entries on each replica's disk, by index
 	votes       map[string]ballot              // each replica's last vote
 	terms       map[string]uint64
+	lost        map[string]bool   // the replica's disk was replaced
 	snapshotted map[string]uint64 // the last index covered by each replica's snapshot
 }
 
@@ -65,7 +71,7 @@ func (w *monitor) group(name, replica string) *groupState {
 	g := w.groups[at]
 	if g == nil {
 		g = &groupState{
-			safety: suite.NewRaftSafety(w.violation), logs: map[position]uint64{},
+			safety: suite.NewRaftSafety(w.violation), logs: map[position]uint64{}, previous: map[position]uint64{}, configs: map[position]raft.Configuration{}, lost: map[string]bool{},
 			committed: map[uint64]position{}, since: map[uint64]uint64{}, stored: map[string]map[uint64]position{}, votes: map[string]ballot{}, terms: map[string]uint64{}, snapshotted: map[string]uint64{},
 		}
 		w.groups[at] = g
@@ -73,9 +79,9 @@ func (w *monitor) group(name, replica string) *groupState {
 	return g
 }
 
-// violation records a violation with its time. The caller may hold mu.
+// violation ends the run. The caller may hold mu.
 func (w *monitor) violation(format string, args ...any) {
-	w.found.Add("after %v: %s", w.now().Round(time.Millisecond), fmt.Sprintf(format, args...))
+	w.report(fmt.Sprintf("after %v: %s", w.now().Round(time.Millisecond), fmt.Sprintf(format, args...)))
 }
 
 // poll inspects all replicas until stop is closed.
@@ -84,7 +90,6 @@ func (w *monitor) poll(c *clustertest.Cluster, stop <-chan struct{}) {
 		for _, name := range c.Names() {
 			if n := c.Node(name); n != nil {
 				for _, s := range n.Statuses() {
-					w.status(name, s)
 					if at, ok := n.Time(s.Group); ok {
 						w.checkWallTime(s, time.Until(at))
 					}
@@ -126,20 +131,65 @@ func (w *monitor) checkWallTime(s group.Status, ahead time.Duration) {
 	g.ahead = &ahead
 }
 
-// status checks a replica's status, and records the entries that it shows to be committed.
-func (w *monitor) status(node string, s group.Status) {
+// applied checks State Machine Safety and Election Safety after a replica in the given term has applied an entry.
+func (w *monitor) applied(name, replica string, m fsm.Position, term uint64, leads bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	g := w.group(s.Group, s.Replica)
-	g.safety.Digest(s.Group, node, s.Applied, strconv.FormatUint(s.Digest, 16))
-	if s.Serving && g.safety.Leader(s.Group, node, s.Term) && slices.Contains(w.generations.lost, node) {
+	g := w.group(name, replica)
+	g.safety.Digest(name, replica, m.Index(), strconv.FormatUint(m.Digest(), 16))
+	if leads && g.safety.Leader(name, replica, term) && slices.Contains(w.generations.lost, placement.ReplicaNode(replica)) {
 		w.generations.lastElection = w.now()
 	}
-	for ; g.applied < s.Applied; g.applied++ {
-		if at, ok := g.stored[s.Replica][g.applied+1]; ok {
-			g.committed[g.applied+1], g.since[g.applied+1] = at, s.Term
+	if leads && g.stored[replica][m.Index()].term != term && w.generations.current[name] == 0 {
+		w.violation("group %s: leader %s applied entry %d, which is not on its disk", name, replica, m.Index())
+	}
+	for ; g.applied < m.Index(); g.applied++ {
+		if at, ok := g.stored[replica][g.applied+1]; ok {
+			if g.committed[at.index], g.since[at.index] = at, term; g.configs[at].Servers != nil {
+				maps.DeleteFunc(g.configs, func(old position, _ raft.Configuration) bool { return old.index < at.index })
+			}
 		}
 	}
+}
+
+// diskLost records that the replicas of a node are gone for good.
+func (w *monitor) diskLost(node string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, g := range w.groups {
+		for replica := range g.stored {
+			g.lost[replica] = g.lost[replica] || placement.ReplicaNode(replica) == node
+		}
+	}
+}
+
+// hasQuorums reports whether every configuration that may be in force has a quorum without the given nodes.
+func (w *monitor) hasQuorums(without []string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for at, g := range w.groups {
+		if at.number < w.generations.current[at.group] {
+			continue
+		} else if len(g.configs) == 0 { // a recovered group starts from a snapshot
+			return false
+		}
+		for _, c := range g.configs {
+			margin := 0
+			for _, s := range c.Servers {
+				switch {
+				case s.Suffrage != raft.Voter:
+				case g.lost[string(s.ID)] || slices.Contains(without, placement.ReplicaNode(string(s.ID))):
+					margin--
+				default:
+					margin++
+				}
+			}
+			if margin <= 0 {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // disk returns the observer for a node's disk.
@@ -161,7 +211,8 @@ func (d diskMonitor) replica(dir string) (g *groupState, name string) {
 	return d.group(group, name), name
 }
 
-// LogsStored checks the Log Matching property.
+// LogsStored checks Log Matching and Leader Completeness. If all copies of an entry are equal and follow entries of
+// the same term, then by induction the logs are equal up to it.
 func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -177,6 +228,18 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		sum := h.Sum64()
 		if known, ok := g.logs[at]; ok && known != sum {
 			d.violation("group %s: replica %s stored a different entry at index %d, term %d than another replica: Log Matching violated", name, replica, l.Index, l.Term)
+		}
+		if before, ok := g.stored[replica][l.Index-1]; ok && l.Index-1 > g.snapshotted[replica] {
+			if term, ok := g.previous[at]; ok && term != before.term {
+				d.violation("group %s: entry %d of term %d follows one of term %d on replica %s, and of term %d on another: Log Matching violated", name, l.Index, l.Term, before.term, replica, term)
+			}
+			g.previous[at] = before.term
+		}
+		if committed, ok := g.committed[l.Index]; ok && committed != at && l.Term >= g.since[l.Index] {
+			d.violation("group %s: replica %s stored entry %d of term %d, but one of term %d was committed: Leader Completeness violated", name, replica, l.Index, l.Term, committed.term)
+		}
+		if _, known := g.logs[at]; !known && l.Type == raft.LogConfiguration {
+			g.configs[at] = raft.DecodeConfiguration(l.Data)
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
 	}

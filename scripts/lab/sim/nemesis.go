@@ -24,6 +24,7 @@ type nemesis struct {
 	r     *run
 	slots chan struct{}
 	over  chan struct{} // closed when all faults must end
+	end   time.Time     // when that is
 	all   sync.WaitGroup
 
 	single sync.Mutex // held by a fault that must run alone
@@ -40,7 +41,8 @@ func newNemesis(r *run) *nemesis {
 func (s *nemesis) run() {
 	rng := suite.Rand(s.r.seed, "faults")
 	time.AfterFunc(s.r.plan.faultPhase, func() { close(s.over) })
-	for s.active() {
+	s.end = time.Now().Add(s.r.plan.faultPhase)
+	for number := 1; s.active(); number++ {
 		f, own := s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		select {
 		case s.slots <- struct{}{}:
@@ -48,17 +50,29 @@ func (s *nemesis) run() {
 			continue
 		}
 		s.all.Go(func() {
-			if f.inject(s.r, own) {
+			defer func() { <-s.slots }()
+			if s.r.burst(own); !s.active() || !s.r.includes("f", number) {
+				return
+			}
+			if s.r.event("fault", f.name); f.inject(s.r, own) {
 				s.mu.Lock()
 				s.count[f.name]++
 				s.mu.Unlock()
 			}
-			<-s.slots
 		})
 		s.pause(between(rng, 0, s.r.plan.gap))
 	}
+	if s.single.TryLock() && s.r.includes("f", 0) {
+		time.Sleep(time.Millisecond) // the faults undo what they have done
+		s.r.checkLiveness(rng)
+	}
 	s.all.Wait()
 }
+
+// nemesisName is the node under which faults appear in the log.
+const nemesisName = "nemesis"
+
+func (r *run) event(what string, on any) { r.cluster.Log().Info(what, "node", nemesisName, "on", on) }
 
 // has reports whether this run includes the fault kind.
 func (r *run) has(kind string) bool {

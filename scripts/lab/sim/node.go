@@ -3,14 +3,17 @@ package sim
 import (
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"phonond/scripts/harness/simdisk"
 )
 
 // node is a node and the state of its supervisor.
 type node struct {
-	name string
-	disk *simdisk.Disk
+	name     string
+	process  uint8         // see [replay.Enter]
+	syncTime time.Duration // the longest write to the healthy disk
+	disk     *simdisk.Disk
 
 	mu lock // held while the node starts or stops
 	up bool
@@ -86,7 +89,7 @@ func (n *node) mayExit(err error) bool {
 func (n *node) healDisk() {
 	n.disk.Disarm()
 	n.disk.Resume()
-	n.disk.Slow(0, 0)
+	n.disk.Slow(0, n.syncTime)
 	n.disk.Fail(nil)
 	n.disk.Fill(false)
 	n.spaceCap.Store(0)

@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,12 +16,13 @@ import (
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/generator"
 )
 
 // The limits of a run.
 const (
-	minFaultPhase = 20 * time.Second // the duration of the fault phase
-	maxFaultPhase = 90 * time.Second
+	minFaultPhase = 8 * time.Second // the duration of the fault phase
+	maxFaultPhase = 60 * time.Second
 	maxGap        = 6 * time.Second // the longest time between the starts of two faults
 )
 
@@ -34,7 +37,7 @@ type plan struct {
 	interRegionRTT    time.Duration // the round-trip time between regions
 	intraRegionRTT    time.Duration // the round-trip time within a region
 	clients           int
-	orderOnly         bool // true if only the list-append workload runs
+	workloads         []string
 	faultPhase        time.Duration
 	gap               time.Duration // the longest time between the starts of two faults
 	faults            []fault       // the fault kinds of this run
@@ -42,6 +45,13 @@ type plan struct {
 	limits            group.Limits
 	leaderReturnDelay time.Duration
 	thinkTime         time.Duration // the longest pause of a client between two operations
+	burst             time.Duration // how long the clients hardly pause, around the start of a fault
+	expiries          int           // see [fsm.Config]
+	readReplyBytes    int64
+
+	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
+	yieldOdds, stallOdds uint64        // see [replay.Seed]
+	maxStall             time.Duration
 }
 
 // shapes lists the topologies that seeds choose from, as the number of nodes per region.
@@ -55,64 +65,88 @@ func makePlan(o Options) (plan, error) {
 		interRegionRTT:    between(rng, time.Millisecond, 150*time.Millisecond),
 		intraRegionRTT:    between(rng, 0, 5*time.Millisecond),
 		clients:           3 + rng.IntN(4),
-		faultPhase:        between(rng, minFaultPhase, maxFaultPhase),
-		gap:               between(rng, time.Second, maxGap),
+		faultPhase:        minFaultPhase + logUniform(rng, time.Second, maxFaultPhase-minFaultPhase),
+		gap:               logUniform(rng, 500*time.Millisecond, maxGap),
 		limits:            randomLimits(rng),
 		leaderReturnDelay: between(rng, time.Second, 30*time.Second),
 		thinkTime:         between(rng, 20*time.Millisecond, 400*time.Millisecond),
+		expiries:          perhaps(rng, 1, 4),
+		readReplyBytes:    perhaps[int64](rng, 32, 1024),
+		scriptTime:        logUniform(rng, 2*time.Millisecond, 100*time.Millisecond),
+		syncTime:          logUniform(rng, 100*time.Microsecond, 10*time.Millisecond),
+		yieldOdds:         perhaps[uint64](rng, 2, 100),
+		stallOdds:         perhaps[uint64](rng, 100, 10_000),
 	}
-	if p.orderOnly = o.Workload == OrderWorkload; !p.orderOnly && o.Workload != "" {
-		return p, fmt.Errorf("unknown workload %q", o.Workload)
+	p.maxStall = time.Duration(p.stallOdds) * 4 * time.Microsecond // the rarer, the longer
+	err := p.pickWorkloads(suite.Rand(o.Seed, "workloads"), o.Workloads)
+	if err != nil {
+		return p, err
 	}
-	shape := shapes[rng.IntN(len(shapes))]
-	if o.Shape != "" {
-		shape = o.Shape
-	}
+	shape := cmp.Or(o.Shape, shapes[rng.IntN(len(shapes))])
 	for i, n := range strings.Split(shape, "+") {
-		r := clustertest.Region{Name: []string{"east", "west", "north"}[i]}
-		if _, err := fmt.Sscan(n, &r.Nodes); err != nil {
-			return p, fmt.Errorf("shape %q: %w", shape, err)
+		r := clustertest.Region{Name: []string{"east", "west", "north"}[i%3]}
+		if r.Nodes, _ = strconv.Atoi(n); r.Nodes < 1 || r.Nodes > 9 || i > 2 || shape == "1" {
+			return p, fmt.Errorf("shape %q: want up to three regions of 1 to 9 nodes, and at least two nodes, such as 2+2+1", shape)
 		}
 		p.regions = append(p.regions, r)
 	}
 	if shape == "2+2+1" && rng.IntN(2) == 0 {
 		p.goal = placement.GoalRegion
 	}
-	if o.Store != "" {
-		p.store = simdisk.Kind(o.Store)
+	if p.store = cmp.Or(simdisk.Kind(o.Store), p.store); p.store != simdisk.Bolt && p.store != simdisk.WAL {
+		return p, fmt.Errorf("unknown store %q: want bolt or wal", o.Store)
 	}
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
 	p.keys = []placement.Default{placement.DefaultPrimary, placement.DefaultSpread, placement.DefaultSpread}[suite.Rand(o.Seed, "keys").IntN(3)]
 	p.reads = []string{config.ReadsQuorum, config.ReadsLease}[suite.Rand(o.Seed, "reads").IntN(2)]
-	p.everywhere = append([]string{suite.FreshPrefix, appendworkload.Everywhere}, [][]string{{}, {"h:"}, {"cached:", "near:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
-	if suite.Rand(o.Seed, "restored everywhere").IntN(2) == 0 {
-		p.everywhere = append(p.everywhere, savedPrefix)
+	p.everywhere = append([]string{appendworkload.Everywhere}, [][]string{{}, {"h:"}, {"cached:"}, {"claims:", "merges:", "h:"}}[suite.Rand(o.Seed, "everywhere").IntN(4)]...)
+	for _, prefix := range append([]string{savedPrefix}, generator.Tags...) {
+		if rng.IntN(3) == 0 {
+			p.everywhere = append(p.everywhere, prefix)
+		}
 	}
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
-	var err error
 	p.faults, err = pickFaults(rng, o.Faults)
 	return p, err
 }
 
-// randomLimits returns limits with frequent snapshots, so that a replica usually needs one after a short
-// outage.
+// pickWorkloads selects the named workloads. If there are none, three seeds in four run the generated one.
+func (p *plan) pickWorkloads(rng *rand.Rand, only []string) error {
+	if p.workloads = only; rng.IntN(4) > 0 && len(only) == 0 {
+		p.workloads = []string{commandsWorkload}
+	}
+	for len(p.workloads) == 0 {
+		p.workloads = slices.DeleteFunc(slices.Clone(modelWorkloads), func(string) bool { return rng.IntN(2) == 0 })
+	}
+	if slices.Equal(p.workloads, []string{commandsWorkload}) {
+		p.clients, p.burst = logUniform(rng, 6, 40), logUniform(rng, 50*time.Millisecond, 400*time.Millisecond)
+		p.thinkTime = time.Duration(p.clients) * logUniform(rng, 5*time.Millisecond, 50*time.Millisecond)
+	} else if slices.ContainsFunc(only, func(name string) bool { return !slices.Contains(modelWorkloads, name) }) {
+		return fmt.Errorf("workloads %q: want %s alone, or any of %v", only, commandsWorkload, modelWorkloads)
+	}
+	return nil
+}
+
+// randomLimits lowers some of the limits, so that a few clients reach them.
 func randomLimits(rng *rand.Rand) group.Limits {
 	l := group.DefaultLimits()
-	l.SnapshotInterval = between(rng, 100*time.Millisecond, 20*time.Second)
-	l.SnapshotEntries = 1 + rng.Int64N(200)
-	l.TrailingBytes, l.TrailingEntries = 1, 1+rng.Uint64N(60)
-	if l.SnapshotEntries%4 > 0 { // in three runs of four, retain no log for replicas that were briefly down
-		l.CatchUpBytes = 0
+	if rng.IntN(3) > 0 { // a replica usually needs a snapshot after a short outage
+		l.SnapshotInterval, l.SnapshotEntries = between(rng, 100*time.Millisecond, 20*time.Second), 1+rng.Int64N(200)
+		l.TrailingBytes, l.TrailingEntries, l.CatchUpBytes = 1, 1+rng.Uint64N(60), perhaps(rng, 1, l.CatchUpBytes)
 	}
+	l.QueueBytes = cmp.Or(perhaps[int64](rng, 4<<10, 1<<20), l.QueueBytes)
+	l.EntryBytes, l.EntryRequests, l.EntryWaiters, l.DrainGrants = perhaps(rng, 512, 16<<10), perhaps(rng, 2, 16), perhaps(rng, 1, 3), perhaps(rng, 1, 3)
+	l.SlowScript, l.SlowScripts = perhaps(rng, 100*time.Microsecond, 20*time.Millisecond), logUniform[int64](rng, 1, 8)
+	l.Pipeline.Messages, l.Pipeline.Entries = perhaps(rng, 2, 16), perhaps(rng, 8, 64)
 	return l
 }
 
-// pickFaults returns the named fault kinds or, if only is empty, between one and six random ones.
+// pickFaults returns the named fault kinds or, if only is empty, between one and eight random ones.
 func pickFaults(rng *rand.Rand, only []string) ([]fault, error) {
 	if len(only) == 0 {
 		n := 1
 		if rng.IntN(4) > 0 {
-			n = 2 + rng.IntN(5)
+			n = 2 + rng.IntN(7)
 		}
 		var picked []fault
 		for _, i := range rng.Perm(len(faults))[:n] {
@@ -139,6 +173,6 @@ func (p plan) String() string {
 	for _, f := range p.faults {
 		kinds = append(kinds, f.name)
 	}
-	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, RTT %v, %d clients, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
-		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
+	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, %s, RTT %v, %d clients of %s, %s for %v", strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.store,
+		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "), strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
 }

@@ -7,21 +7,25 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/group"
 	"phonond/cluster/placement"
 	"phonond/cluster/storage"
+	"phonond/cluster/tasks"
 	"phonond/fsm/system"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/harness/simdisk"
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/replay"
+	"phonond/scripts/lab/sim/witness"
 )
 
 // The time limits of a run.
@@ -86,17 +90,28 @@ type run struct {
 	upgrade       upgrade
 	localReads    int // lower bound on reads served by a local replica; see countLocalReads
 
-	ended      chan struct{} // closed when the clients must stop
-	ending     atomic.Bool   // set when nodes must not be restarted any more
-	restarting sync.WaitGroup
+	witness *witness.Witness
+	keep    []string        // see [Options]
+	bursts  tasks.Broadcast // wakes the clients when a burst starts
+
+	mu       sync.Mutex
+	history  strings.Builder
+	parts    []string
+	burstEnd time.Time
+	paused   time.Duration // the sum of all pauses
+
+	clientsCtx  context.Context // cancelled when the clients must stop
+	stopClients context.CancelFunc
+	ending      atomic.Bool // set when nodes must not be restarted any more
+	restarting  sync.WaitGroup
 }
 
-func newRun(t *testing.T, o Options) *run {
-	p, err := makePlan(o)
-	if err != nil {
-		t.Fatal(err)
+func newRun(t *testing.T, o Options, p plan) *run {
+	r := &run{
+		t: t, plan: p, seed: o.Seed, keep: o.Keep, nodes: map[string]*node{}, monitor: newMonitor(),
+		wallOffsets: wallOffsets{own: map[string]time.Duration{}},
 	}
-	r := &run{t: t, plan: p, seed: o.Seed, nodes: map[string]*node{}, monitor: newMonitor(), ended: make(chan struct{}), wallOffsets: wallOffsets{own: map[string]time.Duration{}}}
+	r.clientsCtx, r.stopClients = context.WithCancel(context.Background())
 	start := time.Now()
 	r.monitor.now = func() time.Duration { return time.Since(start) }
 	r.cluster = clustertest.New(t, p.regions...)
@@ -108,31 +123,49 @@ func newRun(t *testing.T, o Options) *run {
 				c.PlacementRules = append(c.PlacementRules, placement.Rule{Prefix: prefix, Region: placement.Everywhere})
 			}
 		}
-		c.Scripts.Steps, c.MaxStaleness = maxSteps, suite.MaxStaleness
+		c.Scripts.Steps, c.MaxStaleness, c.MaxMemory = maxSteps, suite.MaxStaleness, 1<<30
 	}
-	r.cluster.Limits = func(l *group.Limits) { *l = p.limits }
+	r.cluster.Instrument = r.instrument
 	r.cluster.Storage = func(name, group string) (*storage.Storage, error) { return r.nodes[name].disk.Storage(group) }
 	r.cluster.Space = func(name string) (uint64, uint64, error) { return r.nodes[name].space() }
 	r.cluster.Fatal = r.onFatal
-	dir := o.Dir
-	if dir == "" {
-		dir = t.TempDir()
-	}
-	for _, name := range r.cluster.Names() {
+	dir := t.TempDir()
+	for i, name := range r.cluster.Names() {
 		at := filepath.Join(dir, name)
 		if err := os.Mkdir(at, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		d := simdisk.New(at, p.store, suite.Rand(o.Seed, "disk "+name))
+		d.Slow(0, p.syncTime)
+		r.cluster.SetMemory(name, 1) // the real heap differs from run to run
 		d.Observe(r.monitor.disk(name))
 		r.cluster.SetDrift(name, suite.Rand(o.Seed, "pace "+name).Int64N(10_000)) // clocks drift by up to 1 %
-		r.nodes[name] = &node{name: name, disk: d, mu: make(lock, 1), activeFaults: map[fatalReason]int{}, allowed: map[fatalReason]bool{}}
+		r.nodes[name] = &node{name: name, process: uint8(i + 1), syncTime: p.syncTime, disk: d, mu: make(lock, 1), activeFaults: map[fatalReason]int{}, allowed: map[fatalReason]bool{}}
 	}
 	if r.has("upgrade-hold") {
 		r.cluster.Level = p.heldLevel
 	}
-	r.nemesis, r.suite = newNemesis(r), r.newSuite()
+	r.nemesis, r.suite, r.witness = newNemesis(r), r.newSuite(), r.newWitness()
 	return r
+}
+
+// record adds an event to the history.
+func (r *run) record(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintln(&r.history, r.monitor.now(), fmt.Sprintf(format, args...))
+}
+
+// includes reports whether a fault or client is to run: see [Options.Keep].
+func (r *run) includes(kind string, number int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	part := fmt.Sprint(kind, number)
+	if len(r.keep) > 0 && !slices.Contains(r.keep, part) {
+		return false
+	}
+	r.parts = append(r.parts, part)
+	return true
 }
 
 // simulate starts the cluster, injects the faults, performs the final reads and stops the cluster.
@@ -155,14 +188,13 @@ func (r *run) simulate() {
 	watching.Go(func() { r.monitor.poll(r.cluster, stopMonitor) })
 	r.startClients(&clients)
 	r.nemesis.run()
-	available := r.heal()
-	r.healed = r.monitor.now()
-	if available {
+	r.heal()
+	if r.healed = r.monitor.now(); !r.runs(commandsWorkload) {
 		time.Sleep(coolDown)
 	}
-	close(r.ended)
+	r.stopClients()
 	clients.Wait()
-	if available {
+	if !r.runs(commandsWorkload) {
 		time.Sleep(requeueWithin)
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
@@ -170,8 +202,8 @@ func (r *run) simulate() {
 		r.finalLock()
 		r.finalPop()
 		r.finalHandoff()
-		r.cluster.CheckDigests()
 	}
+	r.cluster.CheckDigests()
 	close(stopMonitor)
 	watching.Wait()
 	r.duration = r.monitor.now()
@@ -195,9 +227,8 @@ func (r *run) noise() simnet.Noise {
 	return simnet.Noise{Rand: suite.Rand(r.seed, "weather"), Jitter: r.plan.intraRegionRTT + time.Millisecond, Loss: 0.01, Duplicate: 0.01}
 }
 
-// heal ends all faults and waits until every node serves every group. After availableWithin it reports a
-// violation and returns false.
-func (r *run) heal() bool {
+// heal ends all faults and waits until every node serves every group. That may take availableWithin.
+func (r *run) heal() {
 	start := time.Now()
 	r.resetNetwork()
 	r.cluster.Net.HealAll()
@@ -209,12 +240,11 @@ func (r *run) heal() bool {
 		missing := r.allReady()
 		if missing == nil {
 			r.recovery = time.Since(start)
-			return true
+			return
 		}
 		if time.Since(start) > availableWithin {
-			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", availableWithin, missing)
 			r.stacks = allStacks()
-			return false
+			r.monitor.violation("the cluster has not recovered %v after the last fault: %v", availableWithin, missing)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
@@ -291,9 +321,10 @@ func (r *run) start(name string) {
 	n.up = true
 	n.dying.Store(false)
 	maps.DeleteFunc(n.allowed, func(why fatalReason, _ bool) bool { return n.activeFaults[why] == 0 })
+	r.event("start", name)
+	defer replay.Enter(replay.Enter(n.process))
 	if err := r.cluster.TryStart(name); err != nil {
 		r.monitor.violation("start node %s: %v", name, err)
-		n.up = false
 	}
 }
 
@@ -306,6 +337,7 @@ func (r *run) crash(name string) bool {
 		return false
 	}
 	n.up = false
+	r.event("crash", name)
 	n.disk.Crash()
 	r.cluster.Crash(name)
 	return true
@@ -323,6 +355,7 @@ func (r *run) stop(name string) bool {
 		return false
 	}
 	n.up = false
+	r.event("terminate", name)
 	kill := time.AfterFunc(killTimeout, n.disk.Crash)
 	r.cluster.Stop(name)
 	kill.Stop()
@@ -364,6 +397,8 @@ func (r *run) release(names []string) {
 
 // wipe replaces the disk of a stopped node by an empty one.
 func (r *run) wipe(name string) {
+	r.event("wipe", name)
+	r.monitor.diskLost(name)
 	r.cluster.Wipe(name)
 	if err := r.nodes[name].disk.Wipe(); err != nil {
 		r.t.Error(err)
@@ -380,6 +415,7 @@ func (r *run) onFatal(name string, err error) {
 	n.disk.Crash()
 	r.cluster.Net.Crash(name)
 	r.restarting.Go(func() {
+		replay.Enter(0)
 		n.mu.Lock()
 		expected, up := n.mayExit(err), n.up
 		n.mu.Unlock()

@@ -3,10 +3,9 @@
 package mutationtest_test
 
 import (
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,13 +16,14 @@ import (
 
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/sim/defects"
+	"phonond/scripts/lab/sim/replay"
 )
 
 var planted = flag.String("planted", "^dedup-off$", "plant the defects whose names match this regular expression")
 
 var (
 	// seed and round match the seed or round in which the defect was detected. Both count from 1.
-	seed  = regexp.MustCompile(`(?m)^(?:VIOLATION )?seed (\d+)`)
+	seed  = regexp.MustCompile(`(?m)^seed (\d+)`)
 	round = regexp.MustCompile(`VIOLATION: round (\d+)`)
 	// found matches the text of the violation.
 	found = regexp.MustCompile(`(?m)VIOLATION:? (.*)$`)
@@ -36,10 +36,9 @@ func TestPlantedDefectsAreDetected(t *testing.T) {
 	if len(selected) == 0 {
 		t.Fatalf("no defect matches %s", *planted)
 	}
-	env := append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay(t))
+	env := append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" "+overlay(t, false))
 	sim := filepath.Join(t.TempDir(), "sim.test")
-	build := exec.Command("go", "test", "-c", "-vet=off", "-o", sim, proctest.Package("scripts/lab/sim"))
-	build.Env = env
+	build := exec.Command("go", "test", "-c", "-vet=off", overlay(t, true), "-o", sim, proctest.Package("scripts/lab/sim"))
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the simulation: %v\n%s", err, out)
 	}
@@ -81,28 +80,26 @@ func find(d defects.Defect, sim string) (*exec.Cmd, *regexp.Regexp) {
 	if d.Chaos != nil {
 		return exec.Command("go", append([]string{"run", proctest.Package("scripts/lab"), "torture"}, d.Chaos...)...), round
 	}
-	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-faults="+d.Faults, "-workload="+d.Workload), seed
+	return exec.Command(sim, "-test.run=^TestSeeds$", "-test.timeout=0", fmt.Sprint("-seeds=", d.MaxSeeds), "-in-turn", "-shrink=0", "-faults="+d.Faults, "-workload="+d.Workload), seed
 }
 
-// overlay writes the overlay file that makes the go command build all defects into the product. Planting all of
+// overlay returns the flag that makes the go command build all defects into the product. Planting all of
 // them, whichever are selected, lets runs share the build cache.
-func overlay(t *testing.T) string {
+func overlay(t *testing.T, exact bool) string {
 	t.Helper()
 	files, err := defects.Plant("../../../..", defects.All)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, replace := t.TempDir(), map[string]string{}
-	for path, text := range files {
-		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
-		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+	if exact {
+		runtime, err := replay.Overlay("../../../..")
+		if maps.Copy(files, runtime); err != nil {
+			t.Log("running without exact replay:", err)
 		}
 	}
-	overlay := filepath.Join(dir, "overlay.json")
-	list, err := json.Marshal(map[string]map[string]string{"Replace": replace})
-	if err = errors.Join(err, os.WriteFile(overlay, list, 0o600)); err != nil {
+	flag, err := replay.Write(t.TempDir(), files)
+	if err != nil {
 		t.Fatal(err)
 	}
-	return overlay
+	return flag
 }

@@ -1,0 +1,65 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/generator"
+	"phonond/scripts/lab/sim/witness"
+)
+
+// commandsWorkload is the workload of packages generator and witness.
+const commandsWorkload = "commands"
+
+func (r *run) newWitness() *witness.Witness {
+	return witness.New(witness.Config{
+		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{},
+		Scripts: generator.Scripts, Steps: maxSteps, Staleness: suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
+	})
+}
+
+// startCommands starts the clients of the generated workload, and a subscriber to their scripts' messages.
+func (r *run) startCommands(clients *sync.WaitGroup) {
+	operator := r.operator(r.cluster.Names()[0])
+	r.cluster.Wait("the workload is set up", func() bool {
+		groups, err := operator(append([]string{"PHONON.RESTORE", "REGIONS"}, generator.Tags...)...)
+		for i, g := range groups.Elems {
+			r.witness.Owners[generator.Tags[i]] = g.Str
+		}
+		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
+		return err == nil && loadErr == nil
+	})
+	without := []string{"pfselftest"}         // it computes for seconds, and reads no state
+	if r.has("recover") || r.has("restore") { // these check keys of their own
+		without = append(without, "flushall")
+	}
+	g := generator.New(r.seed, without...)
+	for id := range r.plan.clients {
+		var last suite.Conn
+		var checked *witness.Client
+		c := g.Client(suite.Rand(r.seed, fmt.Sprint("commands ", id)))
+		r.startClient(clients, id, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+			if conn != last {
+				last, checked = conn, &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
+				if err := c.Connect(checked); err != nil {
+					return err
+				}
+			}
+			return c.Step(checked, conn.HangUp)
+		})
+	}
+	r.startClient(clients, r.plan.clients, 1, 1, 0, true, func(node string, conn suite.Conn) error {
+		_, err := conn.Pipe([][]string{{"SUBSCRIBE", generator.Channel}})
+		defer context.AfterFunc(r.clientsCtx, func() { conn.Close() })()
+		for times, m := map[string]int{}, (resp.Value{}); err == nil; {
+			if m, err = conn.Next(); err == nil {
+				times[m.Elems[2].Str]++
+				r.witness.Received(node, m.Elems[2].Str, times[m.Elems[2].Str])
+			}
+		}
+		return err
+	})
+}

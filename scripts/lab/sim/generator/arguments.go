@@ -1,0 +1,142 @@
+package generator
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/redisproto/command"
+)
+
+// values lists the arguments for the placeholders in the commands' syntax. A placeholder can be qualified by a command
+// or a command group. There are few values, so that commands collide.
+var values = map[string]string{
+	"value comparison-value pivot member member1 member2 field element": "a b c 1 2",
+	"increment decrement score weight bitmap/value":                     "1 1 0 2 -3",
+	"count limit rank num-matches len min-match-len frequency":          "1 1 2 3 5",
+	"start offset index":                   "0 0 1 2",
+	"end stop":                             "-1 -1 1 3",
+	"min":                                  "-inf 0 (1 - [a",
+	"max":                                  "+inf 2 (3 + (c",
+	"seconds":                              "1 2 5",
+	"milliseconds ms ttl min-idle-time":    "5 20 100 300 1000 3000",
+	"session/milliseconds":                 "1000 2000 8000",
+	"timeout":                              "0.01 0.1 0.3 1 3",
+	"bit":                                  "0 1",
+	"cursor":                               "0",
+	"db destination-db index1 index2":      "1 2",
+	"pattern":                              "* *1 nosort {mix:a}string*",
+	"type":                                 "string list",
+	"encoding":                             "u8 i5",
+	"longitude latitude":                   "10 10.5 11",
+	"radius width height":                  "1 100 1000",
+	"unit":                                 "km mi",
+	"text name group consumer":             "x x y",
+	"payload":                              "a b",
+	"digest":                               fmt.Sprintf(`"" %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
+	"threshold entries-read entries-added": "0 2 5",
+	"stream/start":                         "- 0",
+	"stream/end":                           "+",
+	"xread/id":                             "$ $ 0",
+	"xreadgroup/id":                        "> > > 0",
+	"xadd/id":                              "* * 5-*",
+}
+
+var choices = func() map[string][]string {
+	byName := map[string][]string{}
+	for names, list := range values {
+		for name := range strings.FieldsSeq(names) {
+			byName[name] = strings.Fields(list)
+		}
+	}
+	return byName
+}()
+
+var (
+	// unambiguous adds what the notation of redis.io leaves to the reader.
+	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)")
+	innermost   = regexp.MustCompile(`[\[(][^\[\]()]*[\])]`)
+	isKey       = regexp.MustCompile(`^(.*key\d?|source|destination|src|dst|resource)$`)
+)
+
+// expand returns a random call that fits the syntax of a command.
+func (c *Client) expand(spec *command.Spec) []string {
+	syntax := unambiguous.Replace(spec.Syntax)
+	for strings.ContainsAny(syntax, "[(") {
+		syntax = innermost.ReplaceAllStringFunc(syntax, func(part string) string {
+			if part[0] == '[' && c.rng.Float64() > c.share(strings.Fields(part)[0]) {
+				return ""
+			}
+			return pick(c.rng, strings.Split(strings.ReplaceAll(part[1:len(part)-1], "...", ""), "|"))
+		})
+	}
+	args, words := strings.Split(spec.Name, "|"), strings.Fields(syntax)
+	for _, word := range words {
+		if word = pick(c.rng, strings.Split(word, "|")); word == "numkeys" {
+			word = strconv.Itoa(strings.Count(syntax, " key"))
+		} else if word != strings.ToUpper(word) {
+			word = c.argument(spec, word)
+		}
+		args = append(args, word)
+	}
+	return args
+}
+
+// argument returns a value for a placeholder. It panics if it has none.
+func (c *Client) argument(spec *command.Spec, word string) string {
+	if c.serial++; (word == "value" || word == "element") && spec.Group != "bitmap" && c.sometimes("unique values", 1) {
+		if c.sometimes("large values", 0.05) {
+			return fmt.Sprintf("%*d", c.rng.IntN(1<<c.rng.IntN(18)), c.serial)
+		}
+		return strconv.Itoa(c.serial)
+	}
+	for _, name := range []string{spec.Name + "/" + word, spec.Group + "/" + word, word} {
+		if list := choices[name]; list != nil {
+			return strings.Trim(pick(c.rng, list), `"`)
+		}
+	}
+	switch soon := time.Now().Add(time.Duration(c.rng.Int64N(int64(time.Millisecond) << c.rng.IntN(13)))); {
+	case isKey.MatchString(word):
+		return c.key(spec)
+	case word == "owner", word == "process": // the names change, because a process can merge only once
+		return fmt.Sprint("o", time.Now().Unix()/4%100+c.rng.Int64N(c.owners))
+	case word == "unix-time-seconds":
+		return fmt.Sprint(soon.Unix() + 1)
+	case word == "unix-time-milliseconds":
+		return fmt.Sprint(soon.UnixMilli())
+	case word == "script":
+		return pick(c.rng, texts)
+	case word == "sha1":
+		return shaOf(pick(c.rng, texts))
+	case word == "serialized-value":
+		return c.recall("dump")
+	case word == "token", strings.HasSuffix(word, "id") && spec.Group == "stream":
+		return c.recall(c.lastKey)
+	case word == "id":
+		return c.recall("session.open")
+	}
+	panic(fmt.Sprintf("generator: no values for %q of %s", word, spec.Name))
+}
+
+// key returns a key, usually one that is meant for the command's type.
+func (c *Client) key(spec *command.Spec) string {
+	kind, tag := kindOf(spec), c.tag
+	if kind == "generic" || c.sometimes("wrong types", 0.1) {
+		kind = kindOf(c.command(anywhere))
+	}
+	if spec.Scatter == command.SplitKeys && c.sometimes("split", 1) || c.sometimes("both tags", 0.05) {
+		tag = pick(c.rng, Tags)
+	}
+	c.lastKey = fmt.Sprintf("{%s}%s%d", tag, kind, c.rng.IntN(c.keys))
+	return c.lastKey
+}
+
+func kindOf(spec *command.Spec) string {
+	if prefix, _, ok := strings.Cut(spec.Name, "."); ok {
+		return prefix
+	}
+	return spec.Group
+}

@@ -1,0 +1,72 @@
+package sim
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"phonond/cluster/group"
+	"phonond/cluster/placement"
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+	"phonond/scripts/lab/sim/replay"
+	"phonond/scripts/lab/sim/witness"
+)
+
+// instrument gives a replica the plan's thresholds, and connects it to the checkers.
+func (r *run) instrument(c *group.Config) {
+	t := tracer{run: r, group: c.Name, replica: c.Replica}
+	c.Limits, c.Machine.Expiries, c.Machine.ReadReplyBytes = r.plan.limits, r.plan.expiries, r.plan.readReplyBytes
+	c.Machine.OnPanic = func(command string, p any) { r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p) }
+	if r.runs(commandsWorkload) && c.Name != placement.System {
+		t.witness = r.witness.Replica(c)
+	}
+	c.Tracer, c.Scripts = t, slowScripts{c.Scripts, r.plan.scriptTime}
+}
+
+// tracer passes the events of a replica to the monitor and, if there is one, to the witness.
+type tracer struct {
+	run            *run
+	group, replica string
+	witness        *witness.Replica
+}
+
+func (t tracer) Submitted(r group.Request) (answered func()) {
+	if t.witness == nil {
+		return func() {}
+	}
+	return t.witness.Submitted(r)
+}
+
+func (t tracer) Recovered(s fsm.Snapshot) {
+	if t.witness != nil {
+		t.witness.Recovered(s)
+	}
+}
+
+func (t tracer) Applying(m fsm.Position, e *fsm.Entry, state raft.RaftState, term uint64) (applied func()) {
+	before := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}
+	return func() {
+		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
+		leads := state == raft.Leader && term == m.Term()
+		if t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest()); state != raft.Shutdown {
+			t.run.monitor.applied(t.group, t.replica, m, term, leads)
+		}
+		if t.witness != nil {
+			t.witness.Applied(before, e, m, leads)
+		}
+	}
+}
+
+// slowScripts makes each script take virtual time, up to most.
+type slowScripts struct {
+	group.Scripts
+	most time.Duration
+}
+
+func (s slowScripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (resp.Value, bool) {
+	time.Sleep(s.most >> rand.IntN(12))
+	return s.Scripts.Run(ctx, user, call, sha, text, keys, argv)
+}

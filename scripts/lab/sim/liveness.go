@@ -1,0 +1,56 @@
+package sim
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
+// their clients. The other faults must have ended just before, so that the cluster has had no time to repair itself.
+//
+// A faulty node fails towards all others alike, because a group is not served around a single failed link.
+func (r *run) checkLiveness(rng *rand.Rand) {
+	var faulty []string
+	for range 2 * len(r.nodes) {
+		if more := append(faulty, r.target(rng)); !slices.Contains(faulty, more[len(faulty)]) && r.monitor.hasQuorums(more) {
+			faulty = more
+		}
+	}
+	healthy := r.others(faulty...)
+	r.hold(faulty)
+	defer r.release(faulty)
+	for _, name := range faulty {
+		switch kind := rng.IntN(5); kind {
+		case 0:
+			r.crash(name)
+		case 1:
+			r.nodes[name].trackFault(diskHangs, 1)
+			r.nodes[name].disk.Stall()
+			defer r.nodes[name].trackFault(diskHangs, -1)
+			defer r.nodes[name].disk.Resume()
+		default:
+			for i, l := range links([]string{name}, r.others(name)) {
+				if i%2 != kind-2 { // one direction, or both
+					r.cluster.Net.CutOneWay(l[0], l[1])
+					defer r.cluster.Net.HealOneWay(l[0], l[1])
+				}
+			}
+		}
+	}
+	r.event("faults persist", faulty)
+	end := time.Now().Add(availableWithin)
+	for _, name := range healthy {
+		for r.monitor.hasQuorums(faulty) {
+			writes, _ := markers(r.monitor.now())
+			err := errors.Join(r.haveLeaders(), r.expect(name, writes, "OK"))
+			if err == nil {
+				break
+			} else if time.Now().After(end) {
+				r.monitor.violation("no progress with a quorum: %v are connected and healthy for %v, without %v: %v", healthy, availableWithin, faulty, err)
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package witness
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// attempt is a blocking call from when a replica has got it until the replica answers.
+type attempt struct {
+	*request
+	call     *fsm.BlockingCall
+	replica  *Replica
+	term     uint64        // set once the replica, as leader, has applied two entries since
+	since    time.Duration // when the client began to wait
+	answered time.Duration // 0 until then
+	entries  int
+
+	// While the call could be served: since when, the commit round trips since, and the index that ended the last one.
+	ready  time.Duration
+	rounds int
+	index  uint64
+}
+
+const (
+	// A leader has lost a wakeup if it leaves a call waiting that it could serve, for both wakeRounds and wakeWithin. For
+	// an everywhere key, it may first wait for read leases to expire.
+	wakeRounds, wakeWithin, leasesEndWithin = 4, 500 * time.Millisecond, 6 * time.Second
+	// positionGrace is how long a client keeps its place in a queue between two calls.
+	positionGrace = 2 * time.Second
+)
+
+func (r *Replica) beginWait(q *request, wait *group.Wait) (answered func()) {
+	a := &attempt{request: q, call: fsm.ParseBlocking(q.Calls[0]), replica: r, since: r.Now() - time.Since(wait.Since)}
+	r.attempts = append(r.attempts, a)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		a.answered = r.Now()
+	}
+}
+
+// timeoutOf returns how long a call blocks, or a negative time if it does not.
+func timeoutOf(c command.Call) time.Duration {
+	if c.Spec.Has(command.Blocking) {
+		if ms, errReply := fsm.BlockTimeout(c.Args); !errReply.IsError() {
+			return time.Duration(ms) * time.Millisecond
+		}
+	}
+	return -1
+}
+
+// rivals returns the attempts that have stood in the lock queues of c since a time.
+func (w *Witness) rivals(c *fsm.BlockingCall, since time.Duration) (list []*attempt) {
+	for _, a := range w.attempts {
+		if (a.answered == 0 || a.answered >= since) && c.Queued && a.call.Queued && a.call.DB == c.DB && slices.ContainsFunc(c.Keys, func(key []byte) bool {
+			return slices.ContainsFunc(a.call.Keys, func(other []byte) bool { return bytes.Equal(key, other) })
+		}) {
+			list = append(list, a)
+		}
+	}
+	return list
+}
+
+// contended reports whether c may have been refused a free lock, because another call than own was waiting for it.
+func (w *Witness) contended(c command.Call, own *op, since time.Duration) bool {
+	return c.Spec.Has(command.Blocking) && slices.ContainsFunc(w.rivals(fsm.ParseBlocking(c), since), func(a *attempt) bool { return a.ops[0] != own })
+}
+
+// unserved returns the replies that a blocked call can get from s without a log entry, a timeout among them.
+func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
+	calls := o.calls
+	if ask, ok := table.LatestIDs(calls[0]); ok { // the id $ stands for one of an earlier state
+		calls = nil
+		for _, earlier := range w.readable(o, o.sent) {
+			if ids := earlier.Read(ask); !ids.IsError() {
+				calls = append(calls, fsm.WithLatestIDs(o.calls[0], ids))
+			}
+		}
+	}
+	for _, call := range slices.CompactFunc(calls, func(a, b command.Call) bool { return slices.EqualFunc(a.Args, b.Args, bytes.Equal) }) {
+		c := fsm.ParseBlocking(call)
+		for _, arrives := range []bool{true, false} {
+			if reply, ok := s.ReadNow(c, arrives); ok {
+				replies = append(replies, reply)
+			}
+		}
+		if !s.Ready(c) || w.contended(call, o, o.sent) {
+			replies = append(replies, resp.NullArray)
+		}
+	}
+	return replies
+}
+
+// checkWakeups checks the waiters of a leader that has just applied e.
+func (r *Replica) checkWakeups(s *state, e *fsm.Entry) {
+	for _, a := range r.attempts {
+		if a.answered != 0 || a.replica != r {
+			continue
+		}
+		limit := wakeWithin
+		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
+			limit = leasesEndWithin
+		}
+		if a.entries++; a.entries == 2 {
+			a.term = s.Term()
+		}
+		switch {
+		case !s.Ready(a.call) || slices.ContainsFunc(r.rivals(a.call, r.Now()), func(b *attempt) bool { return b != a }):
+			a.rounds = 0
+		case a.rounds == 0:
+			a.rounds, a.index, a.ready = 1, s.Index(), r.Now()
+		case e.CheckIndex >= a.index && slices.ContainsFunc(e.Requests, func(q fsm.Request) bool { // not just the backlog ahead of the call
+			later := r.requests[requestID{r.shadow.name, q.ProposerID, q.Seq}]
+			return q.Kind == fsm.Run && later != nil && later.sent > a.ready
+		}):
+			if a.rounds, a.index = a.rounds+1, s.Index(); a.rounds > wakeRounds && r.Now() > a.ready+limit {
+				r.Report("lost wakeup: leader %s could have served %s since %v, and has not by %v", r.name, showCalls(a.Calls), a.ready, s)
+			}
+		}
+	}
+}
+
+// checkOrder checks that a new grant does not overtake a call that was waiting before o was sent.
+func (w *Witness) checkOrder(o *op, x execution) {
+	if o.exec || isNil(x.reply) || !o.calls[0].Spec.Has(command.Blocking) {
+		return
+	}
+	c := fsm.ParseBlocking(o.calls[0])
+	for _, a := range w.rivals(c, w.Now()) {
+		_, served := x.CachedOutcome(a.ProposerID, a.Seq)
+		if served || a.term != x.Term() || a.replica.shadow != x.shadow || a.sent+wakeWithin > o.sent || a.ops[0] == nil ||
+			a.ops[0].sent+timeoutOf(a.Calls[0]) <= w.Now() || x.parent.Holds(c) || x.parent.Holds(a.call) || x.parent.ErrorReply(a.call).IsError() {
+			continue
+		}
+		if !slices.ContainsFunc(w.rivals(c, a.since-positionGrace), func(b *attempt) bool { return b.ops[0] != o && b.call.Identity == c.Identity }) {
+			w.Report("not in FIFO order: %v was granted in %v, ahead of %v", o, x.state, a.ops[0])
+		}
+	}
+}

@@ -1,0 +1,246 @@
+// Package witness checks the replies that clients get against the log, so it needs no model of any command.
+//
+// A shadow state machine applies each committed entry, and keeps every state. Where a leader has logged something
+// other than the client's request, such as a script's effects, the original runs on a copy of the state, and both must
+// agree (reference.go). A client's reply must then be the logged one, or else the shadow's in some state between call
+// and return (client.go). waiters.go checks that blocked calls are served, and in order.
+package witness
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"phonond/cluster/group"
+	"phonond/fsm"
+	"phonond/fsm/lua"
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// Config configures a [Witness].
+type Config struct {
+	Now       func() time.Duration
+	Report    func(format string, args ...any) // receives the violations
+	Scripts   map[string]string                // the Lua source for each SHA1 and function name that clients use
+	Steps     int64                            // the nodes' limit on the steps of a script
+	Staleness time.Duration                    // the bound for READONLY connections
+	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
+	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
+}
+
+// Witness observes all replicas of the data groups, and all clients. It is safe for concurrent use.
+type Witness struct {
+	Config
+	lua *lua.Engine
+
+	mu       sync.Mutex
+	groups   map[string]*shadow
+	requests map[requestID]*request
+	ops      map[string]*op // the latest operation with each [identity]
+	attempts []*attempt
+	messages map[string]int // how often the shadow has published each message
+	migrated bool
+	counts   map[string]int
+}
+
+// shadow holds the states of a group. They form a tree, because a recovery can apply uncommitted entries.
+type shadow struct {
+	name       string
+	states     []*state
+	byDigest   map[Digest]*state
+	generation int           // the number of recoveries
+	recovered  time.Duration // when the last one happened
+	steps      []step        // the calls of the entry being applied
+}
+
+// Digest identifies a state of a group.
+type Digest struct{ Epoch, Sum uint64 }
+
+// state is the shadow after one entry. It can be read from when any replica has it, until a leader has a later one.
+type state struct {
+	fsm.Machine
+	shadow       *shadow
+	parent, next *state
+	generation   int
+	since, until time.Duration // until is 0 for the latest state
+}
+
+// step is a call of a logged request, with the state before it.
+type step struct {
+	logged *fsm.Request
+	call   int
+	before fsm.Fork
+}
+
+type requestID struct {
+	group         string
+	proposer, seq uint64
+}
+
+// request is a request as its node first sent it.
+type request struct {
+	fsm.Request
+	sent time.Duration
+	ops  []*op // for each call, the operation that it belongs to, or nil
+}
+
+// New returns a witness for a cluster that has not started yet.
+func New(c Config) *Witness {
+	return &Witness{
+		Config: c, lua: lua.New(lua.Limits{Steps: c.Steps, Time: time.Hour}),
+		groups: map[string]*shadow{}, requests: map[requestID]*request{}, ops: map[string]*op{}, messages: map[string]int{}, counts: map[string]int{},
+	}
+}
+
+// Counts returns the number of operations, by how they were checked. Call it after the run.
+func (w *Witness) Counts() map[string]int { return w.counts }
+
+// Replica is the witness's view of one run of a replica.
+type Replica struct {
+	*Witness
+	shadow  *shadow
+	name    string
+	machine fsm.Config
+}
+
+// Replica returns the observer for a replica that is about to be opened.
+func (w *Witness) Replica(c *group.Config) *Replica {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.groups[c.Name] == nil {
+		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}}
+	}
+	g, m := w.groups[c.Name], c.Machine
+	r := &Replica{w, g, c.Replica, fsm.Config{
+		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
+		Executing: func(r *fsm.Request, i int, s fsm.Fork) {
+			if r.Kind == fsm.Run && slices.Contains([]string{"eval", "evalsha"}, table.Lookup(r.Calls[i].Args).Name) || i == 0 && (r.Kind == fsm.Exec || r.Kind == fsm.Effects) {
+				g.steps = append(g.steps, step{r, i, s.Copy()})
+			}
+		},
+	}}
+	if len(g.states) == 0 {
+		r.add(&state{Machine: fsm.New(r.machine)})
+	}
+	return r
+}
+
+func (r *Replica) add(s *state) {
+	s.shadow, s.since = r.shadow, r.Now()
+	r.shadow.states, r.shadow.byDigest[Digest{s.Epoch(), s.Digest()}] = append(r.shadow.states, s), s
+}
+
+// Recovered implements [group.Tracer].
+func (r *Replica) Recovered(s fsm.Snapshot) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var b bytes.Buffer
+	_, _ = s.WriteTo(&b) // Restore rejects an incomplete snapshot
+	m, err := fsm.Restore(r.machine, &b)
+	if err != nil {
+		panic(err)
+	}
+	r.shadow.generation, r.shadow.recovered = r.shadow.generation+1, r.Now()
+	r.add(&state{Machine: m, generation: r.shadow.generation})
+}
+
+// Submitted implements [group.Tracer].
+func (r *Replica) Submitted(q group.Request) (answered func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	original, _, _ := fsm.DecodeRequest(bytes.Clone(q.Encoded)) // a read stays empty
+	if q.Wait != nil {
+		original = fsm.Request{Kind: fsm.Wait, ProposerID: q.Wait.ProposerID, Seq: q.Wait.Seq}
+		original.Calls, _, _ = fsm.DecodeCalls(fsm.AppendCalls(nil, []command.Call{q.Wait.Call.Call}))
+	}
+	id := requestID{r.shadow.name, original.ProposerID, original.Seq}
+	if r.requests[id] == nil && len(original.Calls) > 0 {
+		ops := make([]*op, len(original.Calls))
+		for i := range original.Calls {
+			original.Calls[i].Spec = table.Lookup(original.Calls[i].Args)
+			if original.Kind != fsm.Exec {
+				ops[i] = r.ops[identity(id.group, original.Calls[i])]
+			}
+		}
+		if original.Kind == fsm.Exec {
+			ops[0] = r.ops["MULTI "+identity("", original.Calls...)]
+		}
+		r.requests[id] = &request{original, r.Now(), ops}
+	}
+	if q.Wait == nil {
+		return func() {}
+	}
+	return r.beginWait(r.requests[id], q.Wait)
+}
+
+// Applied records that e has taken the replica from the state before to m.
+func (r *Replica) Applied(before Digest, e *fsm.Entry, m fsm.Position, leads bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	after := Digest{m.Epoch(), m.Digest()}
+	if parent := r.shadow.byDigest[before]; parent != nil && r.shadow.byDigest[after] == nil {
+		r.apply(parent, e, m)
+	}
+	s := r.shadow.byDigest[after]
+	if s == nil {
+		r.Report("group %s diverged at index %d: the digest of replica %s is not the shadow's", r.shadow.name, m.Index(), r.name)
+	} else if leads {
+		for old := s.parent; old != nil && old.until == 0; old = old.parent {
+			old.until = r.Now()
+		}
+		r.checkWakeups(s, e)
+	}
+}
+
+// apply applies an entry to the shadow, and credits its replies to the clients' operations.
+func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
+	s := &state{Machine: parent.Preview(), parent: parent, generation: parent.generation}
+	r.shadow.steps, parent.next = nil, s
+	outcomes, err := s.Apply(at.Index(), at.Term(), e)
+	if err != nil {
+		return
+	}
+	r.add(s)
+	r.migrated = r.migrated || s.Migration().Number > 0
+	for i, out := range outcomes {
+		q := r.requests[requestID{r.shadow.name, e.Requests[i].ProposerID, e.Requests[i].Seq}]
+		if q == nil || out.Status != fsm.Applied {
+			continue
+		}
+		replies, _ := fsm.CompletedReplies(out.Replies, false)
+		x := execution{position: position{s, i << 16}, before: parent}
+		for _, step := range r.shadow.steps {
+			if step.logged.ProposerID == q.ProposerID && step.logged.Seq == q.Seq && step.call < len(replies) {
+				if x.before = step.before; !r.checkOriginal(s, q, step, replies) {
+					return
+				}
+			}
+		}
+		if q.Kind == fsm.Exec && len(replies) > 0 && !slices.ContainsFunc(replies, func(v resp.Value) bool { return v.Str != fsm.ErrRestoring.Str }) {
+			continue
+		} else if q.Kind == fsm.Exec && len(replies) > 0 {
+			replies = []resp.Value{resp.List(replies...)}
+		}
+		for n, reply := range replies {
+			if x.order, x.reply = x.order+1, wire(reply); q.ops[n] != nil {
+				r.executed(q.ops[n], x)
+			}
+		}
+	}
+}
+
+// Received checks that a subscriber has got a script's message no more often than the script was applied.
+func (w *Witness) Received(node, message string, times int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.counts["messages"]++; times > w.messages[message] {
+		w.Report("message not in the log: node %s delivered %q %d times, but scripts published it %d times", node, message, times, w.messages[message])
+	}
+}
+
+func (s *state) String() string {
+	return fmt.Sprintf("entry %d of group %s (term %d, applied at %v)", s.Index(), s.shadow.name, s.Term(), s.since)
+}
