@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -10,6 +11,20 @@ import (
 // LockScripts returns the Lua sources of the built-in lock scripts, one per distinct behaviour. The leader
 // compares clients' scripts with them to find equivalents.
 func LockScripts() []string { return slices.Clone(lockTexts) }
+
+// maxLockScriptTTL is a TTL in ms that is valid whatever the time: 34 years.
+const maxLockScriptTTL = 1 << 40
+
+// LockScriptAccepts reports whether an EVAL of one of [LockScripts] has valid arguments. If the script then fails, it
+// has written nothing.
+func LockScriptAccepts(args [][]byte) bool {
+	keys, argv, _ := ScriptArgs(args)
+	if len(keys) == 0 || len(argv) == 0 {
+		return false
+	}
+	ttl, ok := parseInt(arg(argv, 2))
+	return ok && 0 < ttl && ttl < maxLockScriptTTL || !strings.Contains(lockScriptOf(args).calls, "pexpire")
+}
 
 func (m *machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {
 	keys, argv, errReply := ScriptArgs(c.Args)

@@ -301,7 +301,7 @@ func (p *pipeline) handleReply(i int, reply resp.Value) {
 	switch {
 	case !reply.IsError():
 	case p.replaced(i):
-		p.retryOriginal(i)
+		p.replies[i] = p.ownError(p.original[i], reply)
 	case p.lostSubsession(i, p.calls[i], reply):
 		p.reopened = append(p.reopened, i)
 		p.retry = append(p.retry, i)

@@ -2,14 +2,17 @@ package route
 
 import (
 	"slices"
+	"strings"
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
 )
 
 // This file replaces clients' lock scripts by equivalent built-in scripts. The leader need not interpret those,
-// so the scripts of many clients can share a log entry. A built-in script that fails changes nothing, and the
-// client's own script is sent instead: the error must name a line of it, and its earlier writes must persist.
+// so the scripts of many clients can share a log entry. A built-in script that fails changes nothing, whereas the
+// client's own keeps its earlier writes. So only calls are replaced that cannot fail after a write. A failed script is
+// never sent again, because it would then run after the later calls of its pipeline.
 
 // replaced reports whether call i was replaced by a built-in script.
 func (p *pipeline) replaced(i int) bool {
@@ -19,40 +22,34 @@ func (p *pipeline) replaced(i int) bool {
 // retryOriginal schedules call i again with the client's own script instead of the built-in one.
 func (p *pipeline) retryOriginal(i int) { p.calls[i], p.retry = p.original[i], append(p.retry, i) }
 
-// withBuiltins returns a copy of calls with lock scripts replaced by built-in ones, or nil if none can be
-// replaced. If a built-in script fails, the client's own runs after all other calls, so a script is replaced
-// only if no later call shares a key with it.
-func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
-	if r.cfg.LockScript == nil || !slices.ContainsFunc(calls, func(c command.Call) bool { return c.Spec.RunsScript() }) {
-		return nil
+// ownError returns the error that the client's own script gives where the built-in one has given errReply, so that it
+// names the right script and line. Every lock script that can meet a key of the wrong type does so in its first command.
+func (r *Router) ownError(own command.Call, errReply resp.Value) resp.Value {
+	owner, _ := r.owner(r.cfg.Table(), &own)
+	if g := r.peers.Groups()[owner]; g != nil && strings.HasPrefix(errReply.Str, resp.ErrWrongType.Str) {
+		if v := g.FailScript(own, resp.ErrWrongType); v.IsError() {
+			return v
+		}
 	}
-	var later map[string]bool // the keys of the calls after c
-	for i := len(calls) - 1; i >= 0; i-- {
+	return errReply
+}
+
+// withBuiltins returns a copy of calls with lock scripts replaced by built-in ones, or nil if none can be
+// replaced.
+func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
+	for i := range calls {
 		c := &calls[i]
 		if c.Spec.Scripting == command.ForgetScripts {
 			return nil // SCRIPT FLUSH may delete the client's scripts before they would run
 		}
-		keys, named := c.Spec.Keys(nil, c.Args)
-		free := named && !slices.ContainsFunc(keys, func(key []byte) bool { return later[string(key)] })
-		if c.Spec.RunsScript() && free {
-			if like, ok := r.builtinCall(c); ok {
-				if known == nil {
-					known = slices.Clone(calls)
-				}
-				known[i] = like
+		if r.cfg.LockScript == nil || !c.Spec.RunsScript() {
+			continue
+		}
+		if like, ok := r.builtinCall(c); ok {
+			if known == nil {
+				known = slices.Clone(calls)
 			}
-		}
-		if i == 0 {
-			break
-		}
-		if !named || len(keys) == 0 {
-			return known // this call may access any key
-		}
-		if later == nil {
-			later = map[string]bool{}
-		}
-		for _, key := range keys {
-			later[string(key)] = true
+			known[i] = like
 		}
 	}
 	return known
@@ -78,5 +75,5 @@ func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 		return like, false
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(same)}, c.Args[2:]...)
-	return command.Call{Spec: r.builtinEval, DB: c.DB, Args: args, Client: c.Client}, true
+	return command.Call{Spec: r.builtinEval, DB: c.DB, Args: args, Client: c.Client}, fsm.LockScriptAccepts(args)
 }

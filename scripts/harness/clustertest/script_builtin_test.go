@@ -46,6 +46,12 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 		if !strings.HasPrefix(in[0].Str, "WRONGTYPE ") || in[1].Int != 1 || in[3].Str != "me" {
 			t.Errorf("pipeline with a failing script = %+v, want WRONGTYPE, 1, OK, me", in)
 		}
+		// That holds even if a later command changes the key without naming it.
+		client.Do("RPUSH", "other", "x")
+		in = client.Pipeline([]string{"EVALSHA", sha, "1", "other", "me"}, []string{"EVAL", "return redis.call('set', 'other', 'me')", "1", "a"})
+		if left := client.Do("GET", "other"); !strings.HasPrefix(in[0].Str, "WRONGTYPE ") || left.Str != "me" {
+			t.Errorf("a failing script before a write of its key = %+v and leaves %+v, want WRONGTYPE and me", in[0], left)
+		}
 		in = client.Pipeline([]string{"SCRIPT", "FLUSH"}, []string{"EVALSHA", sha, "1", "a", "me"})
 		if v := in[1]; !strings.HasPrefix(v.Str, "NOSCRIPT ") {
 			t.Errorf("EVALSHA after a pipelined SCRIPT FLUSH = %+v, want NOSCRIPT", v)
