@@ -90,7 +90,7 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 		case !s.has(id):
 			g.ack(id)
 			continue
-		case !pending && !o.force, pending && o.minIdle > 0 && p.idle(t.wallNow()) < o.minIdle:
+		case !pending && !o.force, pending && !t.idleFor(p, o.minIdle):
 			continue
 		case !pending:
 			p = pendingEntry{id: id, count: 1}
@@ -170,7 +170,7 @@ func (t *txn) autoclaim(args [][]byte, s stream, g *streamGroup, from streamID, 
 			count--
 			continue
 		}
-		if minIdle > 0 && p.idle(t.wallNow()) < minIdle {
+		if !t.idleFor(p, minIdle) {
 			continue
 		}
 		if to == nil {
@@ -201,6 +201,15 @@ func firstFrom[T any](tree *btree.BTreeG[T], pivot T) (first T, found bool) {
 		return false
 	})
 	return first, found
+}
+
+// idleFor reports whether an entry has not been delivered for at least ms.
+func (v *view) idleFor(p pendingEntry, ms int64) bool {
+	if ms <= 0 {
+		return true
+	}
+	v.pin()
+	return p.idle(v.wallNow()) >= ms
 }
 
 // idle returns the ms since the entry's last delivery, or 0 if the wall time has stepped back past it.
@@ -310,8 +319,8 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		if to.before(p.id) || int64(len(list)) >= count {
 			return false
 		}
-		if idle := p.idle(v.wallNow()); minIdle == 0 || idle >= minIdle {
-			list = append(list, resp.List(p.id.reply(), resp.Str(p.consumer), resp.Int64(max(idle, 0)), resp.Int64(p.count)))
+		if v.idleFor(p, minIdle) {
+			list = append(list, resp.List(p.id.reply(), resp.Str(p.consumer), resp.Int64(p.idle(v.wallNow())), resp.Int64(p.count)))
 		}
 		return true
 	}

@@ -112,6 +112,7 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, pas
 // deadlineOf converts a Unix time in ms to a deadline of the cluster clock, which is never 0. It
 // also reports whether the deadline has already passed.
 func (v *view) deadlineOf(unix int64) (at int64, passed bool) {
+	v.pin()
 	if unix <= v.wallNow() {
 		return v.now(), true
 	}

@@ -17,6 +17,7 @@ type ReadSet struct {
 	seen      map[dbKey]struct{} // the keys, as a set
 	everyKey  bool               // any change of any key is a conflict
 	exclusive bool
+	pinned    bool
 	unlogged  bool // a key had a version that only the fork has assigned
 
 	stateVersion  uint64 // of the fork before the request
@@ -30,13 +31,21 @@ func (m *machine) Track(r *ReadSet) {
 // Exclusive reports whether the request has read unversioned state.
 func (r *ReadSet) Exclusive() bool { return r.exclusive }
 
+// Pin records that the outcome of a command depends on the clock, or on a script's absence. A later entry could not
+// validate that, and would apply the command with another result than its client was told. Unlike an exclusive request,
+// a pinned one can share its fork and its entry with others.
+func (r *ReadSet) Pin() { r.pinned = true }
+
+// Pinned reports whether the request is valid only in the entry for which its fork was made, however often it runs.
+func (r *ReadSet) Pinned() bool { return r.exclusive || r.pinned }
+
 // ValidLater reports whether any later entry can validate the request. That excludes versions that only the fork has
 // assigned, to an earlier request or an expiry: if those do not happen in the log, other writes get the same versions.
 func (r *ReadSet) ValidLater() bool {
 	if r.everyKey && (r.stateVersion != r.loggedVersion || r.stateVersion == 0) { // a request cannot depend on version 0
 		return false
 	}
-	return !r.exclusive && !r.unlogged
+	return !r.Pinned() && !r.unlogged
 }
 
 // Guard makes req conditional on the read set.
@@ -90,6 +99,13 @@ func (v *view) readsUnversioned() {
 	}
 }
 
+// pin calls [ReadSet.Pin] on a fork.
+func (v *view) pin() {
+	if r := v.untracked.reads; r != nil {
+		r.Pin()
+	}
+}
+
 // machine returns the whole state. On a fork, it makes the request exclusive.
 func (v *view) machine() *machine {
 	v.readsUnversioned()
@@ -123,7 +139,7 @@ func (t *txn) extend(s string, more []byte) string { return t.untracked.extend(s
 func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
 
 // cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
-// cannot change its result.
+// cannot change its result. The reply NOSCRIPT needs [view.pin].
 func (v *view) cachedScripts() *scripts { return v.untracked.scripts }
 
 // keyToken returns a new fencing token to store with a key. The entry issues its own when it applies the effect, and

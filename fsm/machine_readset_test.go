@@ -20,9 +20,20 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 		"KEYS *":              {"", true, true},
 		"LOCK.CHECK lock 1":   {"", true, false},
 		"DEL lock":            {"lock", true, false}, // looks up the holder's session
+		// At a later entry, the clock could decide otherwise.
+		"PEXPIRE s 100":                             {"s", false, true},
+		"PEXPIRE s 100 LT":                          {"s", false, false},
+		"PEXPIREAT s 100":                           {"s", false, false},
+		"SET s 1 PXAT 100":                          {"s", false, false},
+		"XAUTOCLAIM jobs g c 0 0":                   {"jobs", false, true},
+		"XAUTOCLAIM jobs g c 100 0":                 {"jobs", false, false},
+		"XCLAIM jobs g c 100 1-1":                   {"jobs", false, false},
+		"XPENDING jobs g IDLE 100 - + 1":            {"jobs", false, false},
+		"EVALSHA " + strings.Repeat("0", 40) + " 0": {"", false, false},
 	} {
 		m := newMachine(Config{Table: DataCommands()})
-		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"))
+		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"),
+			Call("XADD", "jobs", "1-1", "f", "v"), Call("XGROUP", "CREATE", "jobs", "g", "0"), Call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">"))
 		if _, err := m.Apply(1, 1, &Entry{Epoch: 1, Term: 1, Requests: []Request{{Kind: FromLeader, Calls: setup}}}); err != nil {
 			t.Fatal(err)
 		}

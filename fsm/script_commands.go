@@ -157,6 +157,7 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 	}
 	sha := string(appendLower(nil, args[1]))
 	if s = lockScripts[sha]; s == nil || !v.hasScript(sha) {
+		v.pin()
 		return nil, nil, nil, resp.ErrNoScript
 	}
 	return s, keys, argv, errReply

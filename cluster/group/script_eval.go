@@ -187,7 +187,7 @@ func (t *evaluated) needsEntry() bool {
 // finishSlow handles the result of a slow script, which has missed the entry of its fork.
 func (g *Group) finishSlow(t *evaluated) {
 	if t.err == nil && t.needsEntry() && !t.reads.ValidLater() {
-		t.holdsLog = t.reads.Exclusive()
+		t.holdsLog = t.reads.Pinned()
 		g.evaluateAgain(t.evaluation)
 	} else if c, read := g.effects(t); c != nil {
 		g.proposeUnder(c, t.lead)

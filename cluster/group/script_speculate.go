@@ -199,6 +199,7 @@ func (t *speculation) script(c command.Call) resp.Value {
 	if bySHA {
 		text, known = t.fork.Script(c.Args[1])
 		if !known {
+			t.reads.Pin()
 			return resp.ErrNoScript
 		}
 	} else {
