@@ -150,6 +150,9 @@ func (r *run) think(rng *rand.Rand, most time.Duration) {
 	r.mu.Lock()
 	bursting := time.Now().Before(r.burstEnd)
 	r.mu.Unlock()
+	if r.quiet.Load() && r.runs(commandsWorkload) {
+		most *= 10
+	}
 	if !bursting {
 		select {
 		case <-time.After(between(rng, 0, most)):

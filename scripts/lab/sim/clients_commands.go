@@ -16,7 +16,7 @@ const commandsWorkload = "commands"
 
 func (r *run) newWitness() *witness.Witness {
 	return witness.New(witness.Config{
-		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{},
+		Now: r.monitor.now, Report: r.monitor.violation, Lost: r.monitor.isLost, Owners: map[string]string{}, Migrates: r.has("place") || r.has("region"),
 		Scripts: generator.Scripts, Steps: maxSteps, Staleness: suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
 	})
 }
@@ -37,11 +37,12 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		without = append(without, "flushall")
 	}
 	g := generator.New(r.seed, without...)
+	steps := logUniform(suite.Rand(r.seed, "steps"), 3, 100)
 	for id := range r.plan.clients {
 		var last suite.Conn
 		var checked *witness.Client
 		c := g.Client(suite.Rand(r.seed, fmt.Sprint("commands ", id)))
-		r.startClient(clients, id, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+		r.startClient(clients, id, 1, steps, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
 			if conn != last {
 				last, checked = conn, &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
 				if err := c.Connect(checked); err != nil {

@@ -16,41 +16,16 @@ import (
 	"phonond/scripts/lab/sim/replay"
 )
 
-// faults lists all fault kinds, by the names that "make sim FAULTS=..." takes.
-var faults = []fault{
-	{"crash", crashSome},
-	{"crash-all", crashAll},
-	{"crash-at-write", crashAtWrite},
-	{"move", moveAll},
-	{"terminate", terminateSome},
-	{"cut", partitionNodes},
-	{"links", cutLinks},
-	{"pause", pauseNode},
-	{"memory", fillMemory},
-	{"one-way", partitionOneWay},
-	{"bridge", bridge},
-	{"region-cut", partitionRegion},
-	{"slow-replies", slowReplies},
-	{"late-word", staleLeader},
-	{"reset", resetStreams},
-	{"storm", degradeNetwork},
-	{"disk-stall", stallDisk},
-	{"disk-stall-cut", stallDiskAndPartition},
-	{"disk-slow", slowDisk},
-	{"disk-fail", failDisk},
-	{"disk-full", fillDisk},
-	{"disk-low", scarceSpace},
-	{"wall", jumpWall},
-	{"transfer", transferLeadership},
-	{"wipe", wipeDisk},
-	{"leave", leaveCluster},
-	{"region", changeRegions},
-	{"place", migrateKeys},
-	{"recover", recoverRegion},
-	{"restore", restoreKeys},
-	{"may-restart", rollingRestart},
-	{"clock-set", setTime},
-	{"upgrade-hold", holdAgain},
+// faultClasses lists all fault kinds, by the names that "make sim FAULTS=..." takes. A seed picks from each class
+// separately, so that unrelated kinds meet often.
+var faultClasses = [][]fault{
+	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
+	{{"pause", pauseNode}, {"links", cutLinks}, {"reset", resetStreams}},
+	{{"cut", partitionNodes}, {"one-way", partitionOneWay}, {"bridge", bridge}, {"region-cut", partitionRegion}},
+	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
+	{{"disk-stall", stallDisk}, {"disk-stall-cut", stallDiskAndPartition}, {"disk-slow", slowDisk}, {"disk-fail", failDisk}, {"disk-full", fillDisk}, {"disk-low", scarceSpace}},
+	{{"wipe", straggling(wipeDisk)}, {"leave", straggling(leaveCluster)}, {"region", straggling(changeRegions)}, {"place", migrateKeys}},
+	{{"recover", recoverRegion}, {"restore", restoreKeys}, {"may-restart", rollingRestart}, {"upgrade-hold", holdAgain}, {"wall", jumpWall}, {"clock-set", setTime}, {"memory", fillMemory}},
 }
 
 // some returns between one and max random nodes.
@@ -62,7 +37,10 @@ func (r *run) some(rng *rand.Rand, max int) []string {
 // target returns a random node, usually a leader, because leaders do most of the work.
 func (r *run) target(rng *rand.Rand) string {
 	groups := r.groups()
-	if rng.IntN(3) > 0 {
+	if busiest := r.witness.Owners[generator.Tags[0]]; busiest != "" && rng.IntN(2) == 0 {
+		groups = []string{busiest}
+	}
+	if rng.IntN(4) > 0 {
 		if leader := r.cluster.Leader(groups[rng.IntN(len(groups))]); leader != "" {
 			return leader
 		}
@@ -132,7 +110,7 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 
 // pauseNode stops a node for a while, as SIGSTOP does.
 func pauseNode(r *run, rng *rand.Rand) bool {
-	n, d := r.nodes[r.target(rng)], min(outage(rng), time.Until(r.nemesis.end))
+	n, d := r.nodes[r.target(rng)], min(between(rng, time.Second, 15*time.Second), time.Until(r.nemesis.end))
 	r.event("pause", fmt.Sprint(n.name, " for ", d))
 	r.mu.Lock()
 	r.paused += d
@@ -188,12 +166,12 @@ func (r *run) partition(rng *rand.Rand, one, other []string) {
 // cutLinks isolates some nodes from all others, and brings them back one after the other, link by link.
 func cutLinks(r *run, rng *rand.Rand) bool {
 	first := r.target(rng)
-	isolated := append([]string{first}, shuffled(rng, r.others(first))[:1+rng.IntN(1+rng.IntN(len(r.nodes)-1))]...)
+	isolated := append([]string{first}, shuffled(rng, r.others(first))[:1+rng.IntN(len(r.nodes)-1)*(rng.IntN(4)/3)]...)
 	var list [][2]string
 	for i := range isolated {
 		list = append(list, shuffled(rng, links(isolated[i:i+1], r.others(isolated[i:]...)))...)
 	}
-	r.cut(rng, list, between(rng, time.Second, 6*time.Second), logUniform(rng, 100*time.Millisecond, time.Second))
+	r.cut(rng, list, between(rng, 1500*time.Millisecond, 5*time.Second), logUniform(rng, 100*time.Millisecond, time.Second))
 	return true
 }
 
@@ -293,15 +271,15 @@ func staleLeader(r *run, rng *rand.Rand) bool {
 
 // resetStreams resets one or more connections, so that requests that had already arrived are retried.
 func resetStreams(r *run, rng *rand.Rand) bool {
-	for range 1 + rng.IntN(8) {
+	for n := 1 + rng.IntN(30); n > 0 && r.nemesis.active(); n-- {
 		a := r.target(rng)
 		others := r.others(a)
-		if r.burst(rng); rng.IntN(2) == 0 {
+		if rng.IntN(2) == 0 {
 			r.cluster.Net.Reset(a, others[rng.IntN(len(others))])
 		} else {
 			r.cluster.Net.ResetOne(a, others[rng.IntN(len(others))], rng)
 		}
-		r.nemesis.pause(between(rng, 0, time.Second))
+		r.nemesis.pause(between(rng, 0, time.Second/2))
 	}
 	return true
 }
@@ -410,6 +388,24 @@ func transferLeadership(r *run, rng *rand.Rand) bool {
 func (r *run) transfer(ask, group, to string) bool {
 	_, err := r.reply(ask, "PHONON.TRANSFER-LEADER", group, to)
 	return err == nil
+}
+
+// straggling makes a node lag behind half of the membership changes that a fault causes. A disk fault at a random
+// time would rarely hit the few seconds that a change takes.
+func straggling(inject func(*run, *rand.Rand) bool) func(*run, *rand.Rand) bool {
+	return func(r *run, rng *rand.Rand) bool {
+		if rng.IntN(2) == 0 {
+			victim, d := r.anyNode(rng), between(rng, 2*time.Second, 8*time.Second)
+			r.nemesis.all.Go(func() {
+				select {
+				case <-r.monitor.reconfigured.Wait():
+					r.onDisks([]string{victim}, diskHangs, d, (*simdisk.Disk).Stall, (*simdisk.Disk).Resume)
+				case <-r.nemesis.over:
+				}
+			})
+		}
+		return inject(r, rng)
+	}
 }
 
 // wipeDisk replaces a node's disk by an empty one. No other disk is lost until the node has all its replicas

@@ -8,10 +8,18 @@ import (
 )
 
 // checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
-// their clients. The other faults must have ended just before, so that the cluster has had no time to repair itself.
+// their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Half of the checks
+// follow a power failure, so that the nodes have nothing but their disks.
 //
 // A faulty node fails towards all others alike, because a group is not served around a single failed link.
-func (r *run) checkLiveness(rng *rand.Rand) {
+func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
+	all := r.cluster.Names()
+	r.hold(all)
+	if rng.IntN(2) == 0 {
+		r.endAll(all, r.crash)
+	}
+	endFaults()
+	time.Sleep(time.Millisecond) // the faults undo what they have done
 	var faulty []string
 	for range 2 * len(r.nodes) {
 		if more := append(faulty, r.target(rng)); !slices.Contains(faulty, more[len(faulty)]) && r.monitor.hasQuorums(more) {
@@ -19,7 +27,7 @@ func (r *run) checkLiveness(rng *rand.Rand) {
 		}
 	}
 	healthy := r.others(faulty...)
-	r.hold(faulty)
+	r.release(healthy)
 	defer r.release(faulty)
 	for _, name := range faulty {
 		switch kind := rng.IntN(5); kind {

@@ -14,6 +14,7 @@ import (
 
 	"phonond/cluster/group"
 	"phonond/cluster/placement"
+	"phonond/cluster/tasks"
 	"phonond/fsm"
 	"phonond/scripts/harness/clustertest"
 	"phonond/scripts/lab/history/suite"
@@ -24,8 +25,9 @@ const pollInterval = 250 * time.Millisecond
 
 // monitor checks invariants of replicas and disks that must hold at all times.
 type monitor struct {
-	now    func() time.Duration
-	report func(violation string) // ends the run
+	now          func() time.Duration
+	report       func(violation string) // ends the run
+	reconfigured tasks.Broadcast        // signalled by each new configuration entry
 
 	mu          sync.Mutex
 	ahead       time.Duration // how far a group's wall time may be ahead of the true time
@@ -229,6 +231,9 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		if known, ok := g.logs[at]; ok && known != sum {
 			d.violation("group %s: replica %s stored a different entry at index %d, term %d than another replica: Log Matching violated", name, replica, l.Index, l.Term)
 		}
+		if term := g.terms[replica]; 0 < term && term < l.Term && d.generations.lost == nil {
+			d.violation("group %s: replica %s stored entry %d of term %d while in term %d, so it is not from that term's leader", name, replica, l.Index, l.Term, term)
+		}
 		if before, ok := g.stored[replica][l.Index-1]; ok && l.Index-1 > g.snapshotted[replica] {
 			if term, ok := g.previous[at]; ok && term != before.term {
 				d.violation("group %s: entry %d of term %d follows one of term %d on replica %s, and of term %d on another: Log Matching violated", name, l.Index, l.Term, before.term, replica, term)
@@ -240,6 +245,7 @@ func (d diskMonitor) LogsStored(name string, logs []*raft.Log) {
 		}
 		if _, known := g.logs[at]; !known && l.Type == raft.LogConfiguration {
 			g.configs[at] = raft.DecodeConfiguration(l.Data)
+			d.reconfigured.Signal()
 		}
 		g.logs[at], g.stored[replica][l.Index] = sum, at
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -23,7 +24,7 @@ const maxConcurrent = 3
 type nemesis struct {
 	r     *run
 	slots chan struct{}
-	over  chan struct{} // closed when all faults must end
+	over  chan struct{} // closed when the episode is over, and all faults must end
 	end   time.Time     // when that is
 	all   sync.WaitGroup
 
@@ -37,36 +38,46 @@ func newNemesis(r *run) *nemesis {
 	return &nemesis{r: r, slots: make(chan struct{}, maxConcurrent), over: make(chan struct{}), count: map[string]int{}}
 }
 
-// run injects faults for the planned duration, and returns when all of them have ended.
+// run injects faults in episodes, for the planned duration. Each episode ends with a check of liveness.
 func (s *nemesis) run() {
-	rng := suite.Rand(s.r.seed, "faults")
-	time.AfterFunc(s.r.plan.faultPhase, func() { close(s.over) })
-	s.end = time.Now().Add(s.r.plan.faultPhase)
-	for number := 1; s.active(); number++ {
-		f, own := s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
-		select {
-		case s.slots <- struct{}{}:
-		case <-s.over:
-			continue
+	for n, end := 0, time.Now().Add(s.r.plan.faultPhase); time.Now().Before(end); n++ {
+		rng := suite.Rand(s.r.seed, fmt.Sprint("episode ", n))
+		s.end = time.Now().Add(logUniform(rng, minEpisode, s.r.plan.faultPhase))
+		s.r.quiet.Store(false)
+		for number := 100*n + 1; time.Now().Before(s.end); number++ {
+			s.start(number, s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
+			time.Sleep(min(between(rng, 0, s.r.plan.gap), time.Until(s.end)))
 		}
-		s.all.Go(func() {
-			defer func() { <-s.slots }()
-			if s.r.burst(own); !s.active() || !s.r.includes("f", number) {
-				return
-			}
-			if s.r.event("fault", f.name); f.inject(s.r, own) {
-				s.mu.Lock()
-				s.count[f.name]++
-				s.mu.Unlock()
-			}
-		})
-		s.pause(between(rng, 0, s.r.plan.gap))
+		if s.r.includes("f", 100*n) && s.single.TryLock() {
+			s.r.checkLiveness(rng, func() { close(s.over) })
+			s.single.Unlock()
+		} else {
+			close(s.over)
+		}
+		s.r.quiet.Store(true)
+		s.all.Wait()
+		s.over = make(chan struct{})
 	}
-	if s.single.TryLock() && s.r.includes("f", 0) {
-		time.Sleep(time.Millisecond) // the faults undo what they have done
-		s.r.checkLiveness(rng)
+}
+
+// start starts a fault as soon as fewer than maxConcurrent are running, unless the episode ends first.
+func (s *nemesis) start(number int, f fault, rng *rand.Rand) {
+	select {
+	case s.slots <- struct{}{}:
+	case <-time.After(time.Until(s.end)):
+		return
 	}
-	s.all.Wait()
+	s.all.Go(func() {
+		defer func() { <-s.slots }()
+		if s.r.burst(rng); !s.active() || !s.r.includes("f", number) {
+			return
+		}
+		if s.r.event("fault", f.name); f.inject(s.r, rng) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.count[f.name]++
+		}
+	})
 }
 
 // nemesisName is the node under which faults appear in the log.
@@ -102,7 +113,7 @@ func (r *run) retry(rng *rand.Rand, do func() error) error {
 	}
 }
 
-// active reports whether the fault phase is still running.
+// active reports whether the episode is still running.
 func (s *nemesis) active() bool {
 	select {
 	case <-s.over:
@@ -112,7 +123,7 @@ func (s *nemesis) active() bool {
 	}
 }
 
-// pause sleeps for d, or until the fault phase ends.
+// pause sleeps for d, or until the episode ends.
 func (s *nemesis) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -120,7 +131,7 @@ func (s *nemesis) pause(d time.Duration) {
 	}
 }
 
-// await waits until ok returns true. It returns false if the fault phase ends first.
+// await waits until ok returns true. It returns false if the episode ends first.
 func (s *nemesis) await(ok func() bool) bool {
 	for !ok() {
 		if !s.active() {

@@ -23,6 +23,7 @@ import (
 const (
 	minFaultPhase = 8 * time.Second // the duration of the fault phase
 	maxFaultPhase = 60 * time.Second
+	minEpisode    = 2 * time.Second
 	maxGap        = 6 * time.Second // the longest time between the starts of two faults
 )
 
@@ -72,7 +73,7 @@ func makePlan(o Options) (plan, error) {
 		thinkTime:         between(rng, 20*time.Millisecond, 400*time.Millisecond),
 		expiries:          perhaps(rng, 1, 4),
 		readReplyBytes:    perhaps[int64](rng, 32, 1024),
-		scriptTime:        logUniform(rng, 2*time.Millisecond, 100*time.Millisecond),
+		scriptTime:        logUniform(rng, 2*time.Millisecond, 30*time.Millisecond),
 		syncTime:          logUniform(rng, 100*time.Microsecond, 10*time.Millisecond),
 		yieldOdds:         perhaps[uint64](rng, 2, 100),
 		stallOdds:         perhaps[uint64](rng, 100, 10_000),
@@ -120,6 +121,7 @@ func (p *plan) pickWorkloads(rng *rand.Rand, only []string) error {
 	}
 	if slices.Equal(p.workloads, []string{commandsWorkload}) {
 		p.clients, p.burst = logUniform(rng, 6, 40), logUniform(rng, 50*time.Millisecond, 400*time.Millisecond)
+		p.scriptTime = logUniform(rng, 4*time.Millisecond, 500*time.Millisecond)
 		p.thinkTime = time.Duration(p.clients) * logUniform(rng, 5*time.Millisecond, 50*time.Millisecond)
 	} else if slices.ContainsFunc(only, func(name string) bool { return !slices.Contains(modelWorkloads, name) }) {
 		return fmt.Errorf("workloads %q: want %s alone, or any of %v", only, commandsWorkload, modelWorkloads)
@@ -141,20 +143,14 @@ func randomLimits(rng *rand.Rand) group.Limits {
 	return l
 }
 
-// pickFaults returns the named fault kinds or, if only is empty, between one and eight random ones.
-func pickFaults(rng *rand.Rand, only []string) ([]fault, error) {
-	if len(only) == 0 {
-		n := 1
-		if rng.IntN(4) > 0 {
-			n = 2 + rng.IntN(7)
+// pickFaults returns the named fault kinds. If only is empty, it picks from each class up to two, or none.
+func pickFaults(rng *rand.Rand, only []string) (picked []fault, err error) {
+	for len(only)+len(picked) == 0 {
+		for _, class := range faultClasses {
+			picked = append(picked, shuffled(rng, slices.Clone(class))[:[]int{0, 0, 1, 1, 2}[rng.IntN(5)]]...)
 		}
-		var picked []fault
-		for _, i := range rng.Perm(len(faults))[:n] {
-			picked = append(picked, faults[i])
-		}
-		return picked, nil
 	}
-	var picked []fault
+	faults := slices.Concat(faultClasses...)
 	for _, name := range only {
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
 		if i < 0 {

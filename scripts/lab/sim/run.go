@@ -93,6 +93,7 @@ type run struct {
 	witness *witness.Witness
 	keep    []string        // see [Options]
 	bursts  tasks.Broadcast // wakes the clients when a burst starts
+	quiet   atomic.Bool     // true between episodes, while operators finish their procedures
 
 	mu       sync.Mutex
 	history  strings.Builder
@@ -366,13 +367,18 @@ func (r *run) stop(name string) bool {
 // keepDown stops nodes with the given function, and starts them again after d.
 func (r *run) keepDown(names []string, end func(name string) bool, d time.Duration) {
 	r.hold(names)
+	r.endAll(names, end)
+	r.nemesis.pause(d)
+	r.release(names)
+}
+
+// endAll stops nodes at the same time.
+func (r *run) endAll(names []string, end func(name string) bool) {
 	var ending sync.WaitGroup
 	for _, name := range names {
 		ending.Go(func() { end(name) })
 	}
 	ending.Wait()
-	r.nemesis.pause(d)
-	r.release(names)
 }
 
 // hold prevents restarts of the named nodes until a matching call of release.

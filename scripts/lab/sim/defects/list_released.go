@@ -38,9 +38,8 @@ var released = []Defect{
 		File: "cluster/group/script_eval.go",
 		Edits: []Edit{
 			{"if lead.evaluations.join(id, done) {", "if false {"},
-			{"!t.replayed && (len(t.speculation.effects)+len(t.messages) > 0", "!t.replayed && !t.watched && (len(t.speculation.effects) > 0"},
+			{"return !t.replayed && ", "return !t.replayed && !t.watched && "},
 			{"if a.Status() == fsm.Applied && len(", "if (a.Status() == fsm.Applied || a.Status() == fsm.Duplicate) && len("},
-			{"a := c.Replies(t.replies...)\n", "a := c.Replies(t.replies...)\nif c.OK() && len(t.messages) > 0 && t.g.cfg.Publish != nil {\nt.g.cfg.Publish(t.messages)\n}\n"},
 		},
 		Also:     map[string][]Edit{"cluster/group/script_batch.go": {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}}},
 		MaxSeeds: 300,
@@ -50,7 +49,7 @@ var released = []Defect{
 		File: "fsm/machine_readset.go",
 		Edits: []Edit{
 			{"(r.stateVersion != r.loggedVersion || r.stateVersion == 0)", "r.stateVersion == 0"},
-			{"return !r.exclusive && !r.unlogged", "return !r.exclusive"},
+			{" && !r.unlogged", ""},
 		},
 		MaxSeeds: 300,
 	},

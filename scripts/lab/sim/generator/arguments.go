@@ -1,6 +1,7 @@
 package generator
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"regexp"
@@ -24,7 +25,7 @@ var values = map[string]string{
 	"seconds":                              "1 2 5",
 	"milliseconds ms ttl min-idle-time":    "5 20 100 300 1000 3000",
 	"session/milliseconds":                 "1000 2000 8000",
-	"timeout":                              "0.01 0.1 0.3 1 3",
+	"timeout":                              "0.01 0.1 0.3 1 3 5",
 	"bit":                                  "0 1",
 	"cursor":                               "0",
 	"db destination-db index1 index2":      "1 2",
@@ -56,8 +57,8 @@ var choices = func() map[string][]string {
 }()
 
 var (
-	// unambiguous adds what the notation of redis.io leaves to the reader.
-	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)")
+	// unambiguous adds what the notation of redis.io leaves to the reader. GETREG goes, for its 16,384 replies.
+	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "GETREG|", "", "SUM|MIN|MAX", "(SUM|MIN|MAX)", "MAXLEN|MINID", "(MAXLEN|MINID)", "WRAP|SAT|FAIL", "(WRAP|SAT|FAIL)", "key [key ...] id [id ...]", "(key id|key key id id)")
 	innermost   = regexp.MustCompile(`[\[(][^\[\]()]*[\])]`)
 	isKey       = regexp.MustCompile(`^(.*key\d?|source|destination|src|dst|resource)$`)
 )
@@ -88,8 +89,8 @@ func (c *Client) expand(spec *command.Spec) []string {
 // argument returns a value for a placeholder. It panics if it has none.
 func (c *Client) argument(spec *command.Spec, word string) string {
 	if c.serial++; (word == "value" || word == "element") && spec.Group != "bitmap" && c.sometimes("unique values", 1) {
-		if c.sometimes("large values", 0.05) {
-			return fmt.Sprintf("%*d", c.rng.IntN(1<<c.rng.IntN(18)), c.serial)
+		if spec.Group != "string" && c.sometimes("large values", 0.05) {
+			return fmt.Sprintf("%*d", c.rng.IntN(1<<c.rng.IntN(17)), c.serial)
 		}
 		return strconv.Itoa(c.serial)
 	}
@@ -124,19 +125,23 @@ func (c *Client) argument(spec *command.Spec, word string) string {
 // key returns a key, usually one that is meant for the command's type.
 func (c *Client) key(spec *command.Spec) string {
 	kind, tag := kindOf(spec), c.tag
-	if kind == "generic" || c.sometimes("wrong types", 0.1) {
-		kind = kindOf(c.command(anywhere))
+	if spec.Group == "generic" || c.sometimes("wrong types", 0.1) {
+		kind = kindOf(c.command(typed))
 	}
-	if spec.Scatter == command.SplitKeys && c.sometimes("split", 1) || c.sometimes("both tags", 0.05) {
+	if spec.Group == "hyperloglog" { // such a string has 12 KB, which would slow down LCS
+		kind = "hll"
+	}
+	if spec.Scatter == command.SplitKeys && c.sometimes("split", 1) || spec.Name != "xread" && c.sometimes("both tags", 0.05) {
 		tag = pick(c.rng, Tags)
 	}
 	c.lastKey = fmt.Sprintf("{%s}%s%d", tag, kind, c.rng.IntN(c.keys))
 	return c.lastKey
 }
 
+// kindOf returns the type of key that a command is for. Commands for any type, or for none, go with the strings.
 func kindOf(spec *command.Spec) string {
 	if prefix, _, ok := strings.Cut(spec.Name, "."); ok {
 		return prefix
 	}
-	return spec.Group
+	return cmp.Or(map[string]string{"geo": "sorted-set", "list": "list", "set": "set", "hash": "hash", "sorted-set": "sorted-set", "stream": "stream"}[spec.Group], "string")
 }

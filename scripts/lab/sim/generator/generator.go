@@ -4,6 +4,7 @@
 package generator
 
 import (
+	"cmp"
 	"crypto/sha1"
 	"fmt"
 	"math"
@@ -72,8 +73,8 @@ var nodeCommands = []string{
 type Generator struct {
 	seed    uint64
 	specs   []*command.Spec
-	weights []float64 // cumulative
-	keys    int       // per type, tag and database
+	weights []float64
+	keys    int // per type, tag and database
 	owners  int64
 
 	mu      sync.Mutex
@@ -84,7 +85,7 @@ type Generator struct {
 // New returns the generator of a seed, without the named commands.
 func New(seed uint64, without ...string) *Generator {
 	rng := suite.Rand(seed, "generator")
-	g := &Generator{seed: seed, keys: 1 + rng.IntN(3), owners: 2 << rng.IntN(5), learned: map[string][]string{}}
+	g := &Generator{seed: seed, keys: pick(rng, []int{1, 1, 2, 4}), owners: 2 << rng.IntN(5), learned: map[string][]string{}}
 	sizes := map[string]float64{}
 	for _, top := range fsm.DataCommands().Specs() {
 		for _, s := range append([]*command.Spec{top}, top.Subcommands...) {
@@ -93,17 +94,24 @@ func New(seed uint64, without ...string) *Generator {
 			}
 		}
 	}
-	sum := 0.0
+	// With a high focus, nearly all calls use a few commands of one kind.
+	kindFocus, commandFocus := pick(rng, []float64{2, 8, 30, 200}), pick(rng, []float64{1, 4, 10})
+	top := slices.MaxFunc(g.specs, func(a, b *command.Spec) int {
+		return cmp.Compare(g.share("kind "+kindOf(a)), g.share("kind "+kindOf(b)))
+	})
 	for _, s := range g.specs {
-		weight := (0.002 + math.Pow(g.share("kind "+kindOf(s)), 4)) * (0.02 + g.share(s.Name)) / (10 + sizes[kindOf(s)])
+		kind := g.share("kind " + kindOf(s))
+		if s.Group == "generic" { // these go with every kind
+			kind = g.share("kind " + kindOf(top))
+		}
+		weight := math.Exp(kindFocus*kind+commandFocus*g.share(s.Name)) / (10 + sizes[kindOf(s)])
 		switch {
 		case s.Scatter == command.AllGroups: // these undo or stop the work of the others
 			weight /= 5
 		case s.Has(command.Blocking), s.Has(command.DenyOOM): // most other commands need these to have an effect
 			weight *= 4
 		}
-		sum += weight
-		g.weights = append(g.weights, sum)
+		g.weights = append(g.weights, weight)
 	}
 	return g
 }
@@ -131,13 +139,19 @@ func (c *Client) sometimes(feature string, limit float64) bool {
 }
 
 func anywhere(*command.Spec) bool { return true }
+func typed(s *command.Spec) bool  { return s.Group != "generic" }
 
-func (c *Client) command(allowed func(*command.Spec) bool) *command.Spec {
-	for {
-		if i, _ := slices.BinarySearch(c.weights, c.rng.Float64()*c.weights[len(c.weights)-1]); allowed(c.specs[i]) {
-			return c.specs[i]
+// command picks one of the allowed commands, by weight.
+func (c *Client) command(allowed func(*command.Spec) bool) (spec *command.Spec) {
+	sum := 0.0
+	for i, s := range c.specs {
+		if allowed(s) {
+			if sum += c.weights[i]; c.rng.Float64()*sum <= c.weights[i] {
+				spec = s
+			}
 		}
 	}
+	return spec
 }
 
 // call returns a random call of a command.
@@ -147,7 +161,7 @@ func (c *Client) call(spec *command.Spec) []string {
 	}
 	readOnly := spec.Has(command.ReadOnlyScript)
 	c.serial++
-	text, keys, argv := interpreter, []string{c.key(c.command(anywhere))}, []string{strconv.Itoa(c.serial)}
+	text, keys, argv := interpreter, []string{c.key(c.command(typed))}, []string{strconv.Itoa(c.serial)}
 	if !readOnly && spec.Scripting != command.RunFunction && c.sometimes("lock scripts", 0.5) {
 		text, argv = pick(c.rng, texts[1:]), []string{c.argument(spec, "owner"), c.argument(spec, "ms"), c.argument(spec, "bit")}
 	}
@@ -157,7 +171,7 @@ func (c *Client) call(spec *command.Spec) []string {
 		switch {
 		case slices.Contains(args, "BLOCK"), !inner.ArityOK(len(args)):
 			continue
-		case !readOnly && c.sometimes("messages", 0.2):
+		case !readOnly && c.sometimes("messages", 0.3):
 			args = []string{"publish", Channel, fmt.Sprint(argv[0], "-", n)}
 		case c.sometimes("endless scripts", 0.005):
 			args = nil
@@ -211,7 +225,7 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	}
 	exec = c.sometimes("transactions", 0.5)
 	for len(commands) == 0 || len(commands) < 12 && (c.sometimes("pipelines", 0.8) || exec && c.rng.IntN(2) == 0) {
-		script := c.sometimes("scripts", 0.5)
+		script := c.sometimes("scripts", 0.7)
 		spec := c.command(anywhere)
 		if script {
 			spec = fsm.Call(pick(c.rng, []string{"eval", "eval", "eval", "evalsha", "evalsha", "fcall", "eval_ro"}))[0].Spec

@@ -46,7 +46,7 @@ func (o *op) applied() []execution {
 func (w *Witness) executed(o *op, x execution) {
 	earlier := o.applied()
 	switch o.executions = append(o.executions, x); {
-	case len(o.applied()) == len(earlier), o.group != "" && w.migrated: // a migration repeats FLUSHDB
+	case len(o.applied()) == len(earlier), o.group != "" && w.Migrates: // a migration repeats FLUSHDB
 	case len(earlier) > 0:
 		w.Report("applied twice: %v is in %v and in %v", o, earlier[0].state, x.state)
 	case o.reply.Kind != resp.None:
@@ -70,7 +70,7 @@ func (w *Witness) check(o *op) (how string) {
 			w.Report("aborted without a conflict: %v", o)
 		}
 		return "rejected"
-	case spec.Scripting == command.KillScripts, !o.exec && spec.Scatter == command.AllGroups && (w.migrated || spec.Join != command.Total):
+	case spec.Scripting == command.KillScripts, !o.exec && spec.Scatter == command.AllGroups && (w.Migrates || spec.Join != command.Total):
 		return "unchecked" // no single state determines the reply
 	case len(o.parts) > 0 && len(o.applied()) == 0 && w.joins(o, nil):
 		return "split"
@@ -246,7 +246,7 @@ func (w *Witness) mayAbort(o *op) bool {
 			}
 		}
 	}
-	return w.migrated
+	return w.Migrates
 }
 
 // lacksSession reports whether o was refused because a session that it names has ended in its home group.

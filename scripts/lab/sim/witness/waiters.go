@@ -90,7 +90,7 @@ func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
 				replies = append(replies, reply)
 			}
 		}
-		if !s.Ready(c) || w.contended(call, o, o.sent) {
+		if !s.Ready(c) || w.contended(call, o, o.sent+timeoutOf(call)) {
 			replies = append(replies, resp.NullArray)
 		}
 	}

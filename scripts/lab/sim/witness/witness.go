@@ -28,6 +28,7 @@ type Config struct {
 	Steps     int64                            // the nodes' limit on the steps of a script
 	Staleness time.Duration                    // the bound for READONLY connections
 	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
+	Migrates  bool                             // keys may migrate
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
 }
 
@@ -42,7 +43,6 @@ type Witness struct {
 	ops      map[string]*op // the latest operation with each [identity]
 	attempts []*attempt
 	messages map[string]int // how often the shadow has published each message
-	migrated bool
 	counts   map[string]int
 }
 
@@ -204,7 +204,6 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 		return
 	}
 	r.add(s)
-	r.migrated = r.migrated || s.Migration().Number > 0
 	for i, out := range outcomes {
 		q := r.requests[requestID{r.shadow.name, e.Requests[i].ProposerID, e.Requests[i].Seq}]
 		if q == nil || out.Status != fsm.Applied {
