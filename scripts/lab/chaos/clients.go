@@ -81,7 +81,7 @@ func (c *clients) workers() (list []func(context.Context)) {
 	}
 	for i, a := range c.window.Actors {
 		k, think := c.r.supervisors[i%len(c.r.supervisors)], maxWriterThink
-		if a.Role == suite.Consumer || a.Role == suite.LockClient || a.Role == suite.Merger || a.Role >= suite.StaleReader {
+		if a.Role == suite.Consumer || a.Role == suite.LockClient || a.Role == suite.Merger {
 			think = maxThink
 		}
 		connect := func() (caller, error) { return k.node.Dial() }

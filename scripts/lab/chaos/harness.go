@@ -132,7 +132,7 @@ func (r *harness) makeCluster(ctx context.Context) (err error) {
 	}
 	o := proctest.Options{Program: program, Dir: r.dir, Regions: r.o.topology}
 	// The rule for the prefix "w1" lets every region read the keys of rounds 1, 10-19 and so on locally.
-	rules := []string{suite.FreshPrefix + "=everywhere", "w1=everywhere", appendworkload.Everywhere + "=everywhere", savedKeys + "=everywhere"}
+	rules := []string{"w1=everywhere", appendworkload.Everywhere + "=everywhere", savedKeys + "=everywhere"}
 	for _, region := range r.o.topology {
 		r.groups = append(r.groups, region.Name)
 		rules = append(rules, tagOf(region.Name)+"="+region.Name)

@@ -45,7 +45,7 @@ func (r *harness) newWindow(number int) *window {
 		Name: fmt.Sprint("w", number), Seed: r.o.seed + uint64(number), Now: w.now, Nodes: r.nodeIDs(), Stop: w.leave,
 		Dial: func(node string) (suite.Conn, error) { return r.supervisor(node).node.Dial() },
 		KV:   history.Options{MaxTTL: maxLockTTL, Spin: maxSpin}, KVClients: r.o.clients,
-		Producers: 2, CacheReaders: 4, StaleReaders: 4, AppendInterval: appendInterval,
+		Producers: 2, CacheReaders: 4, AppendInterval: appendInterval,
 	})
 	return w
 }

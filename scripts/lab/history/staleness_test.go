@@ -1,6 +1,7 @@
 package history
 
 import (
+	"io"
 	"testing"
 	"time"
 
@@ -29,19 +30,19 @@ func replying(value string) func(args ...string) (resp.Value, error) {
 	}
 }
 
-// checkAllowed checks that l has a stale read, that splitAt10 explains it if and only if allowed is set, and that a
+// checkAllowed checks that w has a stale read, that splitAt10 explains it if and only if allowed is set, and that a
 // recovery of other groups does not.
-func checkAllowed(t *testing.T, l *stalenessLog, allowed bool) {
+func checkAllowed(t *testing.T, w *CacheWorkload, allowed bool) {
 	t.Helper()
-	if got := l.Violations(splitAt10); (len(got) == 0) != allowed {
+	if got := w.Violations(splitAt10); (len(got) == 0) != allowed {
 		t.Errorf("got violations %q; allowed: %t", got, allowed)
 	}
 	other := splitAt10
 	other.Spared = map[string]bool{}
-	for _, key := range l.Keys() {
+	for _, key := range w.Keys() {
 		other.Spared[key] = true
 	}
-	if len(l.Violations(other)) == 0 {
+	if len(w.Violations(other)) == 0 {
 		t.Error("got no violation for a key whose group was not recovered")
 	}
 }
@@ -72,38 +73,19 @@ func TestRecoveryAllowsOnlyDocumentedStaleReads(t *testing.T) {
 		"durable write after a lost one":     {[]visit{{"lost", 20}, {"kept", 21}}, visit{"kept", 60}, false},
 		"lost writes on both sides in a row": {[]visit{{"kept", 11}, {"slow", 45}}, visit{"kept", 60}, true},
 	} {
-		var now time.Duration
-		clock, empty := func() time.Duration { return now }, replying("")
-		write := func(t *testing.T, write func(string, func(...string) (resp.Value, error)) error) {
-			for _, w := range c.writes {
-				now = w.second * time.Second
-				must(t, write(w.node, empty))
-			}
-		}
-		t.Run(name+"/fresh", func(t *testing.T) {
-			l := NewFreshReadWorkload("k", clock)
-			write(t, l.Write)
-			now = c.read.second * time.Second
-			must(t, l.Read(c.read.node, true, func(args ...string) (resp.Value, error) { return resp.List(resp.Null, resp.Null), nil }))
-			checkAllowed(t, &l.stalenessLog, c.allowed)
-		})
-		t.Run(name+"/READONLY", func(t *testing.T) {
-			n := NewStaleReadWorkload("k", clock, time.Second)
-			write(t, n.Write)
-			now = c.read.second * time.Second
-			must(t, n.Reader("r").Step(c.read.node, false, empty))
-			checkAllowed(t, &n.stalenessLog, c.allowed)
-		})
-		t.Run(name+"/cache", func(t *testing.T) {
-			now = 0
-			w := NewCacheWorkload("k", clock)
-			cache := w.Cache()
+		t.Run(name, func(t *testing.T) {
+			var now time.Duration
+			w := NewCacheWorkload("k", func() time.Duration { return now })
+			cache, empty := w.Cache(), replying("")
 			must(t, cache.Step(c.read.node, empty, nil))
-			write(t, w.Write)
+			for _, write := range c.writes {
+				now = write.second * time.Second
+				must(t, w.Write(write.node, empty))
+			}
 			for ; now <= c.read.second*time.Second; now += time.Second {
 				must(t, cache.Step(c.read.node, empty, nil))
 			}
-			checkAllowed(t, &w.stalenessLog, c.allowed)
+			checkAllowed(t, w, c.allowed)
 		})
 	}
 }
@@ -112,42 +94,17 @@ func TestRecoveryAllowsOnlyDocumentedStaleReads(t *testing.T) {
 func TestRecoveryDoesNotAllowLossOfValueReadAfterwards(t *testing.T) {
 	for reader, allowed := range map[string]bool{"lost": true, "kept": false} {
 		now := 11 * time.Second
-		l := NewFreshReadWorkload("k", func() time.Duration { return now })
-		must(t, l.Write("kept", replying("")))
-		now = 20 * time.Second
-		must(t, l.Read(reader, false, replying("1")))
-		must(t, l.Read("kept", false, replying("")))
-		checkAllowed(t, &l.stalenessLog, allowed)
-	}
-}
-
-func TestRecoveryAllowsConnectionToMissOnlyLostValues(t *testing.T) {
-	for _, c := range []struct {
-		first   visit // the connection sees a value, which it misses at 60 s
-		allowed bool
-	}{
-		{visit{"kept", 9}, false},
-		{visit{"kept", 11}, true},
-		{visit{"kept", 20}, false},
-		{visit{"lost", 20}, true},
-		{visit{"lost", 36}, false},
-	} {
-		for _, own := range []bool{false, true} {
-			var now time.Duration
-			n := NewStaleReadWorkload("k", func() time.Duration { return now }, time.Hour)
-			must(t, n.Write("kept", replying("")))
-			now = c.first.second * time.Second
-			r := n.Reader("r")
-			if !own {
-				must(t, r.Step(c.first.node, false, replying("1")))
-			}
-			must(t, r.Step(c.first.node, own, func(args ...string) (resp.Value, error) {
-				if args[0] == "GET" {
-					now = 60 * time.Second
-				}
-				return replying("")(args...)
-			}))
-			checkAllowed(t, &n.stalenessLog, c.allowed)
+		w := NewCacheWorkload("k", func() time.Duration { return now })
+		cache, empty := w.Cache(), replying("")
+		must(t, cache.Step("kept", empty, nil))
+		if w.Write("kept", func(...string) (resp.Value, error) { return resp.Value{}, io.EOF }) == nil {
+			t.Fatal("got no error from a write whose connection broke")
 		}
+		now = 20 * time.Second
+		must(t, w.Write(reader, replying("1"))) // reads the key, because the write's outcome is unknown
+		for ; now <= time.Minute; now += time.Second {
+			must(t, cache.Step("kept", empty, nil))
+		}
+		checkAllowed(t, w, allowed)
 	}
 }

@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"strconv"
+	"sync"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -17,7 +18,9 @@ type CacheWorkload struct {
 	name string
 	now  func() time.Duration
 
-	stalenessLog
+	mu               sync.Mutex
+	keys             map[string]bool          // the keys that have been or are being written
+	stale            []*staleRead             // judged later, because a recovery's windows are not known until it has ended
 	number           int                      // the index of the key currently being written
 	lastWriteUnknown bool                     // true if the last write to the current key has an unknown outcome
 	written          map[string][]observation // for each key, the acknowledged write of each value
@@ -37,7 +40,7 @@ const (
 // NewCacheWorkload returns a workload whose keys start with name. now returns the time since the start of the
 // run.
 func NewCacheWorkload(name string, now func() time.Duration) *CacheWorkload {
-	return &CacheWorkload{name: name, now: now, written: map[string][]observation{}}
+	return &CacheWorkload{name: name, now: now, keys: map[string]bool{}, written: map[string][]observation{}}
 }
 
 // key returns the current key and its next value.
@@ -59,7 +62,7 @@ func (c *CacheWorkload) Write(node string, do func(args ...string) (resp.Value, 
 		args = cmd("GET", key)
 	}
 	c.mu.Lock()
-	c.writing(key)
+	c.keys[key] = true
 	c.mu.Unlock()
 	call := c.now()
 	v, err := do(args...)
@@ -71,7 +74,7 @@ func (c *CacheWorkload) Write(node string, do func(args ...string) (resp.Value, 
 		c.lastWriteUnknown = true
 	case outcome == Answered:
 		if !doubted || v.Str == strconv.Itoa(value) {
-			c.written[key] = append(c.written[key], observation{node, call, c.now(), value})
+			c.written[key] = append(c.written[key], observation{node, call, c.now()})
 		}
 		if c.lastWriteUnknown = false; doubted || value == cacheValues {
 			c.number++
@@ -163,7 +166,7 @@ func (c *CacheWorkload) check(node string, list map[string]*kept, asked time.Dur
 			continue
 		}
 		if k.stale == nil {
-			k.stale = &staleRead{observation: observation{node: node, ret: c.now(), value: k.value}, key: key}
+			k.stale = &staleRead{observation: observation{node: node, ret: c.now()}, key: key}
 			c.stale = append(c.stale, k.stale)
 		}
 		// A recovery must explain the value from the first check that finds it to the last.

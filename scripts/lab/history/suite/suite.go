@@ -25,9 +25,6 @@ const (
 	// stalenessBound, which adds a margin for clock drift and for the reply's time in transit.
 	MaxStaleness   = time.Second
 	stalenessBound = MaxStaleness + time.Second
-	// FreshPrefix is the prefix of the keys of [history.FreshReadWorkload]. The cluster needs a
-	// read-everywhere rule for it.
-	FreshPrefix = "latest:"
 )
 
 // Conn is a client connection that never retries a command.
@@ -40,7 +37,7 @@ type Conn interface {
 // Role identifies the workload of an [Actor], so that the caller can pace it.
 type Role int
 
-// The roles. From CacheReader on, they check the staleness of their own reads.
+// The roles.
 const (
 	Producer Role = iota
 	Consumer
@@ -48,11 +45,7 @@ const (
 	Merger
 	StreamClient
 	CacheWriter
-	StaleWriter
-	FreshWriter
 	CacheReader
-	StaleReader
-	FreshReader
 )
 
 // Actor is one client of a workload. Only one goroutine may use it.
@@ -73,7 +66,7 @@ type Options struct {
 
 	KV history.Options
 	// The number of clients of each kind. Producers is per queue.
-	KVClients, Producers, CacheReaders, StaleReaders int
+	KVClients, Producers, CacheReaders int
 	// AppendInterval is the mean time between two scenarios of the list-append workload.
 	AppendInterval time.Duration
 }
@@ -88,12 +81,10 @@ type Suite struct {
 
 	o      Options
 	caches *history.CacheWorkload
-	stale  *history.StaleReadWorkload
-	fresh  *history.FreshReadWorkload
 }
 
 // The numbers of queues and clients that are not configurable. consumers is per queue.
-const queues, consumers, lockClients, mergers, freshReaders = 2, 2, 4, 3, 4
+const queues, consumers, lockClients, mergers = 2, 2, 4, 3
 
 // New returns a suite whose clients have not started.
 func New(o Options) *Suite {
@@ -108,8 +99,6 @@ func New(o Options) *Suite {
 			Dial: func(node string) (appendworkload.Conn, error) { return o.Dial(node) },
 		}),
 		caches: history.NewCacheWorkload(prefix+"cached", o.Now),
-		stale:  history.NewStaleReadWorkload(prefix+"near", o.Now, stalenessBound),
-		fresh:  history.NewFreshReadWorkload(FreshPrefix+o.Name, o.Now),
 	}
 	o.KV.Name = prefix + "h"
 	kv := history.NewKVWorkload(Rand(o.Seed, "work"), o.KV)
@@ -117,7 +106,7 @@ func New(o Options) *Suite {
 		s.KVClients = append(s.KVClients, kv.Client(i))
 	}
 	s.addRecordedActors(prefix)
-	s.addStalenessActors()
+	s.addCacheActors()
 	return s
 }
 
@@ -156,11 +145,9 @@ func (s *Suite) addRecordedActors(prefix string) {
 	}
 }
 
-// addStalenessActors adds the actors that check their own reads.
-func (s *Suite) addStalenessActors() {
+// addCacheActors adds the actors of the cache workload, which checks its own reads.
+func (s *Suite) addCacheActors() {
 	s.add(CacheWriter, func(node string, conn Conn) error { return s.caches.Write(node, do(conn)) })
-	s.add(StaleWriter, func(node string, conn Conn) error { return s.stale.Write(node, do(conn)) })
-	s.add(FreshWriter, func(node string, conn Conn) error { return s.fresh.Write(node, do(conn)) })
 	for range s.o.CacheReaders {
 		var last Conn
 		var cache *history.Cache
@@ -170,24 +157,6 @@ func (s *Suite) addStalenessActors() {
 			}
 			return cache.Step(node, do(conn), conn.Next)
 		})
-	}
-	for i := range s.o.StaleReaders {
-		var last Conn
-		var reader *history.StaleReader
-		id, connections, rng := s.nextID(), 0, Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
-		s.add(StaleReader, func(node string, conn Conn) error {
-			if conn != last {
-				connections++
-				last, reader = conn, s.stale.Reader(fmt.Sprint(id, "-", connections))
-			}
-			// Every other reader never writes. A write during a partition sends the connection's later reads to the
-			// leader, so it would hardly ever read long enough from a stale replica to exceed the bound.
-			return reader.Step(node, i%2 == 1 && rng.IntN(8) == 0, do(conn))
-		})
-	}
-	for range freshReaders {
-		rng := Rand(s.o.Seed, fmt.Sprint("reader ", s.nextID()))
-		s.add(FreshReader, func(node string, conn Conn) error { return s.fresh.Read(node, rng.IntN(8) == 0, do(conn)) })
 	}
 }
 
@@ -234,7 +203,7 @@ const locateBatch = 1000
 // SparedKeys returns the value of [history.Recovery.Spared] for a recovery of the given groups. Call it after
 // the lost nodes have rejoined, and before keys can migrate.
 func (s *Suite) SparedKeys(do Operator, recovered []string) (map[string]bool, error) {
-	keys := slices.Concat(history.Keys(s.Recorder.Ops()), s.Appends.Keys(), s.caches.Keys(), s.stale.Keys(), s.fresh.Keys())
+	keys := slices.Concat(history.Keys(s.Recorder.Ops()), s.Appends.Keys(), s.caches.Keys())
 	slices.Sort(keys)
 	spared := map[string]bool{}
 	for keys := range slices.Chunk(slices.Compact(keys), locateBatch) {
@@ -264,7 +233,7 @@ type Report struct {
 // Check runs all checkers, allowing for the writes that recoveries may have lost. Call it once, and
 // outside a synctest bubble, because porcupine limits its work by real time.
 func (s *Suite) Check(o history.CheckOptions, recoveries []history.Recovery) (r Report) {
-	stale := slices.Concat(s.caches.Violations(recoveries...), s.stale.Violations(recoveries...), s.fresh.Violations(recoveries...))
+	stale := s.caches.Violations(recoveries...)
 	r.Violations = stale[:min(len(stale), MaxViolations)]
 	ops := s.Recorder.Ops()
 	for _, recovery := range recoveries {

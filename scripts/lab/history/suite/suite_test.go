@@ -12,13 +12,16 @@ import (
 
 func TestCheckAllowsStaleReadOnlyInRecoveredGroup(t *testing.T) {
 	for recovered, want := range map[string]int{"east": 0, "west": 1} {
-		s := New(Options{Now: func() time.Duration { return 20 * time.Second }})
+		now := 20 * time.Second
+		s := New(Options{Now: func() time.Duration { return now }})
 		forgetful := func(...string) (resp.Value, error) { return resp.Null, nil }
-		if err := s.fresh.Write("kept", forgetful); err != nil {
+		if err := s.caches.Write("kept", forgetful); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.fresh.Read("lost", false, forgetful); err != nil {
-			t.Fatal(err)
+		for cache := s.caches.Cache(); now < 30*time.Second; now += time.Second {
+			if err := cache.Step("lost", forgetful, nil); err != nil {
+				t.Fatal(err)
+			}
 		}
 		allInEast := func(args ...string) (resp.Value, error) {
 			return resp.Strs(slices.Repeat([]string{"east"}, len(args)-2)...), nil
@@ -31,7 +34,7 @@ func TestCheckAllowsStaleReadOnlyInRecoveredGroup(t *testing.T) {
 			LossFrom: 10 * time.Second, Partitioned: 12 * time.Second, Healed: 30 * time.Second,
 			Rejoined: map[string]time.Duration{"lost": 35 * time.Second}, Spared: spared,
 		}}).Violations
-		if len(got) != want || want > 0 && !strings.HasPrefix(got[0], "stale read") {
+		if len(got) != want || want > 0 && !strings.Contains(got[0], "stale cache") {
 			t.Errorf("recovery of %s: got violations %q, want %d stale reads", recovered, got, want)
 		}
 	}
