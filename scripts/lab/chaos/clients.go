@@ -28,7 +28,7 @@ const (
 	callTimeout    = 20 * time.Second
 	dialTimeout    = 5 * time.Second
 	redialPause    = 200 * time.Millisecond
-	maxWriterThink = 150 * time.Millisecond // the longest pause between operations of producers, stream clients, cache clients and single writers
+	maxWriterThink = 150 * time.Millisecond // the longest pause between operations of producers, stream clients and cache clients
 	maxThink       = 20 * time.Millisecond  // the longest pause of a client between two operations
 )
 
