@@ -109,14 +109,20 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at int64, pas
 	return at, passed, resp.Value{}
 }
 
+// pinnedDeadline is how near a deadline must be, in ms, to pass between a script's start and its entry. That time is
+// bounded by the script's time limit and the leader's queue, which take seconds.
+const pinnedDeadline = 10 * 60 * 1000
+
 // deadlineOf converts a Unix time in ms to a deadline of the cluster clock, which is never 0. It
 // also reports whether the deadline has already passed.
 func (v *view) deadlineOf(unix int64) (at int64, passed bool) {
-	v.pin()
 	if unix <= v.wallNow() {
 		return v.now(), true
 	}
 	left := unix - v.wallNow()
+	if left < pinnedDeadline {
+		v.pin()
+	}
 	if left > math.MaxInt64-v.now() {
 		return math.MaxInt64, false
 	}

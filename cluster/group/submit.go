@@ -74,7 +74,7 @@ func (g *Group) Submit(r Request, done func(Result)) {
 	}
 	answered := g.cfg.Tracer.Submitted(r)
 	g.dispatch(r, func(res Result) {
-		answered()
+		answered(res.Err)
 		done(res)
 	})
 }

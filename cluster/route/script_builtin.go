@@ -71,7 +71,7 @@ func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 		return like, false
 	}
 	same := r.cfg.LockScript(sha, text)
-	if same == "" {
+	if same == "" || strings.Contains(text, "pcall") { // with pcall, the script goes on where the built-in one fails
 		return like, false
 	}
 	args := append([][]byte{[]byte("EVAL"), []byte(same)}, c.Args[2:]...)

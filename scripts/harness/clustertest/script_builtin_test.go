@@ -41,6 +41,11 @@ func TestBuiltInLockScriptsAreBatched(t *testing.T) {
 				t.Errorf("%v: %+v", args, v)
 			}
 		}
+		for range 2 {
+			if v := client.Do("EVAL", strings.ReplaceAll(release, "call", "pcall"), "1", "list", "me"); v.Kind != resp.Integer || v.Int != 0 {
+				t.Errorf("release of a list with pcall = %+v, want 0", v)
+			}
+		}
 		// A failing script keeps its position in the pipeline.
 		in := client.Pipeline([]string{"EVALSHA", sha, "1", "list", "me"}, []string{"DEL", "list"}, []string{"SET", "list", "me"}, []string{"GET", "list"})
 		if !strings.HasPrefix(in[0].Str, "WRONGTYPE ") || in[1].Int != 1 || in[3].Str != "me" {
