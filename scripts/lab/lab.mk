@@ -19,7 +19,7 @@ lab:
 # ONLY="-store=wal -shape=2+2 -workload=commands" kinds of runs.
 SEEDS ?= 200
 FIRST ?= 1
-SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
+SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-exact -again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
 SIM_COVERED = ./cluster/group,./cluster/group/raftshim,./cluster/route,./cluster/rpc,./fsm
 
 .PHONY: sim

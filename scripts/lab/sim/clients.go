@@ -116,7 +116,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 			pause = r.plan.thinkTime
 		}
 		least := 1
-		if a.Role >= suite.CacheReader {
+		if a.Role == suite.CacheReader {
 			least = readerSteps
 		}
 		// A consumer may block without a timeout, and disconnects by itself.

@@ -32,11 +32,7 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
 		return err == nil && loadErr == nil
 	})
-	without := []string{"pfselftest"}         // it computes for seconds, and reads no state
-	if r.has("recover") || r.has("restore") { // these check keys of their own
-		without = append(without, "flushall")
-	}
-	g := generator.New(r.seed, without...)
+	g := generator.New(r.seed, r.has("recover") || r.has("restore")) // these faults check keys of their own
 	steps := logUniform(suite.Rand(r.seed, "steps"), 3, 100)
 	for id := range r.plan.clients {
 		var last suite.Conn

@@ -282,7 +282,7 @@ func (r *run) until(do func() error) {
 			return
 		}
 		if time.Now().After(end) {
-			r.monitor.violation("after a recovery: %v", err)
+			r.monitor.violation("the cluster does not serve: %v", err)
 			return
 		}
 	}

@@ -33,9 +33,9 @@ type tracer struct {
 	witness        *witness.Replica
 }
 
-func (t tracer) Submitted(r group.Request) (answered func()) {
+func (t tracer) Submitted(r group.Request) (answered func(error)) {
 	if t.witness == nil {
-		return func() {}
+		return func(error) {}
 	}
 	return t.witness.Submitted(r)
 }

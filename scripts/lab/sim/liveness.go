@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// persistent counts, among the faults, the liveness checks that had a faulty node.
+const persistent = "persistent"
+
 // checkLiveness gives as many nodes a permanent fault as the groups' quorums allow, and checks that all others serve
 // their clients. It calls endFaults just before, so that the cluster has no time to repair itself. Half of the checks
 // follow a power failure, so that the nodes have nothing but their disks.
@@ -47,7 +50,9 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 			}
 		}
 	}
-	r.event("faults persist", faulty)
+	if r.event("faults persist", faulty); faulty != nil {
+		r.nemesis.note(persistent)
+	}
 	end := time.Now().Add(availableWithin)
 	for _, name := range healthy {
 		for r.monitor.hasQuorums(faulty) {

@@ -73,11 +73,15 @@ func (s *nemesis) start(number int, f fault, rng *rand.Rand) {
 			return
 		}
 		if s.r.event("fault", f.name); f.inject(s.r, rng) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.count[f.name]++
+			s.note(f.name)
 		}
 	})
+}
+
+func (s *nemesis) note(kind string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count[kind]++
 }
 
 // nemesisName is the node under which faults appear in the log.

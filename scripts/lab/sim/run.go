@@ -24,6 +24,7 @@ import (
 	"phonond/scripts/harness/simnet"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
+	"phonond/scripts/lab/sim/generator"
 	"phonond/scripts/lab/sim/replay"
 	"phonond/scripts/lab/sim/witness"
 )
@@ -203,6 +204,11 @@ func (r *run) simulate() {
 		r.finalLock()
 		r.finalPop()
 		r.finalHandoff()
+	}
+	for _, tag := range generator.Tags { // no fault has left the leaders unable to run scripts
+		r.until(func() error {
+			return r.expect(r.cluster.Names()[0], [][]string{{"EVAL", "return redis.call('set', KEYS[1], 1)", "1", tag}}, "OK")
+		})
 	}
 	r.cluster.CheckDigests()
 	close(stopMonitor)

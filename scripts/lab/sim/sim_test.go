@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"sync"
@@ -70,6 +71,8 @@ func TestSeeds(t *testing.T) {
 	}
 	if _, err := makePlan(options(*first)); err != nil {
 		t.Fatal(err)
+	} else if flag.NArg() > 0 || !regexp.MustCompile(`^([cf]\d+(,|$))*$`).MatchString(*keep) {
+		t.Fatalf("bad arguments %q or -keep=%s: separate the items of a list by commas, as in c1,f2", flag.Args(), *keep)
 	} else if *exact && !replay.Exact {
 		t.Fatal("this binary was built without exact replay")
 	}
@@ -127,8 +130,8 @@ const minLocalShare = 0.1
 
 // checkExercised fails if passing runs have not exercised what they check.
 func checkExercised(t *testing.T, sum Result) {
-	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"]) == 0 {
-		t.Error("a workload has had no success")
+	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Faults[persistent]) == 0 {
+		t.Error("a workload or check has never run")
 	}
 	if float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {
 		t.Errorf("replicas served only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)
@@ -146,7 +149,8 @@ func runRepeatedly(ctx context.Context, seed uint64) Result {
 				same++
 			}
 			same = strings.LastIndex(res.Log[:same], "\n") + 1
-			res.Violation = fmt.Sprintf("the run does not repeat: first\n%.400s\nand then\n%.400s", before.Log[same:], res.Log[same:])
+			res.Parts = nil // no single run can show this, so it cannot be shrunk
+			res.Violation += fmt.Sprintf("the run does not repeat: first\n%.400s\nand then\n%.400s", before.Log[same:], res.Log[same:])
 		}
 	}
 	if res.Violation == "" && (*seeds == 1 || *again > 1) {
@@ -228,6 +232,9 @@ func command(seed uint64, keep string) string {
 	}
 	if testing.CoverMode() != "" { // another binary has other traces
 		c += " COVER=1"
+	}
+	if *again > 1 {
+		c += fmt.Sprint(" AGAIN=", *again)
 	}
 	var only []string
 	for _, f := range []struct{ name, value string }{{"-store", *store}, {"-shape", *shape}, {"-workload", *workload}, {"-keep", keep}} {

@@ -129,9 +129,14 @@ func (c *client) readOnlySession() {
 	}
 	c.session = map[string]*txn{}
 	cell := c.w.cell()
-	for range 12 {
+	// Some sessions outlast the bound without a write, which would send their later reads to the leader.
+	steps, first := 12, 0
+	if c.rng.IntN(4) == 0 {
+		steps, first = int(4*c.w.o.Staleness/c.w.o.Interval), 1
+	}
+	for range steps {
 		keys := cell.some(c.rng, 2)
-		switch c.rng.IntN(8) {
+		switch first + c.rng.IntN(8) {
 		case 0:
 			c.send(single(keys[0].append(c.w.newValue())))
 			c.read(keys[0])

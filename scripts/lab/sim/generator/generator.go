@@ -52,7 +52,7 @@ var Scripts = map[string]string{"fcall": interpreter, "fcall_ro": interpreter}
 
 func init() {
 	for _, text := range fsm.LockScripts() {
-		texts = append(texts, text+" ")
+		texts = append(texts, text+" ", strings.Replace(text, "call('get'", "pcall('get'", 1))
 	}
 	for _, text := range texts {
 		Scripts[shaOf(text)] = text
@@ -63,7 +63,7 @@ func shaOf(text string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(text))
 
 // nodeCommands are those that a node puts together from internal commands. The witness sees only what they log.
 var nodeCommands = []string{
-	"session.open milliseconds [NAME text] [META text] [CONN [GRACE milliseconds]]", "session.open milliseconds", "session.keepalive id [CONN]",
+	"session.open milliseconds [NAME text] [META text] [CONN [GRACE milliseconds]]", "session.keepalive id", "session.open milliseconds", "session.keepalive id [CONN]",
 	"session.close id", "session.info id", "session.list [COUNT count] [HOLDER name]", "lock.stats", "lock.deadlocks",
 	"lock.top [COUNT count] [BY (HELD|WAITED|WANTED) [CLIENT text|HOLDER owner] [KEY key] [CLIENTS count]]", "events key|pattern FROM cursor [COUNT count] [BLOCK ms]",
 	"function (STATS|KILL)", "phonon.place LIST", "info KEYSPACE", "cluster SHARDS",
@@ -82,14 +82,15 @@ type Generator struct {
 	learned map[string][]string // the latest tokens and ids in replies, by key or command
 }
 
-// New returns the generator of a seed, without the named commands.
-func New(seed uint64, without ...string) *Generator {
+// New returns the generator of a seed. If shared is set, it leaves database 0 alone.
+func New(seed uint64, shared bool) *Generator {
+	exempt := map[string]bool{"flushall": shared, "pfselftest": true} // the latter computes for seconds, and reads no state
 	rng := suite.Rand(seed, "generator")
 	g := &Generator{seed: seed, keys: pick(rng, []int{1, 1, 2, 4}), owners: 2 << rng.IntN(5), learned: map[string][]string{}}
 	sizes := map[string]float64{}
 	for _, top := range fsm.DataCommands().Specs() {
 		for _, s := range append([]*command.Spec{top}, top.Subcommands...) {
-			if len(s.Subcommands) == 0 && !s.Has(command.Internal) && !slices.Contains(without, s.Name) {
+			if len(s.Subcommands) == 0 && !s.Has(command.Internal) && !exempt[s.Name] {
 				g.specs, sizes[kindOf(s)] = append(g.specs, s), sizes[kindOf(s)]+1
 			}
 		}
@@ -219,7 +220,7 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 	if c.tag = Tags[0]; c.sometimes("second tag", 0.6) {
 		c.tag = Tags[1]
 	}
-	if c.rng.IntN(15) == 0 {
+	if c.rng.IntN(20) == 0 || c.sometimes("sessions", 0.1) {
 		name, syntax, _ := strings.Cut(nodeCommands[c.rng.IntN(1+c.rng.IntN(len(nodeCommands)))], " ")
 		return [][]string{c.expand(&command.Spec{Name: name, Syntax: syntax, Group: "session"})}, nil, false
 	}
@@ -230,7 +231,10 @@ func (c *Client) draw() (commands [][]string, watched []string, exec bool) {
 		if script {
 			spec = fsm.Call(pick(c.rng, []string{"eval", "eval", "eval", "evalsha", "evalsha", "fcall", "eval_ro"}))[0].Spec
 		}
-		if commands = append(commands, c.call(spec)); exec && strings.Contains(c.lastKey, c.tag) && c.sometimes("WATCH", 0.6) {
+		if commands = append(commands, c.call(spec)); c.rng.IntN(2) == 0 { // the transaction need not use a watched key
+			c.key(c.command(typed))
+		}
+		if exec && strings.Contains(c.lastKey, c.tag) && c.sometimes("WATCH", 0.6) {
 			watched = append(watched, c.lastKey)
 		}
 	}

@@ -38,7 +38,8 @@ type execution struct {
 // applied returns the executions of o that may have changed the state, unless a recovery may have lost them.
 func (o *op) applied() []execution {
 	return slices.DeleteFunc(slices.Clone(o.executions), func(x execution) bool {
-		return !o.writes() || x.reply.IsError() || x.generation < x.shadow.generation
+		failed := x.reply.IsError() || o.exec && !slices.ContainsFunc(x.reply.Elems, func(v resp.Value) bool { return !v.IsError() })
+		return !o.writes() || failed || x.generation < x.shadow.generation
 	})
 }
 
@@ -199,6 +200,9 @@ func (w *Witness) joins(o *op, chosen []resp.Value) bool {
 		for x := range w.candidates(o.parts[len(chosen)]) {
 			if !x.precedes(o.client.seen[x.shadow]) && !equal(last, x.reply) {
 				if last = x.reply; w.joins(o, append(chosen, x.reply)) {
+					if x.order != afterEntry {
+						o.client.seen[x.shadow] = x.position
+					}
 					return true
 				}
 			}
@@ -246,7 +250,7 @@ func (w *Witness) mayAbort(o *op) bool {
 			}
 		}
 	}
-	return w.Migrates
+	return w.Migrates && len(o.watched) > 0
 }
 
 // lacksSession reports whether o was refused because a session that it names has ended in its home group.

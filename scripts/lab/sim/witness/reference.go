@@ -62,6 +62,7 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 		r.writes = append(r.writes, c)
 	}
 	chosen := c.Spec.Has(command.Random) || c.Spec.Name == "time" || c.Spec.Name == "object|encoding" // which is not replicated
+	chosen = chosen || r.early && c.Spec.Name == "dump" && strings.HasPrefix(own.Str, "\x13")         // a stream has delivery times
 	timed := r.early && (c.Spec.Has(command.Clock|command.ReadOnly) || strings.HasSuffix(c.Spec.Name, "expiretime") || c.Spec.Name == "xinfo|stream")
 	if (chosen || timed) && similar(wire(own), wire(got), chosen) {
 		return got
@@ -134,7 +135,7 @@ func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Va
 	}
 	for _, c := range slices.Concat(r.writes, logged) {
 		keys, _ := table.Lookup(c.Args).Keys(nil, c.Args)
-		for _, key := range keys {
+		for _, key := range append(keys, nil) {
 			got, gotEnd := content(actual, c.DB, string(key))
 			// A TTL that a slow script has computed from an earlier one runs from its entry, so it may end late.
 			if want, end := content(r.state, c.DB, string(key)); got != want || gotEnd < end || gotEnd > end+(w.Now()-q.sent).Milliseconds()+1 {
@@ -150,7 +151,9 @@ func content(s fsm.State, db int, key string) (value string, expireAt int64) {
 	if image, ok := s.Image(db, key); ok {
 		return fmt.Sprintf("%q", slices.Collect(image.Build(key))), image.ExpireAt()
 	}
-	return "no " + key, 0
+	one, _ := s.DBSize(1) // these reveal the writes that name no key
+	two, _ := s.DBSize(2)
+	return fmt.Sprint("no ", key, " among keys ", one, two), 0
 }
 
 // wire returns a reply as a RESP2 client reads it.
@@ -181,7 +184,7 @@ func message(v resp.Value) string {
 
 // similar compares replies except for numbers that may be times, and with anyText also except for strings.
 func similar(a, b resp.Value, anyText bool) bool {
-	return isNil(a) && isNil(b) || a.Kind == b.Kind && min(a.Int, 0) == min(b.Int, 0) && (anyText || a.Str == b.Str) &&
+	return isNil(a) && isNil(b) || a.Kind == b.Kind && min(a.Int, 0) == min(b.Int, 0) && (anyText && !a.IsError() || a.Str == b.Str) &&
 		slices.EqualFunc(a.Elems, b.Elems, func(a, b resp.Value) bool { return similar(a, b, anyText) })
 }
 

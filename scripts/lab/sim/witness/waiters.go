@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/group"
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -34,16 +33,6 @@ const (
 	// positionGrace is how long a client keeps its place in a queue between two calls.
 	positionGrace = 2 * time.Second
 )
-
-func (r *Replica) beginWait(q *request, wait *group.Wait) (answered func()) {
-	a := &attempt{request: q, call: fsm.ParseBlocking(q.Calls[0]), replica: r, since: r.Now() - time.Since(wait.Since)}
-	r.attempts = append(r.attempts, a)
-	return func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		a.answered = r.Now()
-	}
-}
 
 // timeoutOf returns how long a call blocks, or a negative time if it does not.
 func timeoutOf(c command.Call) time.Duration {

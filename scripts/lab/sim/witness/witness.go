@@ -51,9 +51,10 @@ type shadow struct {
 	name       string
 	states     []*state
 	byDigest   map[Digest]*state
-	generation int           // the number of recoveries
-	recovered  time.Duration // when the last one happened
-	steps      []step        // the calls of the entry being applied
+	keptAlive  map[string]time.Duration // when the last acknowledged keep-alive of each session arrived
+	generation int                      // the number of recoveries
+	recovered  time.Duration            // when the last one happened
+	steps      []step                   // the calls of the entry being applied
 }
 
 // Digest identifies a state of a group.
@@ -83,8 +84,9 @@ type requestID struct {
 // request is a request as its node first sent it.
 type request struct {
 	fsm.Request
-	sent time.Duration
-	ops  []*op // for each call, the operation that it belongs to, or nil
+	sent   time.Duration
+	logged bool  // an entry has carried it
+	ops    []*op // for each call, the operation that it belongs to, or nil
 }
 
 // New returns a witness for a cluster that has not started yet.
@@ -103,6 +105,8 @@ type Replica struct {
 	*Witness
 	shadow  *shadow
 	name    string
+	latest  *state
+	chunks  bool // small requests are chunked
 	machine fsm.Config
 }
 
@@ -111,10 +115,10 @@ func (w *Witness) Replica(c *group.Config) *Replica {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.groups[c.Name] == nil {
-		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}}
+		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}, keptAlive: map[string]time.Duration{}}
 	}
 	g, m := w.groups[c.Name], c.Machine
-	r := &Replica{w, g, c.Replica, fsm.Config{
+	r := &Replica{w, g, c.Replica, nil, c.Limits.EntryBytes > 0, fsm.Config{
 		Group: m.Group, Seed: m.Seed, Table: m.Table, ParsePlan: m.ParsePlan, Tag: m.Tag, Expiries: m.Expiries, ReadReplyBytes: m.ReadReplyBytes,
 		Executing: func(r *fsm.Request, i int, s fsm.Fork) {
 			if r.Kind == fsm.Run && slices.Contains([]string{"eval", "evalsha"}, table.Lookup(r.Calls[i].Args).Name) || i == 0 && (r.Kind == fsm.Exec || r.Kind == fsm.Effects) {
@@ -148,7 +152,7 @@ func (r *Replica) Recovered(s fsm.Snapshot) {
 }
 
 // Submitted implements [group.Tracer].
-func (r *Replica) Submitted(q group.Request) (answered func()) {
+func (r *Replica) Submitted(q group.Request) (answered func(error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	original, _, _ := fsm.DecodeRequest(bytes.Clone(q.Encoded)) // a read stays empty
@@ -168,12 +172,34 @@ func (r *Replica) Submitted(q group.Request) (answered func()) {
 		if original.Kind == fsm.Exec {
 			ops[0] = r.ops["MULTI "+identity("", original.Calls...)]
 		}
-		r.requests[id] = &request{original, r.Now(), ops}
+		r.requests[id] = &request{original, r.Now(), false, ops}
 	}
-	if q.Wait == nil {
-		return func() {}
+	a, from := &attempt{request: r.requests[id], replica: r}, r.Now()
+	if q.Wait != nil {
+		a.call, a.since, r.attempts = fsm.ParseBlocking(a.Calls[0]), r.Now()-time.Since(q.Wait.Since), append(r.attempts, a)
 	}
-	return r.beginWait(r.requests[id], q.Wait)
+	var sessions []string
+	for _, c := range q.Calls {
+		if c.Spec.Has(command.KeepAlive) {
+			sessions = append(sessions, string(c.Args[1]))
+		}
+	}
+	// A read, a conflict and a timeout must come from a confirmed state, even if a stale one gives the same reply.
+	return func(err error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if a.answered = r.Now(); q.Wait != nil && a.ops[0] != nil && !a.logged && a.ops[0].sent+timeoutOf(a.Calls[0]) <= a.answered {
+			from = max(from, a.ops[0].sent+timeoutOf(a.Calls[0]))
+		}
+		for _, id := range sessions {
+			if err == nil {
+				r.shadow.keptAlive[id] = from
+			}
+		}
+		if s := r.latest; (err == nil && q.Encoded == nil && q.Wait == nil || err == group.ErrConflict || err == group.ErrCancelled) && s != nil && s.until != 0 && s.until < from {
+			r.Report("stale read: replica %s answered %s (%v) from %v, which was outdated at %v", r.name, showCalls(original.Calls), err, s, s.until)
+		}
+	}
 }
 
 // Applied records that e has taken the replica from the state before to m.
@@ -185,7 +211,7 @@ func (r *Replica) Applied(before Digest, e *fsm.Entry, m fsm.Position, leads boo
 		r.apply(parent, e, m)
 	}
 	s := r.shadow.byDigest[after]
-	if s == nil {
+	if r.latest = s; s == nil {
 		r.Report("group %s diverged at index %d: the digest of replica %s is not the shadow's", r.shadow.name, m.Index(), r.name)
 	} else if leads {
 		for old := s.parent; old != nil && old.until == 0; old = old.parent {
@@ -204,8 +230,19 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 		return
 	}
 	r.add(s)
+	// A script can have read from an earlier one that is rejected, or runs again for its size. All other versions are the log's.
+	if i := slices.IndexFunc(outcomes, func(out fsm.Outcome) bool { return out.Status != fsm.Applied }); i >= 0 && !r.chunks && outcomes[i].Status != fsm.Void {
+		for _, read := range e.Requests[i].Reads {
+			if s.StateVersion() < read.Version && read.Version < fsm.Outdated {
+				r.Report("dirty read: %v validates version %d of %s, which the log has not assigned", s, read.Version, read.Key)
+			}
+		}
+	}
 	for i, out := range outcomes {
 		q := r.requests[requestID{r.shadow.name, e.Requests[i].ProposerID, e.Requests[i].Seq}]
+		if r.checkExpiry(s, e.Requests[i]); q != nil {
+			q.logged = true
+		}
 		if q == nil || out.Status != fsm.Applied {
 			continue
 		}
@@ -218,14 +255,24 @@ func (r *Replica) apply(parent *state, e *fsm.Entry, at fsm.Position) {
 				}
 			}
 		}
-		if q.Kind == fsm.Exec && len(replies) > 0 && !slices.ContainsFunc(replies, func(v resp.Value) bool { return v.Str != fsm.ErrRestoring.Str }) {
-			continue
-		} else if q.Kind == fsm.Exec && len(replies) > 0 {
+		if q.Kind == fsm.Exec && len(replies) > 0 {
 			replies = []resp.Value{resp.List(replies...)}
 		}
 		for n, reply := range replies {
 			if x.order, x.reply = x.order+1, wire(reply); q.ops[n] != nil {
 				r.executed(q.ops[n], x)
+			}
+		}
+	}
+}
+
+// checkExpiry checks that a leader expires no session within a TTL of an acknowledged keep-alive.
+func (r *Replica) checkExpiry(s *state, q fsm.Request) {
+	for _, c := range q.Calls {
+		if q.Kind == fsm.FromLeader && string(c.Args[0]) == fsm.SessionStop && r.shadow.generation == 0 {
+			info, kept := s.parent.Read(table.Call("session.show", string(c.Args[1]))), r.shadow.keptAlive[string(c.Args[1])]
+			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
+				r.Report("session expired early: %s was kept alive at %v, and ends in %v", c.Args[1], kept, s)
 			}
 		}
 	}

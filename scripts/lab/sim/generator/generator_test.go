@@ -1,0 +1,27 @@
+package generator
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"phonond/fsm"
+	"phonond/redisproto/resp"
+)
+
+// A new command joins the simulation through its syntax, unless that has an unknown placeholder or is ambiguous.
+func TestEveryCommandGetsValidCalls(t *testing.T) {
+	valid := map[string]bool{}
+	for seed := range uint64(20) {
+		c := New(seed, false).Client(rand.New(rand.NewPCG(seed, 0)))
+		for _, spec := range c.specs {
+			call := fsm.Call(c.call(spec)...)[0]
+			reply := fsm.New(fsm.Config{Table: fsm.DataCommands()}).Fork(0, 0).Try(call)
+			valid[spec.Name] = valid[spec.Name] || call.Spec == spec && spec.ArityOK(len(call.Args)) && reply.Str != resp.ErrSyntax.Str
+		}
+	}
+	for name, ok := range valid {
+		if !ok || len(valid) < 200 {
+			t.Errorf("%s, one of %d commands, got no valid call", name, len(valid))
+		}
+	}
+}
