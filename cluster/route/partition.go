@@ -30,6 +30,21 @@ func (r *Router) isPartitioned(name string) bool {
 	return lost > 0 && len(voters)-lost < len(voters)/2+1
 }
 
+// worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
+// voters, and during a membership change others can have a quorum. A blocking call goes only to a presumed leader,
+// because it cannot fail fast once it has reached a replica.
+func (r *Router) worthAsking(node string, q *request) bool {
+	r.mu.Lock()
+	leads := r.leaders[q.group] == node
+	r.mu.Unlock()
+	if node == "" || q.wait != nil && !leads {
+		return false
+	}
+	peer := r.peers.Peer(node)
+	peer.Probe()
+	return peer.Alive()
+}
+
 // probeVoters pings the voters of a group in the background.
 func (r *Router) probeVoters(name string) {
 	for _, node := range r.cfg.Voters(name) {

@@ -120,6 +120,24 @@ func TestShortPartitionFailsNoRequest(t *testing.T) {
 	})
 }
 
+func TestLeaderIsReachedWhileThePlannedVotersAreDown(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.start("e", "w", "x")
+		x, key := r.nodes["x"], r.keyIn("east", 0)
+		x.cfg.Voters = func(string) []string { return []string{"w"} }
+		r.net.Cut("w", "x")
+		for !x.isPartitioned("east") {
+			x.probeVoters("east")
+			time.Sleep(100 * time.Millisecond)
+		}
+		x.do("GET", key) // may fail, because the leader has not been heard from yet
+		time.Sleep(100 * time.Millisecond)
+		if v := x.do("INCR", key); v.Int != 1 {
+			t.Errorf("INCR = %+v, want 1", v)
+		}
+	})
+}
+
 // go-redis must reconnect after the error: that helps because one address may resolve to several nodes.
 func TestGoRedisReconnectsAfterPartitionError(t *testing.T) {
 	for _, tc := range []struct {

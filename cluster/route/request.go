@@ -274,7 +274,7 @@ func (r *Router) try(q *request) *attempt {
 	a.node = r.target(q.group, g)
 	searching := leaderUnknown(g) // any replica can supply a leader hint
 	switch {
-	case searching && r.isPartitioned(q.group):
+	case searching && r.isPartitioned(q.group) && !r.worthAsking(a.node, q):
 		a.finish(group.Result{Err: errPartitioned})
 	case a.node == "":
 		a.finish(group.Result{Err: errNoLeader})
